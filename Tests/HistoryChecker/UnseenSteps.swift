@@ -88,6 +88,8 @@ struct UnseenSteps {
         return !place.unseen(in: state).contains { position in
             let unknown = partition.unknowns[position]
             guard let session = unknown.move.session else { return false }
+            // A leave fits without its participant, but it undoes only a join that came before it.
+            if let member = unknown.move.joining, observer.move == .leave(member) { return true }
             return state.ended.contains(session)
                 || session == observer.session && unknown.requestID > 0
                     && unknown.requestID < observer.requestID
