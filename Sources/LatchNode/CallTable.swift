@@ -147,6 +147,10 @@ struct CallTable {
     /// twice, so an entry without effect goes first. The leader reads nothing more from the old
     /// link. So the probe follows every command that arrived over it.
     mutating func probe(_ term: Term, deadline: Instant) {
+        // The new probe takes over from earlier ones. Otherwise a flapping link would pile them up.
+        for call in calls.values.filter({ $0.state == .inFlight(term) }) {
+            if case .probe = call.waiter { _ = remove(call.number) }
+        }
         let doubtful = calls.values.filter { $0.state == .inFlight(term) }.map(\.number)
         guard !doubtful.isEmpty else { return }
         let probe = add(.renew([]), waiter: .probe, deadline: deadline)

@@ -84,7 +84,7 @@ struct CallTableTests {
         #expect(!table.hasWaiting)
     }
 
-    @Test("a lost probe is followed by another one")
+    @Test("a lost probe is replaced by another one")
     func lostProbe() {
         var table = table([open])
         _ = take(&table, 3)
@@ -94,7 +94,7 @@ struct CallTableTests {
         #expect(take(&table, 3) == [102])
         _ = table.remove(102)
         table.requeueLost(before: 102)
-        #expect(take(&table, 3) == [100, 101])
+        #expect(take(&table, 3) == [100] && table.count == 1)
     }
 
     @Test("a batch for the leader is bounded in bytes")
