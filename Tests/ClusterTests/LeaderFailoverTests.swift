@@ -116,7 +116,9 @@ extension FailoverTests {
                 let follower = try #require(cluster.ids.first { $0 != leader })
                 for life in 0..<6 {
                     if life == 3 {
-                        // SIGHUP only reads the file again (P9).
+                        // SIGHUP only reads the file again (P9). A process must get far enough
+                        // to handle it first.
+                        try await cluster.catchUp(follower)
                         await cluster.signal(follower, SIGHUP)
                         try await cluster.catchUp(follower)
                     }
