@@ -233,15 +233,14 @@ extension LatchNode {
         if namesakes.contains(where: { $0.disk == server.disk }) {
             return .success(raft.configuration)
         }
-        let heard = Dictionary(
-            raft.status.followers.map { ($0.id, now.milliseconds(since: $0.lastHeard)) }
-        ) { first, _ in first }
         for namesake in namesakes {
-            // This node does not hear itself.
-            let silence = heard[namesake.id] ?? 0
-            if silence <= settings.raft.electionTimeoutMilliseconds.upperBound {
-                return .failure(.numberInUse(namesake, silenceMilliseconds: silence))
-            }
+            // This node is not among its followers.
+            let follower = raft.status.followers.first { $0.id == namesake.id }
+            let silence = follower.map { now.milliseconds(since: $0.lastHeard) } ?? 0
+            guard silence <= settings.raft.electionTimeoutMilliseconds.upperBound else { continue }
+            // A new leader counts the silence from its election, also for a dead member.
+            guard follower?.matchIndex != .zero else { return .failure(.notNow(leader: nil)) }
+            return .failure(.numberInUse(namesake, silenceMilliseconds: silence))
         }
         if server.kind == .observer, namesakes.contains(where: { $0.kind == .voter }) {
             return .failure(.needsVoter(number: server.id.number))
@@ -282,11 +281,6 @@ extension Member {
         var member = self
         (member.peer, member.client, member.status) = (other.peer, other.client, other.status)
         return member
-    }
-
-    /// Whether this server took the number of another one.
-    fileprivate func succeeds(_ other: Member) -> Bool {
-        id.number == other.id.number && id > other.id
     }
 }
 

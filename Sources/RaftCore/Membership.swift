@@ -120,10 +120,22 @@ extension Raft {
         return weakness(of: next)
     }
 
-    /// Why the cluster cannot do without a member now, or nil if it can. A learner that is ready
-    /// can take its place first.
+    /// Why the cluster cannot do without a member now, or nil if it can. Members that already leave
+    /// do not count. Learners that are ready count if they can get their votes first.
     package func objection(toRemoving server: ServerID) -> ConfigurationObjection? {
-        readyLearners.isEmpty ? weakness(without: server) : nil
+        guard configuration.voters.contains(server) else { return nil }
+        let rest = configuration.members.filter {
+            $0.kind == .voter && $0.id != server && $0.departure == .stays
+        }
+        let spares = readyLearners.map(\.promoted)
+        if let first = spares.first, weakness(of: configuration.with(first)) == nil,
+            weakness(of: configuration.with(members: rest + spares), excuse: server) == nil
+        {
+            return nil
+        }
+        return rest.isEmpty
+            ? .fragile(voters: [], silent: [])
+            : weakness(of: configuration.with(members: rest), excuse: server)
     }
 
     private func weakness(without server: ServerID) -> ConfigurationObjection? {
@@ -140,13 +152,17 @@ extension Raft {
     /// A voter that is long silent may go if the living are a majority of the rest. A single voter
     /// may get a second one if a third one is ready to follow at once, and both were heard a moment
     /// ago: the two could not stand a loss.
-    private func weakness(of next: ClusterConfiguration) -> ConfigurationObjection? {
+    ///
+    /// - Parameter excuse: If several voters go, the only one whose silence counts.
+    private func weakness(of next: ClusterConfiguration, excuse: ServerID? = nil)
+        -> ConfigurationObjection?
+    {
         guard next.voters != configuration.voters else { return nil }
         let silent = next.voters.filter { !isLiving($0) }
         let spare = next.voters.count - silent.count - next.majority
         let isExcused =
             configuration.voters.contains { voter in
-                !next.voters.contains(voter)
+                !next.voters.contains(voter) && voter == excuse ?? voter
                     && (isGone(voter) || configuration[voter]?.departure == .forced)
             }
             || configuration.voters.count == 1
@@ -179,8 +195,7 @@ extension Raft {
 
     /// Takes the next step towards the wanted members, if one is safe now.
     ///
-    /// Nobody is removed without an order: the member is to leave, or its number was given to a
-    /// successor.
+    /// Nobody is removed without an order: the member is to leave, or two members have one number.
     mutating func fillPlaces(into effects: inout Effects) {
         guard role == .leader, mayReconfigure else { return }
         if let next = plans.first(where: { objection(to: $0) == nil }) {
@@ -198,16 +213,19 @@ extension Raft {
         var plans: [ClusterConfiguration] = []
         for older in members where isGone(older.id) {
             let hasSuccessor = members.contains { newer in
-                newer.id.number == older.id.number && newer.id > older.id && isCaughtUp(newer.id)
+                newer.succeeds(older) && isCaughtUp(newer.id)
                     && (newer.kind != .observer || older.kind != .voter)
             }
             if hasSuccessor { plans.append(configuration.without(older.id)) }
         }
-        let promotion = ready.first.map { learner in
-            var voter = learner
-            voter.kind = .voter
-            return configuration.with(voter)
+        // A voter that comes back in time keeps its place, and its successor goes.
+        for newer in members where newer.kind != .voter {
+            let isSurplus = members.contains {
+                newer.succeeds($0) && $0.departure == .stays && isLiving($0.id)
+            }
+            if isSurplus { plans.append(configuration.without(newer.id)) }
         }
+        let promotion = ready.first.map { configuration.with($0.promoted) }
         let staying = members.count { $0.kind == .voter && $0.departure == .stays }
         for member in members where member.departure != .stays {
             // If the others are too few to let it go, somebody must come first.
@@ -239,6 +257,17 @@ extension Raft {
         guard isLiving(server), let position = position(of: server) else { return false }
         return followers[position].catchUp.isDone(
             within: settings.electionTimeoutMilliseconds.lowerBound)
+    }
+}
+
+extension Member {
+    /// Whether this server took the number of another one.
+    package func succeeds(_ other: Member) -> Bool { id.number == other.id.number && id > other.id }
+
+    fileprivate var promoted: Member {
+        var voter = self
+        voter.kind = .voter
+        return voter
     }
 }
 

@@ -17,6 +17,7 @@ struct LevelTests {
         return stage
     }
 
+    /// etcd #12987, consul #2889, nomad #26425: an entry of a new leader stopped all older nodes.
     @Test("a leader refuses what is new until the upgrade is finished (P13)")
     func gate() throws {
         let stage = try newerNode()

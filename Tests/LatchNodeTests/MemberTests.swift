@@ -45,6 +45,11 @@ struct MemberTests {
         stage.wait { stage.node.raft.isReadyToServe }
         let first = try #require(change(stage, newcomer(disk: 5)))
         #expect(first.map(\.disk) == [0, 5])
+        // The leader has never heard it, so it must not say that it is alive.
+        guard case .refused(.notNow)? = stage.ask({ .changeMembers(newcomer(disk: 6), $0) }) else {
+            Issue.record("the second machine is not told to wait")
+            return
+        }
         // It has failed before its first start, and comes with another disk.
         stage.loop.advanceTime(by: .seconds(1))
         let second = try #require(change(stage, newcomer(disk: 6)))

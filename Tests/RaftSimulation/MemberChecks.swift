@@ -178,11 +178,13 @@ extension Simulation {
         if missing > 0, spares >= missing, standsMore { return false }
         return configuration.members.allSatisfy { member in
             let isReplaced = configuration.members.contains {
-                $0.id.number == member.id.number && $0.id > member.id && isHere($0.id)
+                $0.succeeds(member) && isHere($0.id)
                     && ($0.kind != .observer || member.kind != .voter)
             }
             if !isHere(member.id), isReplaced { return false }
-            if member.departure == .stays { return true }
+            if member.departure == .stays {
+                return !isHere(member.id) || !configuration.members.contains { $0.succeeds(member) }
+            }
             // A voter waits if the others could not stand one more loss, and nobody can come first.
             guard member.kind == .voter, spares == 0 || !standsMore else { return false }
             let isExcused = !isHere(member.id) || member.departure == .forced

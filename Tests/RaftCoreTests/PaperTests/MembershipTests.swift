@@ -265,6 +265,7 @@ struct MembershipTests {
 
     // MARK: Free places
 
+    /// baidu/braft #292: an empty node did not join an idle cluster before the first write.
     @Test("learners fill free places by themselves, and one voter becomes three, never two")
     func growth() throws {
         var server = try TestServer.servingLeader(size: 1)
@@ -301,6 +302,65 @@ struct MembershipTests {
         #expect(server.raft.standing(of: successor, disk: 1) == .accepted)
         let later = ServerID(9, admittedAt: LogIndex(1 << 40))
         #expect(server.raft.standing(of: later, disk: 1) == .accepted)
+    }
+
+    @Test("a voter that comes back in time keeps its place, and its successor goes")
+    func comeback() throws {
+        var server = try TestServer.servingLeader()
+        for _ in 0..<30 { server.waitAndHear(except: [Self.three]) }
+        let successor = server.admit(3)
+        for _ in 0..<10 { server.waitAndHear(except: [Self.three]) }
+        #expect(server.raft.configuration[successor] != nil)
+        for _ in 0..<10 { server.waitAndHear() }
+        #expect(server.raft.configuration == .three)
+        #expect(server.raft.standing(of: successor, disk: 1) == .removed)
+    }
+
+    @Test("a spare allows a removal only if it can get its vote first")
+    func removalWithSpare() throws {
+        var server = try TestServer.servingLeader()
+        server.admit(4)
+        for _ in 0..<10 { server.waitAndHear() }
+        #expect(server.raft.objection(toRemoving: Self.two) == nil)
+        for _ in 0..<30 { server.waitAndHear(except: [Self.three]) }
+        #expect(
+            server.raft.objection(toRemoving: Self.two)
+                == .fragile(voters: [Self.one, Self.three], silent: [Self.three]))
+    }
+
+    @Test(
+        "a voter that already leaves does not count for the next removal",
+        arguments: [Member.Departure.wanted, .forced])
+    func removalsInARow(departure: Member.Departure) throws {
+        var server = try TestServer.servingLeader(size: 4)
+        server.waitAndHear()
+        #expect(server.raft.objection(toRemoving: Self.three) == nil)
+        let leaving = Member(id: ServerID(4), departure: departure)
+        server.step(.reconfigure(server.raft.configuration.with(leaving)))
+        #expect(
+            server.raft.objection(toRemoving: Self.three)
+                == .fragile(voters: [Self.one, Self.two], silent: []))
+    }
+
+    /// etcd #13196, #20967: members that were removed long ago came back after an upgrade.
+    @Test("a removed founder stays out after an upgrade, a snapshot and a restart")
+    func staysOut() throws {
+        var server = try TestServer.servingLeader()
+        for _ in 0..<201 { server.waitAndHear(except: [Self.three]) }
+        var next = server.raft.configuration.without(Self.three)
+        for level: UInt8 in [1, 2] {
+            next.level = level
+            server.step(.reconfigure(next))
+            server.commitAll()
+        }
+        let last = LogPosition(index: server.raft.commitIndex, term: Term(1))
+        let snapshot = server.step(.snapshotTaken(MachineImage(after: last, data: []))).persist?
+            .snapshot
+        // The new process gets the three founders, as from an old file.
+        server = try TestServer(
+            restoring: PersistentState(currentTerm: Term(1), snapshot: snapshot))
+        #expect(server.raft.configuration == next)
+        #expect(server.raft.standing(of: Self.three, disk: 1) == .removed)
     }
 
     @Test("a voter that is to leave a full cluster waits until another one has come")
