@@ -121,6 +121,7 @@ extension Simulation {
         let configuration = raft.configuration
         if configuration != process.configuration || process.turns % 16 == 0 {
             try checkForce(of: configuration, process, raft)
+            try checkTransfers(raft)
         }
         try require(
             configuration.level <= process.level, "I37 levels",
@@ -135,6 +136,28 @@ extension Simulation {
         try require(
             open <= 1, "I29 one voter at a time",
             "\(process.id) has \(open) changes of members that are not committed")
+    }
+
+    /// I35: leadership never goes to a server without a vote. Real transfers seldom have that
+    /// choice, so a copy of the server gets it.
+    private func checkTransfers(_ raft: Raft) throws(Violation) {
+        func copy(after input: Input) -> Raft {
+            var (copy, effects) = (raft, Effects())
+            copy.step(input, at: Instant(milliseconds: 0), into: &effects)
+            return copy
+        }
+        if raft.role == .leader, !raft.isTransferring {
+            for member in raft.configuration.members where member.kind != .voter {
+                try require(
+                    !copy(after: .transferLeadership(to: member.id)).isTransferring, "I35 learners",
+                    "\(raft.id) would hand leadership to \(member.id), which has no vote")
+            }
+        } else if let leader = raft.leader, !raft.configuration.voters.contains(raft.id) {
+            let offer = Message(from: leader, term: raft.currentTerm, body: .timeoutNow)
+            try require(
+                copy(after: .received(offer)).currentTerm == raft.currentTerm, "I35 learners",
+                "\(raft.id) has no vote, and would take leadership from \(leader)")
+        }
     }
 
     /// I30: the members in force are those of the newest configuration in the log, else those of

@@ -179,7 +179,11 @@ extension Simulation {
 
     /// The mistake of a person who repeats the very first start with an empty disk. The others must
     /// not listen: it would vote as if it had never voted.
+    ///
+    /// A single founder is left out. It founds a second cluster, and knows nobody who could object
+    /// (`Docs/Safety.md`, `MembersTests.secondBootstrap`).
     private func bootstrapAgain(_ victim: SimulatedProcess) {
+        guard options.serverCount > 1 else { return }
         guard victim.id.admittedAt == .zero, staff.joins < options.members.joinLimit else { return }
         staff.joins += 1
         trace.note("somebody starts \(victim.id) with an empty disk")

@@ -167,7 +167,8 @@ package struct SwarmOptions: Sendable {
         clients.stockPermille = own.pick([0, 0, 300, 1_000])
         if !isLong { clients.callsAtOnce = own.pick([1, 1, 2, 5]) }
         clients.sightPermille = own.pick([0, 500, 1_000])
-        if !isLong, !hasLatecomer, own.happens(permille: 500) { drawMembers(&own) }
+        // Members change in half of all seeds.
+        if !isLong, !hasLatecomer, own.happens(permille: 550) { drawMembers(&own) }
         clients.identities = own.pick([0, 0, 1, 2])
         if members.isOn, own.happens(permille: 400) { drawUpgrades(&own) }
     }
