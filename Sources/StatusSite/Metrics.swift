@@ -103,6 +103,8 @@ enum Metrics {
     ) {
         let status = read.status
         let others = status.members.map(\.id).filter { $0 != node.server }
+        // A lost server and its successor have one number, and a label must not come twice.
+        let followers = status.raft.followers.filter { others.contains($0.id) }
         page.gauges(
             "latchd_peer_connected", "1 if the node's link to the peer works.",
             others.map { peer in
@@ -114,7 +116,7 @@ enum Metrics {
         page.gauges(
             "latchd_peer_lag_entries",
             "Entries in the leader's log that the peer is not known to have; on the leader only.",
-            status.raft.followers.map { follower in
+            followers.map { follower in
                 let last = status.raft.lastLogIndex.rawValue
                 let match = follower.matchIndex.rawValue
                 return (["peer": "\(follower.id.number)"], Double(last >= match ? last - match : 0))
@@ -122,7 +124,7 @@ enum Metrics {
         page.gauges(
             "latchd_peer_last_heard_seconds",
             "Time since the leader heard the peer; on the leader only.",
-            status.raft.followers.map { follower in
+            followers.map { follower in
                 let silence = status.moment.milliseconds(since: follower.lastHeard)
                 return (["peer": "\(follower.id.number)"], Double(silence) / 1_000)
             })
