@@ -58,16 +58,17 @@ struct RemoveMember: AsyncParsableCommand {
         abstract: "Removes a member, as soon as the others can do without it.",
         discussion: """
             The node learns it, and ends with exit status 67. The cluster refuses if the others could not stand one \
-            more loss.
+            more loss. Several nodes leave in the order of the list, and the first refusal ends the command.
 
             Examples:
               latchctl members remove 4
+              latchctl members remove 4 5
 
             Exit codes: 0 done, 1 the cluster refused or did not answer.
             """)
 
-    @Argument(help: ArgumentHelp("The number of the node.", valueName: "node"))
-    var node: UInt32
+    @Argument(help: ArgumentHelp("The numbers of the nodes.", valueName: "node"))
+    var nodes: [UInt32]
 
     @OptionGroup var cluster: ClusterOptions
 
@@ -78,8 +79,10 @@ struct RemoveMember: AsyncParsableCommand {
 
     func run() async throws {
         try await cluster.withCluster { cluster in
-            try await cluster.removeMember(node, force: force)
-            telling.say("Node \(node) leaves the cluster.", ["done": "removed", "node": node])
+            for node in nodes {
+                try await cluster.removeMember(node, force: force)
+                telling.say("Node \(node) leaves the cluster.", ["done": "removed", "node": node])
+            }
         }
     }
 }
