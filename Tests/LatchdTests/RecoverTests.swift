@@ -1,3 +1,4 @@
+import PeerTransport
 import RaftCore
 import Testing
 
@@ -39,5 +40,18 @@ struct RecoverTests {
         #expect(refusal(alive: [4], answered: [])?.hasPrefix("node 4 lives, but") == true)
         #expect(
             refusal(alive: [], refusal: "node 1 was replaced")?.contains("second cluster") == true)
+    }
+
+    @Test("in the middle of a replacement, nobody looks for the lost node at its successor")
+    func replacement() {
+        let two = Member(id: ServerID(2), peer: "b:1")
+        let lost = Member(id: ServerID(3), peer: "c:1")
+        let new = Member(id: ServerID(3, admittedAt: LogIndex(9)), kind: .learner, peer: "c:1")
+        let file: [UInt16: Member] = [2: two, 3: lost]
+        #expect(Inquiry.peers([lost, new], of: 2, file: file).map(\.id) == [new.id])
+        #expect(Inquiry.peers([two, lost], of: 3, file: file).map(\.id) == [two.id])
+        // At another address, the lost node may still live.
+        let elsewhere = Member(id: lost.id, peer: "d:1")
+        #expect(Inquiry.peers([elsewhere], of: 3, file: file).map(\.id) == [lost.id])
     }
 }

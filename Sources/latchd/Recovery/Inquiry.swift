@@ -48,12 +48,7 @@ final class Inquiry: @unchecked Sendable {
         _ position: LogPosition
     ) async throws(StartFailure) -> Result {
         let settings = loaded.configuration
-        let peers = others.compactMap { member in
-            PeerTransport.Peer(
-                id: member.id,
-                endpoints: [member, settings.addresses[member.id.number]]
-                    .compactMap { $0.flatMap { Endpoint($0.peer) } })
-        }
+        let peers = peers(others, of: settings.node, file: settings.addresses)
         guard !peers.isEmpty else { return Result() }
         var server = Server(
             file: file, configuration: settings, bootstrap: false, logger: Logger(label: "latchd"))
@@ -88,6 +83,20 @@ final class Inquiry: @unchecked Sendable {
         let result = try? await loop.submit { inquiry.result }.get()
         await transport.shutdown()
         return result ?? Result()
+    }
+
+    /// Returns where `node` looks for the others. It leaves out addresses that belong to itself or
+    /// to a member's successor now: their refusal would look like a sign of life.
+    static func peers(
+        _ others: [Member], of node: UInt16, file: [UInt16: Member]
+    ) -> [PeerTransport.Peer] {
+        others.compactMap { member in
+            let heirs = others.filter { $0.succeeds(member) } + [file[node]].compactMap(\.self)
+            let addresses = [member.peer, file[member.id.number]?.peer].compactMap(\.self)
+                .filter { !heirs.map(\.peer).contains($0) }
+            return PeerTransport.Peer(
+                id: member.id, endpoints: addresses.compactMap { Endpoint($0) })
+        }
     }
 
     private func handle(_ event: PeerEvent) {
