@@ -41,7 +41,9 @@ extension LatchNode {
                     "peer": "\(server.map(String.init(describing:)) ?? "?")", "reason": "\(reason)",
                 ])
         case .outlived(_, let reason):
-            stopIfOutlived(reason)
+            // Old nodes that return together must stop before they elect a leader. A node that has
+            // known a leader only warns, so that a mistaken recovery does not stop running nodes.
+            if !life.hasKnownLeader { halt(.outlived(reason)) }
         case .handshakeUnfinished(let server, let reason):
             logger.warning(
                 "connection closed before the end of its handshake",
@@ -61,19 +63,6 @@ extension LatchNode {
                     "peer": "\(server.map(String.init(describing:)) ?? "?")", "reason": "\(reason)",
                 ])
         }
-    }
-
-    /// Stops a node whose cluster has gone on without it.
-    ///
-    /// A node that has followed a leader since its start goes on, and the log has a warning. So
-    /// somebody who recovers a node by mistake never ends a healthy majority. A node that has just
-    /// started may belong to one, so it first waits for a leader.
-    private func stopIfOutlived(_ reason: String) {
-        let patience = 10 * settings.raft.electionTimeoutMilliseconds.upperBound
-        guard !life.hasKnownLeader, now.milliseconds(since: publication.started) > patience else {
-            return
-        }
-        halt(.outlived(reason))
     }
 
     func receive(_ frame: PeerFrame, from server: ServerID, at now: Instant) {

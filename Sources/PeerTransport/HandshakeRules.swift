@@ -14,8 +14,8 @@ package struct HandshakeRules: Sendable {
     package var level = ClusterConfiguration.newestLevel
     /// The level of the cluster, as this server's log says it.
     package var clusterLevel: UInt8 = 0
-    /// The digest of the cluster's life before it was restored. Nil if there was none.
-    package var formerLife: UInt64?
+    /// The digests of the cluster's lives before it was restored.
+    package var formerLives: [UInt64] = []
     package var linkTimeoutMilliseconds: UInt64
 
     /// Returns the Hello for a connection to `receiver`.
@@ -54,6 +54,14 @@ package struct HandshakeRules: Sendable {
                     + "(\(hex(hello.clusterID))), server \(serverID) of \"\(clusterName)\" "
                     + "(\(hex(clusterID)))")
         }
+        // A restore gives this node another id, so an old node may ask for the wrong one.
+        guard !formerLives.contains(hello.memberDigest) else {
+            return refuse(
+                .outlived,
+                "server \(hello.sender) belongs to the cluster as it was before a restore; the cluster "
+                    + "has gone on without it. To join anew: latchd --config FILE --join --set-aside"
+            )
+        }
         guard hello.receiver == serverID else {
             return refuse(
                 .wrongReceiver,
@@ -61,13 +69,6 @@ package struct HandshakeRules: Sendable {
         }
         guard hello.sender != serverID else {
             return refuse(.claimsOwnID, "both sides say they are server \(serverID)")
-        }
-        guard hello.memberDigest != formerLife else {
-            return refuse(
-                .outlived,
-                "server \(hello.sender) belongs to the cluster as it was before a restore; the cluster "
-                    + "has gone on without it. To join anew: latchd --config FILE --join --set-aside"
-            )
         }
         guard hello.memberDigest == memberDigest else {
             return refuse(
@@ -94,9 +95,20 @@ package struct HandshakeRules: Sendable {
         }
     }
 
-    /// Returns why this node may not join, or nil if its certificate and its cluster are right.
-    package func objection(to request: JoinRequest, by caller: Caller) -> String? {
+    /// Returns why this node may not join, or nil if it may ask the cluster.
+    ///
+    /// - Parameter address: The IP address from which the request comes; nil if it is unknown.
+    package func objection(
+        to request: JoinRequest, by caller: Caller, from address: String?
+    ) -> String? {
         if let objection = objection(to: request.member.id, by: caller) { return objection }
+        // A connection to such an address proves nothing: this node could reach itself.
+        if Endpoint(request.member.peer)?.isLoopback == true, let address, address != "::1",
+            !address.trimmingPrefix("::ffff:").hasPrefix("127.")
+        {
+            return "node \(serverID.number) cannot reach this node at \(request.member.peer) (it "
+                + "calls from \(address)). Write the address that others dial under members"
+        }
         return request.clusterID == clusterID
             ? objection(toLevel: request.level, of: request.member.id)
             : "it wants to join cluster \(request.clusterName), this is \(clusterName)"

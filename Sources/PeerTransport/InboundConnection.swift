@@ -35,7 +35,7 @@ final class InboundConnection: ChannelInboundHandler {
     private var silentTicks = 0
     private var silentTicksAllowed = Int.max
     /// The number of the peer's data directory.
-    private var disk: UInt64 = 0
+    private(set) var disk: UInt64 = 0
     /// The newest level that the peer knows.
     private(set) var level: UInt8 = 0
 
@@ -294,7 +294,9 @@ extension InboundConnection {
     }
 
     private func join(_ request: JoinRequest) {
-        if let objection = transport.rules.objection(to: request, by: tls?.caller ?? .unchecked) {
+        if let objection = transport.rules.objection(
+            to: request, by: tls?.caller ?? .unchecked, from: context?.remoteAddress?.ipAddress)
+        {
             transport.reportRefusal("refused \(address): \(objection)", about: nil)
             return finish { HandshakeRefusal(code: .notCertified, text: objection).write(to: &$0) }
         }

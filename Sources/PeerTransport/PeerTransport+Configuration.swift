@@ -44,8 +44,8 @@ extension PeerTransport {
         package var introduction: Member?
         /// The digest of the first members. The handshake refuses servers with another digest.
         package var memberDigest: UInt64
-        /// The digest of the cluster's life before it was restored. Nil if there was none.
-        package var formerLife: UInt64?
+        /// The digests of the cluster's lives before it was restored.
+        package var formerLives: [UInt64] = []
         /// The time without received bytes after which a link is dead: four ping intervals.
         package var linkTimeoutMilliseconds: UInt64
 
@@ -98,7 +98,7 @@ extension PeerTransport.Configuration {
         HandshakeRules(
             protocolVersions: protocolVersions, clusterID: clusterID, clusterName: clusterName,
             serverID: serverID, memberDigest: memberDigest, disk: disk, level: level,
-            formerLife: formerLife, linkTimeoutMilliseconds: linkTimeoutMilliseconds)
+            formerLives: formerLives, linkTimeoutMilliseconds: linkTimeoutMilliseconds)
     }
 
     /// The time limit for a peer to accept a connection, and again to answer the Hello. A slower

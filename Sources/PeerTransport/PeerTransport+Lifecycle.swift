@@ -51,8 +51,12 @@ extension PeerTransport {
             troubles = troubles.filter { $0.key.peer != id }
             clockLeads[id] = nil
         }
-        for (key, connection) in inbound where !peers.contains(where: { $0.id == key.server }) {
-            connection.close()
+        for (key, connection) in inbound {
+            // This node may have learned a member's true disk only after the handshake.
+            let isWelcome =
+                peers.contains { $0.id == key.server }
+                && standing(key.server, connection.disk) == .accepted
+            if !isWelcome { connection.close() }
         }
         for peer in peers {
             if let link = mainLinks[peer.id] {

@@ -20,7 +20,9 @@ struct Replacement {
     // MARK: Preparing
 
     /// Writes the new state beside the old one, and reads it again.
-    func prepare(_ state: Persist, of identity: StorageIdentity) throws(StorageFailure) {
+    func prepare(_ state: Persist, of identity: StorageIdentity, disk: UInt64?)
+        throws(StorageFailure)
+    {
         let new = DataDirectory(path: folder, calls: calls)
         // They are left from an earlier attempt that was not decided.
         for file in [new.database, new.writeAheadLog, new.watermark, decision + ".new"] {
@@ -28,6 +30,7 @@ struct Replacement {
         }
         var options = StorageOptions(bootstrap: true)
         options.systemCalls = calls
+        if let disk { options.newDisk = disk }
         let (storage, _) = try RaftStorage.open(
             directory: folder, identity: identity, options: options)
         storage.persist(state)
@@ -95,21 +98,6 @@ struct Replacement {
         return hasOld ? aside : nil
     }
 
-    /// Moves the whole state into a new folder.
-    ///
-    /// - Returns: The path of that folder. Nil if there was no state.
-    func setAside(as name: String) throws(StorageFailure) -> String? {
-        try finish()
-        let files = [directory.writeAheadLog, directory.database, directory.watermark]
-            .filter(exists)
-        guard !files.isEmpty else { return nil }
-        let aside = directory.path + "/" + name
-        try makeFolder(aside)
-        for file in files { try move(file, to: aside + file.dropFirst(directory.path.count)) }
-        try directory.synchronize()
-        return aside
-    }
-
     private func exists(_ path: String) -> Bool { calls.access(path, F_OK) == 0 }
 
     private func makeFolder(_ path: String) throws(StorageFailure) {
@@ -131,28 +119,16 @@ struct Replacement {
 }
 
 extension RaftStorage {
-    /// Moves the state of a stopped server into a new folder in its directory, so that the node can
-    /// join the cluster anew.
-    ///
-    /// - Returns: The path of that folder. Nil if there was no state.
-    package static func setAside(
-        in path: String, as name: String, calls: any SystemCalls = PosixCalls()
-    ) throws(StorageFailure) -> String? {
-        let directory = try DataDirectory.prepare(path: path, bootstrap: false, calls: calls)
-        let lock = try DirectoryLock(directory)
-        defer { lock.release() }
-        return try Replacement(in: directory).setAside(as: name)
-    }
-
     /// Replaces the whole state of a stopped server with a snapshot and an empty log. Creates the
     /// directory if it is missing.
     ///
     /// - Parameters:
-    ///   - term: The server's term. It has not voted in it.
+    ///   - snapshot: Nil for a server that joins the cluster anew.
+    ///   - disk: The number of the new disk, if the cluster already knows it.
     ///   - name: A new name for a folder in the directory. The old files go there.
     /// - Returns: The path of that folder. Nil if there was no state.
     package static func replaceState(
-        in path: String, with snapshot: Snapshot, term: Term, identity: StorageIdentity,
+        in path: String, with snapshot: Snapshot?, identity: StorageIdentity, disk: UInt64? = nil,
         settingAside name: String, calls: any SystemCalls = PosixCalls()
     ) throws(StorageFailure) -> String? {
         let directory = try DataDirectory.prepare(path: path, bootstrap: true, calls: calls)
@@ -161,10 +137,10 @@ extension RaftStorage {
         let replacement = Replacement(in: directory)
         try replacement.finish()
         var state = Persist(id: PersistID(1))
-        state.vote = Persist.Vote(currentTerm: term, votedFor: nil)
+        state.vote = Persist.Vote(currentTerm: snapshot?.lastIncludedTerm ?? .zero, votedFor: nil)
         state.snapshot = snapshot
-        state.resetsLog = true
-        try replacement.prepare(state, of: identity)
+        state.resetsLog = snapshot != nil
+        try replacement.prepare(state, of: identity, disk: disk)
         try replacement.decide(settingAside: name)
         return try replacement.finish()
     }

@@ -6,7 +6,7 @@ package struct StorageIdentity: Sendable, Equatable {
     package let clusterName: String
     package let serverID: ServerID
     /// The members with which the cluster began, in canonical order, each as `id=host:port`. Equal
-    /// on all nodes. A restored cluster has one more line: `restored=INDEX after=DIGEST`.
+    /// on all nodes. A restored cluster has one more line: `restored=INDEX after=DIGEST,…`.
     package let members: [String]
     /// The number by which the cluster knows the disk. 0 before there is a data directory.
     package internal(set) var disk: UInt64 = 0
@@ -21,20 +21,20 @@ package struct StorageIdentity: Sendable, Equatable {
     ///
     /// - Parameters:
     ///   - index: The index at which the new life begins.
-    ///   - digest: The digest of the life before. Nil if nothing of it is left.
+    ///   - lives: The digests of earlier lives. The first 16 are kept, which fit into a frame.
     package init(
         clusterName: String, restoring server: ServerID, at address: String, from index: LogIndex,
-        after digest: UInt64?
+        after lives: [UInt64]
     ) {
-        let former = digest.map { " after=" + String($0, radix: 16) } ?? ""
+        let former = lives.prefix(16).map { String($0, radix: 16) }.joined(separator: ",")
         self.init(
             clusterName: clusterName, serverID: server,
-            members: ["\(server)=\(address)", "restored=\(index)\(former)"])
+            members: ["\(server)=\(address)", "restored=\(index) after=\(former)"])
     }
 
-    /// The digest of the cluster's life before it was restored. Nil if there was none.
-    package var formerLife: UInt64? {
-        members.lazy.compactMap { $0.split(separator: " after=").dropFirst().first }.first
-            .flatMap { UInt64($0, radix: 16) }
+    /// The digests of the cluster's lives before it was restored.
+    package var formerLives: [UInt64] {
+        members.flatMap { $0.split(separator: " after=").dropFirst() }
+            .flatMap { $0.split(separator: ",") }.compactMap { UInt64($0, radix: 16) }
     }
 }

@@ -190,20 +190,20 @@ struct Server: Service {
             configuration: configuration, credentials: credentials, disk: options.newDisk,
             observes: observes, level: level, logger: logger)
         let admitted = try await cancelWhenGracefulShutdown { try await joiner.join() }
-        if setsAside { try setDataAside() }
+        if setsAside { try setDataAside(for: admitted, disk: options.newDisk) }
         options.bootstrap = true
         return try open(admitted, options)
     }
 
-    private func setDataAside() throws(StartFailure) {
+    private func setDataAside(for identity: StorageIdentity, disk: UInt64) throws(StartFailure) {
         let name = Beginning.setAsideName(at: WallClock.now())
         do throws(StorageFailure) {
-            let folder = try RaftStorage.setAside(in: configuration.dataDirectory, as: name)
+            let folder = try RaftStorage.replaceState(
+                in: configuration.dataDirectory, with: nil, identity: identity, disk: disk,
+                settingAside: name)
             guard let folder else { return }
             logger.notice("the old data is set aside", metadata: ["path": "\(folder)"])
         } catch {
-            // There may be no directory yet.
-            guard ExitStatus(error) != .noData else { return }
             throw StartFailure(ExitStatus(error), "\(error)")
         }
     }
@@ -303,7 +303,7 @@ struct Server: Service {
             // Detects a dead link within two election timeouts, without waiting for TCP (N8).
             linkTimeoutMilliseconds: UInt64(
                 2 * configuration.tuning.raft.electionTimeoutMilliseconds.lowerBound))
-        transport.formerLife = identity.formerLife
+        transport.formerLives = identity.formerLives
         transport.disk = identity.disk
         transport.introduction = introduction(of: identity)
         transport.credentials = credentials

@@ -26,6 +26,16 @@ struct MemberTests {
         #expect(stage.halts.reasons == ["node 1 was removed"])
     }
 
+    @Test("news of a restore stops a node only before its first leader", arguments: [false, true])
+    func outlived(hasLeader: Bool) throws {
+        let stage = try NodeStage(members: 3, mayHalt: true)
+        stage.links.areUp = true
+        stage.node.startOnLoop()
+        if hasLeader { stage.hearLeader(term: 1, after: start, committed: 0) }
+        stage.node.handle(.outlived(ServerID(3), reason: "restored"))
+        #expect(stage.halts.reasons == (hasLeader ? [] : ["restored"]))
+    }
+
     /// Asks the leader for a change. Returns the members in force then; nil if it refuses.
     private func change(_ stage: NodeStage, _ request: MemberRequest) -> [Member]? {
         guard case .done(let configuration)? = stage.ask({ .changeMembers(request, $0) }) else {

@@ -72,7 +72,7 @@ struct HandshakeTests {
     func outlived() async throws {
         let ports = (FreePorts.takeOne(), FreePorts.takeOne())
         let restored = configuration(1, port: ports.0, peers: [(2, ports.1)]) {
-            $0.formerLife = 0xBAD
+            $0.formerLives = [0xA, 0xBAD]
         }
         let old = configuration(2, port: ports.1, peers: [(1, ports.0)]) {
             $0.memberDigest = 0xBAD
@@ -109,9 +109,11 @@ struct HandshakeTests {
             var request = JoinRequest(
                 clusterID: 0xC1, clusterName: "test", member: Member(id: ServerID(3), disk: 1))
             let rules = try await one.onLoop { $0.rules }
-            #expect(rules.objection(to: request, by: .unchecked)?.contains("only level 1") == true)
+            #expect(
+                rules.objection(to: request, by: .unchecked, from: nil)?.contains("only level 1")
+                    == true)
             request.level = 2
-            #expect(rules.objection(to: request, by: .unchecked) == nil)
+            #expect(rules.objection(to: request, by: .unchecked, from: nil) == nil)
         }
     }
 
@@ -127,6 +129,36 @@ struct HandshakeTests {
             #expect(try await again.shakeHands(hello()) == nil)
             #expect(one.refusals.contains { $0.contains("node 2 knows only level 1") })
         }
+    }
+
+    @Test("a peer is cut off when the log shows that its id belongs to another disk")
+    func otherDiskLater() async throws {
+        try await withOne { one, port in
+            let raw = try await RawPeer.connect(toPort: port)
+            _ = try await raw.shakeHands(hello())
+            while try await one.onLoop({ $0.inbound.isEmpty }) { try Task.checkCancellation() }
+            let open = try await one.onLoop { transport in
+                transport.standing = { _, _ in .otherDisk }
+                transport.connect(to: transport.peers, level: 1)
+                return transport.loop.submit { transport.inbound.count }
+            }
+            #expect(try await open.get() == 0)
+        }
+    }
+
+    @Test("only a node of the same machine may join with a loopback address")
+    func loopback() {
+        let rules = HandshakeRules(
+            protocolVersions: 1...1, clusterID: 0xC1, clusterName: "test", serverID: ServerID(1),
+            memberDigest: digestOfMembers, linkTimeoutMilliseconds: 100)
+        let request = JoinRequest(
+            clusterID: 0xC1, clusterName: "test",
+            member: Member(id: ServerID(2), peer: "127.0.0.1:7301"))
+        for local in ["127.0.0.1", "::1", "::ffff:127.0.0.1"] {
+            #expect(rules.objection(to: request, by: .unchecked, from: local) == nil)
+        }
+        let objection = rules.objection(to: request, by: .unchecked, from: "10.0.0.12")
+        #expect(objection?.hasPrefix("node 1 cannot reach this node at 127.0.0.1:7301") == true)
     }
 
     @Test("the highest common version is chosen")

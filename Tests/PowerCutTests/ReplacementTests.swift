@@ -4,7 +4,7 @@ import RaftStorage
 import Synchronization
 import Testing
 
-@Suite("Power cuts while latchd restore replaces the state of a server", .serialized)
+@Suite("Power cuts while a restore or a join replaces the state of a server", .serialized)
 struct ReplacementTests {
     private static let lives = Atomic<Int>(0)
 
@@ -45,13 +45,15 @@ struct ReplacementTests {
         }
     }
 
-    private static func replace(_ image: DiskImage) -> Run<String?> {
+    private static func replace(_ image: DiskImage, with snapshot: Snapshot? = snapshot) -> Run<
+        String?
+    > {
         run(on: image) { directory, disk throws(StorageFailure) in
             try RaftStorage.replaceState(
-                in: directory, with: snapshot, term: Term(90),
+                in: directory, with: snapshot,
                 identity: StorageIdentity(
                     clusterName: "cuts", restoring: ServerID(1), at: "a:1", from: LogIndex(1 << 40),
-                    after: 7),
+                    after: [7]),
                 settingAside: "set-aside-1", calls: disk)
         }
     }
@@ -71,6 +73,16 @@ struct ReplacementTests {
         #expect(try Self.read(Self.replace(life.image).image).value.get() == Self.new)
     }
 
+    @Test("a node that joins anew has its old state or an empty one, and the old files stay")
+    func joinAnew() throws {
+        let old = Life.run(
+            on: DiskImage(), hasOpened: false, seed: 1, script: Stories.append.script)
+        let states = [try Self.read(old.image).value.get(), PersistentState()]
+        let life = Self.replace(old.image, with: nil)
+        #expect(try Self.read(life.image).value.get() == PersistentState())
+        try checkCuts(of: life.moments, allowed: states, kept: old.image)
+    }
+
     private func checkCuts(
         of moments: [DiskImage], allowed: [PersistentState], kept: DiskImage, depth: Int = 0
     ) throws {
@@ -87,13 +99,13 @@ struct ReplacementTests {
                 }
                 // Once the new state is there, no further cut brings the old one back.
                 guard depth == 0, number.isMultiple(of: 6), kind == number / 6 % 6,
-                    state == Self.new
+                    state == allowed.last
                 else { continue }
                 #expect(
                     opening.image.content(of: "/data/set-aside-1/latchd.sqlite")
                         == kept.content(of: "/data/latchd.sqlite"))
                 try checkCuts(
-                    of: opening.moments, allowed: [Self.new], kept: kept, depth: 1)
+                    of: opening.moments, allowed: [state], kept: kept, depth: 1)
             }
         }
     }

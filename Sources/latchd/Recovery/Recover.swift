@@ -61,7 +61,8 @@ struct Recover: AsyncParsableCommand {
         try confirm(settings.cluster, others.filter { !inquiry.alive.contains($0) }, state.position)
         let beginning = Beginning(
             machine: state.machine, former: state.configuration, term: state.currentTerm,
-            life: identity.life, newestTimeMilliseconds: state.newestTimeMilliseconds)
+            lives: [identity.life] + identity.formerLives,
+            newestTimeMilliseconds: state.newestTimeMilliseconds)
         print("Recovered as a cluster of one.", try beginning.write(for: settings))
     }
 
@@ -111,7 +112,7 @@ struct Recover: AsyncParsableCommand {
             \(names.prefix(1).uppercased() + names.dropFirst()) \(lost.count == 1 ? "does" : "do") not answer. If one \
             of them can come back, start it instead: nothing is lost then.
             This node has every entry up to \(grouped(position.index.rawValue)). You lose later entries that only the \
-            lost nodes had.
+            lost nodes had. Keep the lost machines off: together they could go on as a second cluster.
             """
         guard !yes, !lost.isEmpty else { return }
         guard isatty(0) == 1 else {

@@ -54,7 +54,7 @@ struct Restore: AsyncParsableCommand {
         try await StartFailure.report { () async throws(StartFailure) in
             let loaded = try file.load()
             let settings = loaded.configuration
-            let beginning: Beginning
+            var beginning: Beginning
             let lost: String
             if let path = backup {
                 let (backup, machine) = try Backup.read(path)
@@ -66,16 +66,20 @@ struct Restore: AsyncParsableCommand {
                 }
                 beginning = Beginning(
                     machine: machine, former: backup.snapshot.configuration,
-                    term: backup.position.term, life: backup.life,
+                    term: backup.position.term, lives: [backup.life],
                     newestTimeMilliseconds: backup.takenAtMilliseconds)
                 lost = "Everything after \(utc(milliseconds: backup.takenAtMilliseconds)) is lost."
             } else {
                 beginning = Beginning(
-                    machine: LatchMachine(), former: nil, term: .zero, life: nil,
+                    machine: LatchMachine(), former: nil, term: .zero, lives: [],
                     newestTimeMilliseconds: 0)
                 lost = "The cluster is empty."
             }
             if !force { try await askOthers(loaded, beginning.former?.members ?? []) }
+            // The backup may be older than the life that ends now. Its nodes must learn that, too.
+            if let own = try? RaftStorage.read(directory: settings.dataDirectory).identity {
+                beginning.lives += [own.life] + own.formerLives
+            }
             print(lost, try beginning.write(for: settings))
             if let change = beginning.machine.access.changes.last {
                 print(
@@ -140,8 +144,8 @@ struct Beginning {
     var former: ClusterConfiguration?
     /// The newest term that is known.
     var term: Term
-    /// The digest of the life before.
-    var life: UInt64?
+    /// The digests of the lives before.
+    var lives: [UInt64]
     var newestTimeMilliseconds: UInt64
 
     /// Replaces the data of the node. Returns text for the operator.
@@ -164,12 +168,11 @@ struct Beginning {
         }
         let identity = StorageIdentity(
             clusterName: settings.cluster, restoring: own.id, at: own.peer,
-            from: life.snapshot.lastIncludedIndex, after: self.life)
+            from: life.snapshot.lastIncludedIndex, after: lives)
         let aside: String?
         do {
             aside = try RaftStorage.replaceState(
-                in: settings.dataDirectory, with: life.snapshot,
-                term: life.snapshot.lastIncludedTerm, identity: identity,
+                in: settings.dataDirectory, with: life.snapshot, identity: identity,
                 settingAside: Self.setAsideName(at: now))
         } catch {
             throw StartFailure(ExitStatus(error), "\(error)")
