@@ -4,8 +4,8 @@
 #   LATCHD_START=--bootstrap docker compose up --build --detach
 #   docker compose up --detach
 #
-# The second command makes the containers anew without the flag. Never use LATCHD_START later: a node
-# that lost its volume must refuse to start, because it would vote as if it had never voted.
+# The second command makes the containers anew with --join. That flag does nothing while a node has its
+# data. A node that lost its volume copies everything from the others, and takes its old place.
 
 x-node: &node
   # Set LATCHD_IMAGE to use an image of a registry instead of the one that is built here.
@@ -37,21 +37,21 @@ services:
   node1:
     <<: *node
     build: .
-    command: --config /etc/latchd/node1.yaml ${LATCHD_START:-}
+    command: --config /etc/latchd/node1.yaml ${LATCHD_START:---join}
     ports: ["127.0.0.1:7401:7401", "127.0.0.1:7501:7501"]
     volumes: ["node1:/var/lib/latchd", "certificates:/certificates:ro"]
 
   node2:
     <<: *node
     build: .
-    command: --config /etc/latchd/node2.yaml ${LATCHD_START:-}
+    command: --config /etc/latchd/node2.yaml ${LATCHD_START:---join}
     ports: ["127.0.0.1:7402:7401", "127.0.0.1:7502:7501"]
     volumes: ["node2:/var/lib/latchd", "certificates:/certificates:ro"]
 
   node3:
     <<: *node
     build: .
-    command: --config /etc/latchd/node3.yaml ${LATCHD_START:-}
+    command: --config /etc/latchd/node3.yaml ${LATCHD_START:---join}
     ports: ["127.0.0.1:7403:7401", "127.0.0.1:7503:7501"]
     volumes: ["node3:/var/lib/latchd", "certificates:/certificates:ro"]
 

@@ -8,7 +8,7 @@
 #   kubectl --namespace latchd delete configmap latchd-start
 #
 # Do not skip the last line: --bootstrap is for the very first start. A node that loses its volume later
-# must refuse to start, because it would vote as if it had never voted.
+# starts with --join: it copies everything from the others, and takes its old place.
 
 # The nodes find each other by these names.
 apiVersion: v1
@@ -147,7 +147,7 @@ spec:
             - |
               node=$((${HOSTNAME##*-} + 1))
               sed "s/^node: .*/node: $node/" /etc/latchd/node.yaml > /tmp/node.yaml
-              exec latchd --config /tmp/node.yaml $LATCHD_START
+              exec latchd --config /tmp/node.yaml ${LATCHD_START:---join}
           envFrom:
             - configMapRef: {name: latchd-start, optional: true}
           ports:

@@ -65,7 +65,7 @@ struct ShippedKubernetesTests {
         #expect(source["name"].words == ["latchd-start"])
         #expect(documents["ConfigMap/latchd-start"] == nil)
         let command = try #require(container()["command"].items.last?.words.first)
-        #expect(command.contains("exec latchd ") && command.contains(" $LATCHD_START"))
+        #expect(command.contains("exec latchd ") && command.contains(" ${LATCHD_START:---join}"))
         #expect(!command.contains("--bootstrap"))
     }
 
