@@ -34,6 +34,11 @@ final class Calls: Sendable {
         rotation.withLock { failed ? $0.failed(endpoint) : $0.succeeded(endpoint) }
     }
 
+    func learn(_ members: [MemberStatus], from endpoint: Endpoint) {
+        let addresses = members.compactMap { Endpoint($0.clientAddress) }
+        rotation.withLock { $0.learn(addresses, from: endpoint) }
+    }
+
     /// Returns the connection to `endpoint`, with `timeout` as the time limit of a call. Every call
     /// begins here. It waits until the client knows that all endpoints belong to one cluster.
     /// - Parameter isOfSession: Whether the call belongs to an open session. Such a call does not

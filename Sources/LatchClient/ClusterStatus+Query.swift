@@ -6,6 +6,10 @@ extension ClusterStatus {
     /// - Throws: ``LatchError`` (`mixedClusters`), `CancellationError`.
     static func query(_ calls: Calls) async throws -> ClusterStatus {
         var answers = await ask(calls.endpoints, calls)
+        if members(of: answers).isEmpty {
+            // The user's list may be old. Members that the client has learned may still answer.
+            answers += await ask(calls.order().filter { !calls.endpoints.contains($0) }, calls)
+        }
         try Task.checkCancellation()
         if let objection = calls.cluster.names.objection(to: calls.endpoints) { throw objection }
         let known = Set(answers.compactMap { (try? $0.result.get())?.id })
@@ -93,6 +97,7 @@ extension Calls {
             let status = NodeStatus(
                 try await attempt.cluster.status(.init(), options: attempt.options))
             cluster.record(status.cluster, of: endpoint)
+            if status.cluster == cluster.name { learn(status.members, from: endpoint) }
             return status
         } catch {
             switch CallVerdict(error) {

@@ -3,6 +3,8 @@
 package struct EndpointRotation: Sendable {
     /// All endpoints in the order of the user's list. Never empty in use.
     package let endpoints: [Endpoint]
+    /// The addresses of further members, which the nodes have named.
+    private var learned: [Endpoint] = []
     private var preferred = 0
     /// The number of the last failure of each endpoint. An endpoint that has answered since has
     /// none.
@@ -20,11 +22,19 @@ package struct EndpointRotation: Sendable {
     /// Returns every endpoint once, the best first. `wanted` is always the first, even if it has
     /// failed or is not in the list.
     package func order(wanted: Endpoint? = nil) -> [Endpoint] {
-        let ring = endpoints[preferred...] + endpoints[..<preferred]
+        let ring = endpoints[preferred...] + endpoints[..<preferred] + learned
         // `sorted` is stable, so equal nodes keep the order of the ring.
         let byHealth = ring.sorted { (failedAt[$0] ?? 0) < (failedAt[$1] ?? 0) }
         guard let wanted else { return byHealth }
         return [wanted] + byHealth.filter { $0 != wanted }
+    }
+
+    /// Notes the members that the node behind `endpoint` has named. They are tried last.
+    ///
+    /// Does nothing if `endpoint` is not among them. This client is then behind a port forward or a
+    /// proxy, and the addresses may lead to other machines from here.
+    package mutating func learn(_ members: [Endpoint], from endpoint: Endpoint) {
+        if members.contains(endpoint) { learned = members.filter { !endpoints.contains($0) } }
     }
 
     /// Notes an answer of `endpoint`, which is now tried first.

@@ -16,6 +16,8 @@ final class KnownCluster: Sendable {
         var asking: Task<Failures, Never>?
         /// The moment to ask the silent endpoints again.
         var nextLook = ContinuousClock.now + KnownCluster.pause
+        /// The moment to ask for the members again.
+        var nextLookAtMembers = ContinuousClock.now + KnownCluster.pause
     }
 
     private static let pause = Duration.seconds(5)
@@ -47,6 +49,15 @@ final class KnownCluster: Sendable {
             guard now >= state.nextLook else { return [] }
             state.nextLook = now + Self.pause
             return endpoints.filter { !state.names.knows($0) }
+        }
+    }
+
+    /// Returns true twice a minute: it is time to ask for the members again.
+    func takeLookAtMembers(at now: ContinuousClock.Instant) -> Bool {
+        state.withLock { state in
+            guard now >= state.nextLookAtMembers else { return false }
+            state.nextLookAtMembers = now + .seconds(30)
+            return true
         }
     }
 
@@ -83,7 +94,7 @@ extension Calls {
     /// - Throws: ``LatchError`` (`mixedClusters`, or `refused` if all nodes refuse). `NotAsked` if
     ///   only the node at `endpoint` did not tell its cluster.
     func checkCluster(before endpoint: Endpoint) async throws {
-        askSilentOnes()
+        refreshKnowledge()
         guard let failures = await cluster.settle({ await self.askAll() }) else { return }
         if let objection = cluster.names.objection(to: endpoints) { throw objection }
         guard let failure = failures[endpoint] else { return }
@@ -95,9 +106,10 @@ extension Calls {
     }
 
     /// Asks the silent endpoints again from time to time, without waiting for their answers. A node
-    /// that starts later may belong to another cluster.
-    func askSilentOnes() {
-        for endpoint in cluster.takeSilent(at: .now) {
+    /// that starts later may belong to another cluster. Also asks the best node for the members.
+    func refreshKnowledge() {
+        let best = cluster.takeLookAtMembers(at: .now) ? order().prefix(1) : []
+        for endpoint in cluster.takeSilent(at: .now) + best {
             Task { _ = try? await status(of: endpoint) }
         }
     }

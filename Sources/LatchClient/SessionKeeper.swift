@@ -89,7 +89,7 @@ final class SessionKeeper: Sendable {
 
     /// Pauses after all nodes have failed once. Before that, the next node is tried at once.
     private func pause(after failures: Int) async {
-        let count = calls.endpoints.count
+        let count = calls.order().count
         guard failures >= count else { return }
         let backoff = state.withLock { $0.book.backoff }
         let pause = backoff.pause(afterRound: failures / count, random: .random(in: 0..<1))
@@ -159,7 +159,7 @@ final class SessionKeeper: Sendable {
                 return (due, next, state.sessions.isEmpty, isStalled)
             }
             if isIdle { return .idle }
-            calls.askSilentOnes()
+            calls.refreshKnowledge()
             if let error = calls.wrongListError { return .hopeless(error) }
             if isStalled { return .failed }
             for request in due { requests.yield(request) }

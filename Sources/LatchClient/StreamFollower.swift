@@ -22,6 +22,7 @@ final class StreamFollower: Sendable {
 
     /// Notes that a message arrived.
     func noteHeard() {
+        calls.refreshKnowledge()
         state.withLock { state in
             state.quietUntil = .now + patience
             state.wasHeard = true

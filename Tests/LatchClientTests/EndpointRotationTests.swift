@@ -59,4 +59,18 @@ struct BackoffTests {
         let middle = backoff.pause(afterRound: round, random: 0.5)
         #expect(middle > bound / 2 && middle < bound)
     }
+
+    @Test("members that a node names come after the list, unless a port forward is in between")
+    func learning() {
+        let (own, new, forward) = (
+            Endpoint.loopback(port: 1), Endpoint.loopback(port: 2), Endpoint.loopback(port: 3)
+        )
+        var rotation = EndpointRotation([own, forward])
+        rotation.learn([own, new], from: forward)
+        #expect(rotation.order() == [own, forward])
+        rotation.learn([new, own], from: own)
+        #expect(rotation.order() == [own, forward, new])
+        rotation.learn([own], from: own)
+        #expect(rotation.order() == [own, forward])
+    }
 }
