@@ -21,6 +21,7 @@ package actor TestCluster {
     private var extraConfiguration: String
     private var processes: [Int: NodeProcess] = [:]
     private var hasData: Set<Int> = []
+    private var listsAll = false
 
     private init(
         size: Int, founders: Int? = nil, name: String = "test", isBehindForward: Bool = false,
@@ -104,6 +105,38 @@ package actor TestCluster {
         return old
     }
 
+    /// Stops a node, and starts it with another peer address. Only its own file names that.
+    ///
+    /// - Returns: The new address.
+    package func move(_ id: Int) async throws -> String {
+        signal(id, SIGTERM)
+        _ = try await exitCode(of: id)
+        let port = FreePorts.takeOne()
+        peerPorts[id] = port
+        try start(id)
+        return "127.0.0.1:\(port)"
+    }
+
+    /// Waits until the cluster has these members, and all are up to date.
+    package func settle(
+        voters: Set<UInt32>, spares: Set<UInt32> = [], observers: Set<UInt32> = []
+    ) async throws {
+        _ = try await eventually("voters \(voters), spares \(spares)", within: 30) {
+            let members = try await status(of: leader()).members
+            let isSettled = members.allSatisfy {
+                !$0.hasReplication || $0.replication.lastHeardMs < 2_000
+            }
+            return isSettled
+                && Set(members.filter { $0.role == .voter }.map(\.id)) == voters
+                && Set(members.filter { $0.role == .learner }.map(\.id)) == spares
+                && Set(members.filter { $0.role == .observer }.map(\.id)) == observers
+                ? true : nil
+        }
+    }
+
+    /// Makes every file name all nodes, not only the founders. A node reads it at its next start.
+    package func listAllNodes() { listsAll = true }
+
     /// Adds YAML lines to every node's file. A node reads them at its next start.
     package func addToConfiguration(_ lines: String) { extraConfiguration += lines }
 
@@ -119,7 +152,7 @@ package actor TestCluster {
     package func configuration(of id: Int) -> String {
         var text = "cluster: \(name)\nnode: \(id)\ndata: \(dataDirectory(of: id).path)\nmembers:\n"
         // A file may be old: a node that joins knows some members, and itself.
-        for member in ids where founders.contains(member) || member == id {
+        for member in ids where listsAll || founders.contains(member) || member == id {
             text += "  - {id: \(member), peer: \"127.0.0.1:\(peerPorts[member] ?? 0)\", "
             // No process listens on the ports 1 to 3.
             let port = isBehindForward ? member : clientPorts[member] ?? 0

@@ -3,44 +3,28 @@ import Foundation
 import LatchAPI
 import LatchClient
 import LocalMachine
-import Synchronization
 import Testing
-
-/// A number that the tasks of a test share.
-private final class Counter: Sendable {
-    let count = Atomic(0)
-}
 
 extension FailoverTests {
     /// The work of an operator over the years, with real processes and under load.
     @Suite("A cluster whose machines change", .serialized, .timeLimit(.minutes(3)))
     struct MembersTests {
-        @Test("one node becomes three, a lost machine is replaced, and no latch changes hands")
+        @Test("a cluster grows, shrinks, replaces and moves machines, and no latch changes hands")
         func growAndReplace() async throws {
-            try await TestCluster.withCluster(of: 3, founders: 1) { cluster in
-                let client = try LatchCluster(endpoints: cluster.endpoints)
+            try await TestCluster.withCluster(of: 5, founders: 1) { cluster in
+                // The client is as old as the cluster, so it was given only the first node.
+                let client = try LatchCluster(endpoints: [cluster.endpoint(of: 1)])
                 let hold = try await client.hold("job", participant: "alpha")
                 let token = try await client.latch("job").fencingToken
-                let grants = Counter()
-                let load = Task {
-                    while !Task.isCancelled {
-                        try? await client.withLatch("load", ttl: .seconds(5)) { _ in }
-                        grants.count.wrappingAdd(1, ordering: .relaxed)
-                    }
-                }
-                func progress() async throws {
-                    let goal = grants.count.load(ordering: .relaxed) + 20
-                    _ = try await eventually("more grants") {
-                        grants.count.load(ordering: .relaxed) >= goal ? true : nil
-                    }
-                }
+                let load = SteadyWriter(client)
+                defer { load.cancel() }
 
                 // One node becomes three.
                 try await cluster.start(2)
-                try await Self.expect(cluster, voters: [1], spares: [2])
+                try await cluster.settle(voters: [1], spares: [2])
                 try await cluster.start(3)
-                try await Self.expect(cluster, voters: [1, 2, 3])
-                try await progress()
+                try await cluster.settle(voters: [1, 2, 3])
+                try await load.progress()
 
                 // Nobody can leave: two could not stand one more loss.
                 let tool = Tool(cluster, endpoints: cluster.endpoints)
@@ -50,22 +34,40 @@ extension FailoverTests {
 
                 // A machine is lost with its disk, and another one takes its number.
                 let lost = try await cluster.replace(3)
-                try await Self.expect(cluster, voters: [1, 2], spares: [3])
-                try await Self.expect(cluster, voters: [1, 2, 3])
+                try await cluster.settle(voters: [1, 2], spares: [3])
+                try await cluster.settle(voters: [1, 2, 3])
                 try await cluster.catchUp(3)
-                try await progress()
+                try await load.progress()
 
                 // The lost disk comes back: the cluster has moved on.
                 try await expectDismissal(of: lost, cluster)
 
-                // The first node is lost too. The two others know everything.
+                // Three become five, and three again.
+                #expect(try await tool.run(["members", "size", "5"]).code == 0)
+                for id in [4, 5] { try await cluster.start(id) }
+                try await cluster.settle(voters: [1, 2, 3, 4, 5])
+                let removal = try await tool.run(["members", "remove", "4", "5"])
+                #expect(removal.code == 0, "\(removal.text)")
+                for id in [4, 5] { try await #expect(cluster.exitCode(of: id) == 67) }
+                try await cluster.settle(voters: [1, 2, 3])
+
+                // A node gets a new address.
+                let address = try await cluster.move(2)
+                _ = try await eventually("the new address") {
+                    try await tool.run(["members"]).text.contains(address) ? true : nil
+                }
+                try await cluster.catchUp(2)
+                try await load.progress()
+
+                // The first node is lost too. The client has learned the others.
+                _ = try await client.status()
                 _ = try await cluster.leader()
                 await cluster.kill(1)
                 _ = try await cluster.leader(except: [1])
-                try await progress()
+                try await load.progress()
 
-                load.cancel()
-                await load.value
+                try await load.finish()
+                #expect(try await client.status().leader != nil)
                 #expect(hold.grant != nil)
                 let latch = try await client.latch("job")
                 #expect(latch.holder == "alpha" && latch.fencingToken == token)
@@ -95,7 +97,7 @@ extension FailoverTests {
                 #expect(alone.code == 1 && alone.text.contains("the only node that votes"))
 
                 try await cluster.start(2)
-                try await Self.expect(cluster, voters: [1], spares: [2])
+                try await cluster.settle(voters: [1], spares: [2])
                 // The others know it before it serves clients.
                 try await cluster.catchUp(2)
                 let tool = Tool(cluster, endpoints: [cluster.endpoint(of: 2)])
@@ -105,7 +107,10 @@ extension FailoverTests {
                 let removal = try await tool.run(["members", "remove", "2"])
                 #expect(removal.code == 0, "\(removal.text)")
                 try await #expect(cluster.exitCode(of: 2) == 67)
-                try await Self.expect(cluster, voters: [1])
+                // KAFKA-19850: a removed node joined again by itself.
+                try await cluster.start(2, arguments: ["--join"])
+                try await #expect(cluster.exitCode(of: 2) == 67)
+                try await cluster.settle(voters: [1])
             }
         }
 
@@ -113,12 +118,12 @@ extension FailoverTests {
         func observer() async throws {
             try await TestCluster.withCluster(of: 4, founders: 1) { cluster in
                 try await cluster.start(2, arguments: ["--observer"])
-                try await Self.expect(cluster, voters: [1], observers: [2])
+                try await cluster.settle(voters: [1], observers: [2])
                 // Two nodes would be enough to get the votes, if the observer counted.
                 try await cluster.start(3)
-                try await Self.expect(cluster, voters: [1], spares: [3], observers: [2])
+                try await cluster.settle(voters: [1], spares: [3], observers: [2])
                 try await cluster.start(4)
-                try await Self.expect(cluster, voters: [1, 3, 4], observers: [2])
+                try await cluster.settle(voters: [1, 3, 4], observers: [2])
 
                 let client = try LatchCluster(endpoints: [cluster.endpoint(of: 2)])
                 try await client.withLatch("far") { grant in #expect(grant.isValid) }
@@ -147,7 +152,7 @@ extension FailoverTests {
                 #expect(removal.code == 0, "\(removal.text)")
                 try await #expect(cluster.exitCode(of: 2) == 67)
                 try await cluster.start(2, arguments: ["--join", "--set-aside"])
-                try await Self.expect(cluster, voters: [1, 3, 4], spares: [2])
+                try await cluster.settle(voters: [1, 3, 4], spares: [2])
             }
         }
 
@@ -155,7 +160,7 @@ extension FailoverTests {
         func secondBootstrap() async throws {
             try await TestCluster.withCluster(of: 3, founders: 1) { cluster in
                 for id in [2, 3] { try await cluster.start(id) }
-                try await Self.expect(cluster, voters: [1, 2, 3])
+                try await cluster.settle(voters: [1, 2, 3])
                 for id in cluster.ids { await cluster.kill(id) }
                 try FileManager.default.removeItem(at: cluster.dataDirectory(of: 1))
                 try await cluster.start(1, arguments: ["--bootstrap"])
@@ -223,25 +228,6 @@ extension FailoverTests {
             let data = folder.appendingPathComponent("data").path
             #expect(!FileManager.default.fileExists(atPath: data))
             return process.output
-        }
-
-        /// Waits until the cluster has these members, and all are up to date.
-        private static func expect(
-            _ cluster: TestCluster, voters: Set<UInt32>, spares: Set<UInt32> = [],
-            observers: Set<UInt32> = []
-        ) async throws {
-            let leader = try await cluster.leader()
-            _ = try await eventually("voters \(voters), spares \(spares)", within: 30) {
-                let members = try await cluster.status(of: leader).members
-                let isSettled = members.allSatisfy {
-                    !$0.hasReplication || $0.replication.lastHeardMs < 2_000
-                }
-                return isSettled
-                    && Set(members.filter { $0.role == .voter }.map(\.id)) == voters
-                    && Set(members.filter { $0.role == .learner }.map(\.id)) == spares
-                    && Set(members.filter { $0.role == .observer }.map(\.id)) == observers
-                    ? true : nil
-            }
         }
 
         private func expectDismissal(of data: URL, _ cluster: TestCluster) async throws {

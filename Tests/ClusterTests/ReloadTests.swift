@@ -1,5 +1,6 @@
 import ClusterHarness
 import Foundation
+import LatchClient
 import LocalMachine
 import Testing
 
@@ -28,6 +29,9 @@ extension FailoverTests {
         func story() async throws {
             try await TestCluster.withCluster(of: 1) { cluster in
                 let tool = Tool(cluster, endpoints: cluster.endpoints)
+                let client = try LatchCluster(endpoints: cluster.endpoints)
+                let load = SteadyWriter(client)
+                defer { load.cancel() }
                 let news = try await reload(
                     cluster, "log: {format: json}\nraft: {heartbeat: 40ms}\n", until: "Unchanged")
                 let line = "configuration: log.format json. After a restart: raft.heartbeat. "
@@ -50,6 +54,9 @@ extension FailoverTests {
                 #expect(other.contains("this is node 1 of test, and stays it"), "\(other)")
                 _ = try await reload(cluster, "", until: "Unchanged")
                 #expect(try await !tool.run(["status"]).text.contains("refused"))
+                try await load.progress()
+                try await load.finish()
+                await client.shutdown()
             }
         }
     }

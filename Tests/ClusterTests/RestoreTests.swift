@@ -86,6 +86,47 @@ extension FailoverTests {
                 #expect(own.code == 0 && own.text.contains("2 sessions"), "\(own.text)")
                 // A check changes nothing, not even after kill -9.
                 try await startAlone(cluster)
+
+                // etcd #6361, #15548: nodes that joined a restored cluster had other data.
+                for id in [2, 3] {
+                    try await cluster.start(id, arguments: ["--join", "--set-aside"])
+                }
+                try await cluster.settle(voters: [1, 2, 3])
+                try await cluster.agreement()
+
+                // The backup knows nothing of this life, but its nodes learn of a restore, too.
+                for id in cluster.ids { await cluster.kill(id) }
+                #expect(
+                    try await latchd(["restore", file, "--config", settings], in: cluster).code == 0
+                )
+                try await startAlone(cluster)
+                try await cluster.start(2)
+                #expect(try await cluster.exitCode(of: 2) == 67)
+            }
+        }
+
+        @Test("a node that once joined recovers, and an old majority that returns stops")
+        func oldMajority() async throws {
+            try await TestCluster.withCluster(of: 3, founders: 1) { cluster in
+                for id in [2, 3] { try await cluster.start(id) }
+                try await cluster.settle(voters: [1, 2, 3])
+                try await cluster.agreement()
+                for id in cluster.ids { await cluster.kill(id) }
+                let settings = cluster.configurationFile(of: 2).path
+                let recovered = try await latchd(
+                    ["recover", "--yes", "--config", settings], in: cluster)
+                #expect(recovered.code == 0, "\(recovered.text)")
+                try await cluster.start(2)
+                try await cluster.catchUp(2)
+
+                for id in [1, 3] { try await cluster.start(id) }
+                for id in [1, 3] { #expect(try await cluster.exitCode(of: id) == 67) }
+                await cluster.listAllNodes()
+                for id in [1, 3] {
+                    try await cluster.start(id, arguments: ["--join", "--set-aside"])
+                }
+                try await cluster.settle(voters: [1, 2, 3])
+                try await cluster.agreement()
             }
         }
 

@@ -15,6 +15,8 @@ extension FailoverTests {
                 let client = try LatchCluster(endpoints: cluster.endpoints)
                 let hold = try await client.hold("job", participant: "alpha")
                 let token = try await client.latch("job").fencingToken
+                let load = SteadyWriter(client)
+                defer { load.cancel() }
                 let tool = Tool(cluster, endpoints: cluster.endpoints)
                 func restart(_ id: Int, _ arguments: [String] = []) async throws {
                     await cluster.signal(id, SIGTERM)
@@ -49,6 +51,8 @@ extension FailoverTests {
                 try await cluster.catchUp(2)
                 let end = try await tool.run(["upgrade", "--finish"])
                 #expect(end.code == 0 && end.text.contains("is at level 2."), "\(end.text)")
+                try await load.progress()
+                try await load.finish()
 
                 // No way back: the old package refuses the data, and the new one goes on with them.
                 try await cluster.agreement()
