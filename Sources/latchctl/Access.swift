@@ -41,8 +41,13 @@ extension AccessRules.Right: ExpressibleByArgument {}
 
 /// The options for the latches of a rule.
 struct RuleOptions: ParsableArguments {
-    @Option(help: "The namespace of the latches. '*': all latches of all namespaces.")
-    var namespace: String = LatchCluster.defaultNamespace
+    @Option(
+        name: .customLong("namespace"),
+        help: "The namespace of the latches. '*': all latches of all namespaces. (default: default)"
+    )
+    var named: String?
+
+    var namespace: String { named ?? LatchCluster.defaultNamespace }
 }
 
 /// `latchctl access allow`.
@@ -71,6 +76,11 @@ struct AccessAllow: AsyncParsableCommand {
         guard latch != nil || right == .admin else {
             throw ValidationError("Name the latches, for example '*'.")
         }
+        guard right != .admin || [latch, options.named].allSatisfy({ $0 ?? "*" == "*" }) else {
+            throw ValidationError(
+                "The right admin is for the whole cluster. For some latches, give the right operate."
+            )
+        }
     }
 
     func run() async throws {
@@ -92,8 +102,9 @@ struct AccessDrop: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "drop", abstract: "Takes the rights of somebody away.",
         discussion: """
-            Names the latches as the rule does. Without latches, all rules of the identity go. A holder without its \
-            right keeps its latch for its TTL at most; latchctl evict takes it at once.
+            Names the latches as the rule does. Without latches, all rules of the identity go, or those of \
+            --namespace. A holder without its right keeps its latch for its TTL at most; latchctl evict takes it \
+            at once.
 
             Examples:
               latchctl access drop payments
@@ -110,15 +121,27 @@ struct AccessDrop: AsyncParsableCommand {
     func run() async throws {
         func isMeant(_ rule: Rule) -> Bool {
             rule.identity == identity
-                && (latch == nil || rule.latch == latch && rule.namespace == options.namespace)
+                && (latch == nil || rule.latch == latch)
+                && (latch == nil && options.named == nil || rule.namespace == options.namespace)
         }
         try await cluster.withCluster { cluster in
-            guard try await cluster.access().rules.contains(where: isMeant) else {
+            let rules = try await cluster.access().rules
+            defer { warnOfCommonRules(among: rules) }
+            guard rules.contains(where: isMeant) else {
                 Console.complain("latchctl: \(printable(identity)) has no such rule")
                 throw Exit.notFound
             }
             let nodes = try await cluster.changeAccess { $0.filter { !isMeant($0) } }
             Access.report("Dropped.", nodes)
+        }
+    }
+
+    private func warnOfCommonRules(among rules: [Rule]) {
+        guard !["*", "anonymous"].contains(identity) else { return }
+        for rule in rules where rule.identity == "*" {
+            Console.complain(
+                "This rule for everybody still counts for \(printable(identity)): \(rule.sentence)."
+            )
         }
     }
 }
@@ -157,8 +180,8 @@ struct AccessApply: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "apply", abstract: "Replaces all rules by those in a file.",
         discussion: """
-            Each line has an identity, a right, a namespace and a latch. "" is the empty namespace. Lines that begin \
-            with # are comments.
+            Each line has an identity, a right, a namespace and a latch. A word that begins with # starts a comment. \
+            Write a word in double quotes if it is empty or has spaces.
 
             Examples:
               latchctl access apply rules.txt
@@ -240,49 +263,6 @@ struct AccessLog: AsyncParsableCommand {
                 for rule in change.added { Console.say("  + \(RuleFile.line(rule))") }
             }
         }
-    }
-}
-
-/// Rules as text: one on each line.
-enum RuleFile {
-    struct Mistake: Error, CustomStringConvertible { let description: String }
-
-    static func text(_ rules: [AccessRules.Rule]) -> String {
-        var table = Table([
-            ("# IDENTITY", .left), ("RIGHT", .left), ("NAMESPACE", .left), ("LATCH", .left),
-        ])
-        for rule in rules { table.add(words(rule)) }
-        return table.rendered()
-    }
-
-    static func line(_ rule: AccessRules.Rule) -> String { words(rule).joined(separator: " ") }
-
-    private static func words(_ rule: AccessRules.Rule) -> [String] {
-        let namespace = rule.namespace.isEmpty ? "\"\"" : printable(rule.namespace)
-        return [printable(rule.identity), rule.right.rawValue, namespace, printable(rule.latch)]
-    }
-
-    static func rules(_ text: String) throws(Mistake) -> [AccessRules.Rule] {
-        var rules: [AccessRules.Rule] = []
-        for (position, line) in text.split(separator: "\n", omittingEmptySubsequences: false)
-            .enumerated()
-        {
-            let line = line.trimmingCharacters(in: .whitespaces)
-            guard !line.isEmpty, !line.hasPrefix("#") else { continue }
-            let words = line.split(separator: " ", maxSplits: 3).map {
-                $0.trimmingCharacters(in: .whitespaces)
-            }
-            guard words.count == 4, let right = AccessRules.Right(rawValue: words[1]) else {
-                throw Mistake(
-                    description: "line \(position + 1): write IDENTITY RIGHT NAMESPACE LATCH, with "
-                        + "observe, hold, operate or admin as the right")
-            }
-            rules.append(
-                AccessRules.Rule(
-                    identity: words[0], right: right, namespace: words[2] == "\"\"" ? "" : words[2],
-                    latch: words[3]))
-        }
-        return rules
     }
 }
 
