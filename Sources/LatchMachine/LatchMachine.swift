@@ -123,6 +123,11 @@ package struct LatchMachine: Sendable {
         case .evict(let name, let participant, let session, let token):
             return evict(participant, of: session, from: name, token: token, &step).answer
         case .changeRules(let revision, let added, let removed):
+            // The gate may have judged by older rules. An administrator who has lost the right
+            // since then must not take it back. A repeated call meets the gate again.
+            guard step.caller.isEmpty || state.access.allows(step.caller, .admin, on: nil) else {
+                return .refused(.rulesMoved)
+            }
             let change = AccessChange(
                 added: added, removed: removed, by: step.caller,
                 wallTimeMilliseconds: step.wallTimeMilliseconds)
