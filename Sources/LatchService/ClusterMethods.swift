@@ -17,7 +17,7 @@ extension LatchService {
             // A node knows the whole state anyway.
             method("Cluster/Backup", kind: .serverStreaming, for: .certified) {
                 (call: Call, request: Latchd_V1_BackupRequest) throws(Failure) in
-                try BackupStream(call, of: self, at: desk).start(isStale: request.stale)
+                BackupStream(call, of: self, at: desk).start(isStale: request.stale)
             },
         ]
     }

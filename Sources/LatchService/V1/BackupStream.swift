@@ -27,14 +27,11 @@ final class BackupStream: @unchecked Sendable {
     /// A node has the whole state anyway, so it needs no rule.
     private let caller: Caller
     private var parts: [[UInt8]] = []
+    private var hasDesk = false
     private var sent = 0
     private var fileBytes = 0
 
-    init(_ call: Call, of service: LatchService, at desk: BackupDesk) throws(Failure) {
-        guard desk.take() else {
-            throw Failure(
-                .overloaded, "nothing was done: this node makes another backup; try again later")
-        }
+    init(_ call: Call, of service: LatchService, at desk: BackupDesk) {
         self.call = call
         self.service = service
         self.desk = desk
@@ -46,7 +43,7 @@ final class BackupStream: @unchecked Sendable {
     }
 
     // The closures of the call and of the node hold this object until both are done with it.
-    deinit { desk.leave() }
+    deinit { if hasDesk { desk.leave() } }
 
     func start(isStale: Bool) {
         guard !isStale else { return copy() }
@@ -71,6 +68,12 @@ final class BackupStream: @unchecked Sendable {
     }
 
     private func encode(_ copy: MachineCopy) {
+        // The caller has passed the gate now. So a caller without the right blocks nobody.
+        hasDesk = desk.take()
+        guard hasDesk else {
+            let text = "nothing was done: this node makes another backup; try again later"
+            return call.fail(Failure(.overloaded, text))
+        }
         let (cluster, version, life) = (service.cluster, service.version, service.life)
         call.send(
             Latchd_V1_BackupResponse.with {
