@@ -18,6 +18,8 @@ package struct PeerIdentity: Hashable, Sendable, CustomStringConvertible {
         self.role = role
         guard Self.isName(self.cluster) else { return nil }
         if case .client(let name) = role, !Self.isName(name) || name.hasPrefix(".") { return nil }
+        // Rules and sessions know all callers without a certificate by this name.
+        if role == .client("anonymous") { return nil }
     }
 
     /// Reads a URI name. Nil for every other spelling than that of ``description``.

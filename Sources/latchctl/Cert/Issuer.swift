@@ -68,7 +68,8 @@ struct Issuer {
     ) throws {
         guard let identity = PeerIdentity(cluster: try authority.cluster, role) else {
             throw TLSFailure(
-                "\(directory) is no name: use lower-case letters, digits, '-', '.' and '_'")
+                "\(directory) is no name: use lower-case letters, digits, '-', '.' and '_'; anonymous is reserved"
+            )
         }
         guard !FileManager.default.fileExists(atPath: "\(directory)/tls.crt") else { return }
         let issued = try authority.issue(identity, hosts: hosts)
