@@ -19,6 +19,17 @@ struct StructureTests {
         #expect(TargetRules.rule(for: folder) != nil)
     }
 
+    @Test("every target of the fuzzers has its sources")
+    func fuzzers() throws {
+        let folder = SourceTree.root.appendingPathComponent("Tests/Fuzz").path
+        let manifest = try String(contentsOfFile: folder + "/Package.swift", encoding: .utf8)
+        let targets = manifest.matches(of: /(?:target|systemLibrary)\(\s*name: "(\w+)"/).map(\.1)
+        let missing = targets.filter {
+            !FileManager.default.fileExists(atPath: "\(folder)/Sources/\($0)")
+        }
+        #expect(targets.contains("RaftCore") && missing == [])
+    }
+
     @Test("targets import what their rule allows", arguments: TargetRules.all.map(\.name))
     func imports(target: String) throws {
         let rule = try #require(TargetRules.rule(for: target))

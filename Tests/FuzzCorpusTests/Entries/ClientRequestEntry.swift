@@ -52,6 +52,8 @@ private func check<Request: AtomixLatchMessage & Equatable>(
 ) throws(FuzzFinding) -> Request? {
     let request = try message(type, bytes)
     let stage = try ServiceStage("/atomix.leader.LeaderLatchService/" + method)
+    // An open stream and its call hold each other, until the connection ends.
+    defer { try? stage.end() }
     stage.send(bytes)
     let asked = stage.takeRequests()
     guard let status = try stage.trailers()?["grpc-status"] else {
