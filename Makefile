@@ -51,6 +51,8 @@ demo: setup ## Three real nodes, three participants, two kill -9: who holds the 
 
 bench: release ## Measure against etcd in the same run (installs h2load and etcd)
 	@.ci/setup bench
+	@.ci/build -c release --product gatebench
+	.build/release/gatebench
 	python3 Tests/Bench/bench.py --latchd .build/release/latchd --failover 15
 	python3 Tests/Bench/bench.py --latchd .build/release/latchd --many
 	python3 Tests/Bench/latency.py --latchd .build/release/latchd

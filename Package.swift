@@ -153,6 +153,13 @@ let package = Package(
         .executableTarget(
             name: "latchsim", dependencies: ["RaftSimulation"], path: "Tests/latchsim",
             swiftSettings: strict),
+        .executableTarget(
+            name: "gatebench",
+            dependencies: [
+                "LatchNode", "LatchMachine", "PeerTransport", "RaftCore", "RaftStorage", "Sockets",
+                nioCore, logging, product("NIOEmbedded", "swift-nio"),
+            ],
+            path: "Tests/Bench/gatebench", swiftSettings: strict),
         .target(
             name: "FaultyDisk",
             dependencies: ["RaftCore", "RaftStorage", "CSQLite"],

@@ -49,10 +49,13 @@ extension Connection {
     private func open(_ index: Int, _ streamID: Int32, _ session: HTTP2Session) {
         let method = shared.methods.methods[index]
         if strangerReport == nil, let refusal = method.refusal(to: caller),
-            refusal.code != .unauthenticated || !settings.admitsStrangers()
+            case let isAdmitted = refusal.code == .unauthenticated
+                ? settings.admitsStrangers() : false,
+            isAdmitted != true
         {
             guard settings.servesStrangers else {
-                return refuse(streamID, GRPCStatusFailure(refusal.code, refusal.message), session)
+                let code = isAdmitted == nil ? .unavailable : refusal.code
+                return refuse(streamID, GRPCStatusFailure(code, refusal.message), session)
             }
             let report = EdgeEvent.strangerServed(
                 method: method.path, reason: refusal.message, address: address)

@@ -47,7 +47,8 @@ package struct EdgeSettings: Sendable {
     /// Whether to serve strangers all the same, and to report them.
     package var servesStrangers = false
     /// Whether the service wants to judge callers without a certificate by itself.
-    package var admitsStrangers: @Sendable () -> Bool = { false }
+    /// Nil: that is not known yet, and they should try again.
+    package var admitsStrangers: @Sendable () -> Bool? = { false }
     /// The header field by which a request may name the server it wants. Nil: none.
     package var addressee: Addressee?
 

@@ -84,7 +84,8 @@ extension LatchCluster {
         }
         return LatchHistory(
             terms: response.terms.map(LatchTerm.init), isTruncated: response.truncated,
-            index: response.index, logTime: .milliseconds(response.logTimeMs))
+            index: response.index, logTime: .milliseconds(response.logTimeMs),
+            deletedBy: response.deletedBy.isEmpty ? nil : response.deletedBy)
     }
 
     /// Checks whether a fencing token is the current one of a latch.

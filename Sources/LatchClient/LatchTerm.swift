@@ -117,6 +117,9 @@ public struct LatchHistory: Sendable, Hashable {
     public let index: UInt64
     /// The cluster's log time at ``index``. The length of the open term counts up to here.
     public let logTime: Duration
+    /// The operator who last deleted a latch of this name. Nil if none is known: the servers keep
+    /// the newest 1,000 deletions, and none without certificates.
+    public internal(set) var deletedBy: String?
 
     /// Returns the length of a term, up to now if it is still open. It is in log time, because the
     /// wall clocks of two nodes may differ.
@@ -128,7 +131,7 @@ public struct LatchHistory: Sendable, Hashable {
     package func newest(_ count: Int) -> LatchHistory {
         LatchHistory(
             terms: Array(terms.suffix(count)), isTruncated: isTruncated || terms.count > count,
-            index: index, logTime: logTime)
+            index: index, logTime: logTime, deletedBy: deletedBy)
     }
 }
 

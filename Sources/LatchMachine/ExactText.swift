@@ -29,13 +29,19 @@ extension String {
     }
 
     /// Calls `body` with the UTF-8 bytes. Copies them only if the text is not stored in one piece.
+    @inline(__always)
     func withBytes<Result>(_ body: (UnsafeRawBufferPointer) -> Result) -> Result {
         utf8.withContiguousStorageIfAvailable { body(UnsafeRawBufferPointer($0)) }
-            ?? Array(utf8).withUnsafeBytes(body)
+            ?? copyBytes().withUnsafeBytes(body)
     }
+
+    /// Not inlined, because the common case would pay for its reference counts.
+    @inline(never)
+    private func copyBytes() -> [UInt8] { Array(utf8) }
 }
 
 /// Whether two regions hold the same bytes, compared eight at a time.
+@inline(__always)
 func equal(_ left: UnsafeRawBufferPointer, _ right: UnsafeRawBufferPointer) -> Bool {
     func areEqual(at offset: Int, _ size: (some FixedWidthInteger).Type) -> Bool {
         left.loadUnaligned(fromByteOffset: offset, as: size)

@@ -133,6 +133,7 @@ extension LatchMachine {
         guard let sessions = state.primitives[name]?.sessions else { return .missing }
         for id in sessions { _ = remove(id, &step) }
         _ = remove(name, &step)
+        if !step.caller.isEmpty { state.deletions.note(name, by: step.caller) }
         return .deleted
     }
 

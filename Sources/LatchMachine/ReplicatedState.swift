@@ -17,6 +17,7 @@ struct ReplicatedState: Sendable {
     /// The highest term of any forgotten latch. New latches count on from it, so that the terms of
     /// a forgotten name never go back.
     var highestForgottenTerm: UInt64 = 0
+    var deletions = DeletionLog()
     var access = AccessRules()
 
     /// The highest index in a snapshot. At a million entries a second, a log reaches it after four

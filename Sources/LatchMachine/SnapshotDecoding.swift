@@ -52,6 +52,7 @@ private struct SnapshotDecoder {
         }
         state.digest = RollingDigest(try reader.read(UInt64.self, "digest"))
         state.highestForgottenTerm = try reader.read(UInt64.self, "highest forgotten term")
+        state.deletions = try DeletionLog(from: &reader)
         state.access = try AccessRules(from: &reader)
         let names = try reader.readArray(
             "primitives", minimumBytesEach: 76, limit: limits.primitives

@@ -23,6 +23,7 @@ package struct SnapshotImage: Sendable {
         writer.write(state.time.graceMilliseconds)
         writer.write(state.digest.value)
         writer.write(state.highestForgottenTerm)
+        state.deletions.write(to: &writer)
         state.access.write(to: &writer)
         writer.write(UInt32(state.names.count))
         for name in state.names {

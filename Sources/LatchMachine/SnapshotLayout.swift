@@ -6,7 +6,7 @@
 enum SnapshotLayout {
     static let magic: [UInt8] = Array("LATCHSNP".utf8)
     /// It rises when the layout changes.
-    static let version: UInt16 = 5
+    static let version: UInt16 = 6
 }
 
 extension Rejection {

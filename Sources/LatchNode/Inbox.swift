@@ -2,13 +2,18 @@ import DequeModule
 import NIOCore
 import RaftCore
 import RaftStorage
-import Sockets
+package import Sockets
 import Synchronization
 
 /// One request with its caller.
-struct Submission: Sendable {
+package struct Submission: Sendable {
     let request: NodeRequest
     let caller: Caller
+
+    package init(request: NodeRequest, caller: Caller) {
+        self.request = request
+        self.caller = caller
+    }
 }
 
 /// Messages from other threads to the node: requests of clients, and completions of the disk and of

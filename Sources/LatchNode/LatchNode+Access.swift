@@ -6,58 +6,13 @@ import RaftCore
 package import Sockets
 import Synchronization
 
-/// The condition for a request.
-private enum Need {
-    /// Nothing: the request lets something go, or asks for what every caller may know.
-    case nothing
-    case right(Right, PrimitiveName)
-    case rights(Right, [PrimitiveName])
-    /// Nothing for the owner of the session. A session from before the certificates has no owner,
-    /// and needs the right to hold the latch.
-    case ownerOfSession(SessionID, PrimitiveName)
-    case admin
-}
-
-extension NodeRequest {
-    fileprivate var need: Need {
-        switch self {
-        case .command(let command, _), .join(let command, _, _), .subscribe(let command, _):
-            command.need
-        case .renew(let renewal, _): .right(.hold, renewal.primitive)
-        case .read(let query, _): query.need
-        case .observe(let name, _, _), .localView(let name, _): .right(.observe, name)
-        case .changeMembers, .localCopy: .admin
-        case .status, .unsubscribe, .stopObserving: .nothing
-        }
-    }
-}
-
-extension ReadQuery {
-    fileprivate var need: Need {
-        switch self {
-        case .get(let name, _, _): .right(.hold, name)
-        case .view(let name): .right(.observe, name)
-        // The answer has only what the caller may see.
-        case .list, .primitives, .access: .nothing
-        }
-    }
-}
-
-extension Command {
-    fileprivate var need: Need {
-        switch self {
-        case .openSession(let name, _): .right(.hold, name)
-        // Its owner may always let go.
-        case .closeSession(let name, let session), .sequenced(let name, let session, _, .leave):
-            .ownerOfSession(session, name)
-        case .sequenced(let name, _, _, _): .right(.hold, name)
-        case .delete(let names, _): .rights(.operate, names)
-        case .handOverByOperator(let name, _, _), .evict(let name, _, _, _): .right(.operate, name)
-        case .changeRules: .admin
-        // Only nodes make these.
-        case .renew, .leaderElected, .restore, .closeGap, .expire, .by: .admin
-        }
-    }
+/// The decision of the gate about a request.
+package enum Verdict {
+    case pass
+    /// The command passes with the name of its caller. The machine keeps the name, or compares it
+    /// with the owner of the session.
+    case sign
+    indirect case refuse(Denial)
 }
 
 extension LatchMachine.Ownership {
@@ -115,15 +70,17 @@ struct AccessGate {
     private var lastNumber: UInt64 = 0
     /// Nil before the first look at the rules.
     var revision: UInt64?
-    /// The rules of the last caller. Requests of one connection come together.
-    var last: AccessRules.Selection?
-    /// The refusals that were reported since the last change of the rules.
-    private var reported: Set<Denial> = []
-    private static let mostReports = 1_000
+    /// The refusals that are in the log, by caller. So one caller cannot hide the others.
+    private var reported: [String: Set<Denial>] = [:]
+    private var reportedUntil = Instant(milliseconds: 0)
 
-    /// Whether this refusal was not reported yet.
-    mutating func isNews(_ denial: Denial) -> Bool {
-        reported.count < Self.mostReports && reported.insert(denial).inserted
+    /// Whether this refusal belongs in the log: once in ten minutes, and 100 for each caller.
+    mutating func isNews(_ denial: Denial, at now: Instant) -> Bool {
+        if now >= reportedUntil {
+            (reported, reportedUntil) = ([:], now.advanced(byMilliseconds: 600_000))
+        }
+        return reported[denial.caller, default: []].count < 100
+            && reported[denial.caller, default: []].insert(denial).inserted
     }
 
     var earlyCount: Int { early.count }
@@ -181,7 +138,7 @@ struct AccessGate {
     mutating func dismiss(
         by rules: AccessRules
     ) -> [(sink: any ObserverSink, denial: Denial)] {
-        reported = []
+        reported = [:]
         let gone = guests.values.filter { !rules.allows($0.caller, .observe, on: $0.name) }
         for guest in gone { forget(guest.sink) }
         return gone.sorted { $0.number < $1.number }.map { guest in
@@ -193,98 +150,116 @@ struct AccessGate {
 // The gate: every request of a caller passes it once.
 extension LatchNode {
     /// The rules that this node has applied, for any thread.
-    package var access: AccessRules { publishedAccess.withLock { $0 } }
+    package var access: AccessRules { publishedAccess.withLock { $0.rules } }
 
-    /// Whether a rule names callers without a certificate.
-    package var admitsStrangers: Bool { access.admitsStrangers }
+    /// Whether a rule names callers without a certificate. Nil while the rules may be old.
+    package var admitsStrangers: Bool? {
+        publishedAccess.withLock { $0.rules.admitsStrangers ? true : $0.areKnown ? false : nil }
+    }
 
     /// Whether this node has once applied everything that was committed.
     private var knowsRules: Bool { committed.freshness.moment != nil }
 
-    /// Whether a request must wait because this node may still have old rules. Old rules can grant
-    /// a right that was withdrawn. The node has the current rules once it has applied everything
-    /// that was committed before.
-    func mustWaitForRules(_ submission: Submission, at now: Instant) -> Bool {
+    /// Whether a request must wait while this node may still have old rules. Old rules can grant a
+    /// right that was withdrawn. The node has the current rules once it has applied everything that
+    /// was committed before.
+    func needsCurrentRules(_ submission: Submission) -> Bool {
         guard submission.caller.name != nil else { return false }
         switch submission.request {
         // The state that these show is as old as the rules that judge them. The others let go.
         case .status, .localView, .localCopy, .unsubscribe, .stopObserving: return false
         // A node that is busy must not end sessions.
         case .renew: return false
-        case .command, .join, .subscribe, .read, .observe, .changeMembers:
-            return gate.earlyCount > 0 || !isCurrent(at: now)
+        case .command, .join, .subscribe, .read, .observe, .changeMembers: return true
         }
     }
 
-    /// Returns what the caller may not do, or nil if it may. Counts and reports refusals.
-    func denial(of request: NodeRequest, by caller: Caller) -> Denial? {
-        guard let who = caller.name else { return nil }
-        // A keep-alive may pass before the rules are known. The next one does not, and the session
-        // then ends after its TTL.
-        if case .renew = request, !knowsRules { return nil }
-        let rules = rules(of: who)
-        func may(_ right: Right, _ name: PrimitiveName?) -> Bool {
-            machine.allows(rules, right, on: name)
+    /// Decides whether the caller may make this request. No `switch` here has a default, so a new
+    /// call does not compile until it says what it needs.
+    package func judge(_ submission: Submission) -> Verdict {
+        guard let who = submission.caller.name else { return .pass }
+        switch submission.request {
+        case .command(let command, _), .join(let command, _, _), .subscribe(let command, _):
+            return judge(command, of: who)
+        case .renew(let renewal, _):
+            // A keep-alive may pass before the rules are known. The next one does not, and the
+            // session then ends after its TTL.
+            return rules.allows(who, .hold, on: renewal.primitive) || !knowsRules
+                ? .pass : deny(who, .hold, renewal.primitive) ?? .pass
+        case .read(.get(let name, _, _), _): return refusal(who, .hold, name) ?? .pass
+        case .read(.view(let name), _), .read(.history(let name), _), .observe(let name, _, _),
+            .localView(let name, _):
+            return refusal(who, .observe, name) ?? .pass
+        // The answer has only what the caller may see.
+        case .read(.list, _), .read(.primitives, _), .read(.access, _): return .pass
+        case .changeMembers, .localCopy: return refusal(who, .admin, nil) ?? .pass
+        case .status, .unsubscribe, .stopObserving: return .pass
         }
-        let denial: Denial
-        switch request.need {
-        case .nothing: return nil
-        case .ownerOfSession(let session, let name):
-            guard machine.isOwnerless(session), !may(.hold, name) else { return nil }
-            denial = Denial(caller: who, right: .hold, latch: name)
-        case .right(let right, let name):
-            if may(right, name) { return noteOperator(who, right, request) }
-            denial = Denial(caller: who, right: right, latch: name)
-        case .rights(let right, let names):
-            guard let name = names.first(where: { !may(right, $0) }) else {
-                return noteOperator(who, right, request)
-            }
-            denial = Denial(caller: who, right: right, latch: name)
-        case .admin:
-            if may(.admin, nil) { return nil }
-            denial = Denial(caller: who, right: .admin, latch: nil)
+    }
+
+    private func judge(_ command: Command, of who: String) -> Verdict {
+        switch command {
+        case .openSession(let name, _): refusal(who, .hold, name) ?? .sign
+        // An owner may always let go. A session from before the certificates has no owner.
+        case .closeSession(let name, let session), .sequenced(let name, let session, _, .leave):
+            rules.allows(who, .hold, on: name) || !machine.isOwnerless(session)
+                ? use(session, by: who) : deny(who, .hold, name) ?? .pass
+        case .sequenced(let name, let session, _, _):
+            refusal(who, .hold, name) ?? use(session, by: who)
+        case .delete(let names, _): operate(command, on: names, by: who)
+        case .handOverByOperator(let name, _, _), .evict(let name, _, _, _):
+            operate(command, on: [name], by: who)
+        case .changeRules: refusal(who, .admin, nil) ?? .sign
+        // Only nodes make these.
+        case .renew, .leaderElected, .restore, .closeGap, .expire, .by:
+            refusal(who, .admin, nil) ?? .pass
         }
+    }
+
+    private func use(_ session: SessionID, by who: String) -> Verdict {
+        ownership(of: session, for: who).isSettled ? .pass : .sign
+    }
+
+    /// Asks the machine through a pointer. Swift would otherwise copy it for each question.
+    func ownership(of session: SessionID, for who: String?) -> LatchMachine.Ownership {
+        withUnsafePointer(to: &machine) { $0.pointee.ownership(of: session, for: who) }
+    }
+
+    /// Judges and logs what an operator does to the latches of others.
+    private func operate(_ command: Command, on names: [PrimitiveName], by who: String) -> Verdict {
+        for name in names { if let refusal = refusal(who, .operate, name) { return refusal } }
+        logger.notice("operator", metadata: ["caller": "\(who)", "command": "\(command)"])
+        return .sign
+    }
+
+    /// Returns nil if the caller has the right, or if a trial serves it all the same.
+    private func refusal(_ who: String, _ right: Right, _ name: PrimitiveName?) -> Verdict? {
+        rules.allows(who, right, on: name) ? nil : deny(who, right, name)
+    }
+
+    @inline(never)
+    private func deny(_ who: String, _ right: Right, _ name: PrimitiveName?) -> Verdict? {
+        let denial = Denial(caller: who, right: right, latch: name)
+        return report(denial) ? nil : .refuse(denial)
+    }
+
+    /// Counts and logs a missing right. Returns whether a trial serves the caller all the same.
+    /// Call it on `loop`.
+    @discardableResult
+    package func report(_ denial: Denial) -> Bool {
         let isServed = settings.servesStrangers && denial.right != .admin
         meters.refusals[Int(denial.right.rawValue) - 1] &+= 1
-        if gate.isNews(denial) {
+        if gate.isNews(denial, at: now) {
             logger.warning(
                 isServed
                     ? "served without a right, because the configuration says insecure: true"
                     : "refused for lack of a right",
                 metadata: [
-                    "caller": "\(who)", "right": "\(denial.right)",
+                    "caller": "\(denial.caller)", "right": "\(denial.right)",
                     "latch": "\(denial.latch.map(String.init(describing:)) ?? "all")",
                 ])
         }
-        return isServed ? nil : denial
-    }
-
-    private func rules(of who: String) -> AccessRules.Selection {
-        if let last = gate.last, last.identity == who, machine.isCurrent(last) { return last }
-        let rules = machine.access.selection(for: who)
-        gate.last = rules
-        return rules
-    }
-
-    /// Logs what operators do to the latches of others.
-    private func noteOperator(_ who: String, _ right: Right, _ request: NodeRequest) -> Denial? {
-        if right == .operate, case .command(let command, _) = request {
-            logger.notice("operator", metadata: ["caller": "\(who)", "command": "\(command)"])
-        }
-        return nil
-    }
-
-    /// Adds the caller's name to a command that needs it.
-    func signed(_ command: Command, by caller: Caller) -> Command {
-        guard let who = caller.name else { return command }
-        switch command {
-        case .openSession, .delete, .handOverByOperator, .evict, .changeRules:
-            return .by(who, command)
-        case .closeSession(_, let session), .sequenced(_, let session, _, _):
-            return machine.ownership(of: session, for: who).isSettled
-                ? command : .by(who, command)
-        case .renew, .leaderElected, .restore, .closeGap, .expire, .by: return command
-        }
+        return isServed
     }
 
     /// The latches that a list for this caller may have. Nil: all.
@@ -306,7 +281,8 @@ extension LatchNode {
     /// Notices new rules: shows them to other threads, and judges the open observations again.
     func followRules() {
         guard machine.access.revision != gate.revision else { return }
-        publishedAccess.withLock { $0 = machine.access }
+        publishedAccess.withLock { $0 = (machine.access, knowsRules) }
+        rules = machine.access.table
         guard knowsRules else { return }
         gate.revision = machine.access.revision
         if let change = machine.access.changes.last {
@@ -321,7 +297,8 @@ extension LatchNode {
                 ])
         }
         let gone = gate.dismiss(by: machine.access)
-        for (sink, denial) in gone where !settings.servesStrangers {
+        for (sink, denial) in gone {
+            if report(denial) { continue }
             if let name = denial.latch { observers.remove(sink, from: name) }
             outbox.end(sink, because: .denied(denial))
         }

@@ -9,7 +9,8 @@ extension LatchNode {
     // MARK: Accepting
 
     func accept(_ submissions: some Sequence<Submission>, at now: Instant) {
-        if gate.earlyCount > 0, isCurrent(at: now) {
+        let isCurrent = isCurrent(at: now)
+        if gate.earlyCount > 0, isCurrent {
             for early in gate.takeEarly(limit: Self.callsPerTurn) {
                 accept(early.submission, at: now, early.deadline)
             }
@@ -17,7 +18,7 @@ extension LatchNode {
         }
         let deadline = now.advanced(byMilliseconds: settings.requestTimeoutMilliseconds)
         for submission in submissions {
-            if !mustWaitForRules(submission, at: now) {
+            if isCurrent && gate.earlyCount == 0 || !needsCurrentRules(submission) {
                 accept(submission, at: now, deadline)
             } else if gate.earlyCount < tuning.maximumPendingCalls {
                 gate.delay(submission, until: deadline)
@@ -34,21 +35,25 @@ extension LatchNode {
             // A node that is stopping takes no more calls.
             return outbox.complete(sink, with: .failed(.shuttingDown))
         }
-        if let denial = denial(of: request, by: caller) { return refuse(request, .denied(denial)) }
+        let verdict = judge(submission)
+        if case .refuse(let denial) = verdict { return refuse(request, .denied(denial)) }
+        func signed(_ command: Command) -> Command {
+            if case .sign = verdict, let who = caller.name { .by(who, command) } else { command }
+        }
         switch request {
         case .command(let command, let sink):
-            accept(signed(command, by: caller), .reply(sink), deadline)
+            accept(signed(command), .reply(sink), deadline)
         case .join(let command, let name, let sink):
-            accept(signed(command, by: caller), .participant(sink, of: name), deadline)
+            accept(signed(command), .participant(sink, of: name), deadline)
         case .subscribe(let command, let sink):
             if subscribers.count >= tuning.maximumSubscribers {
                 let text = "this node serves \(subscribers.count) streams"
                 outbox.complete(sink, with: .failed(.overloaded(text)))
             } else {
-                accept(signed(command, by: caller), .subscriber(sink), deadline)
+                accept(signed(command), .subscriber(sink), deadline)
             }
         case .renew(let renewal, let sink):
-            let ownership = machine.ownership(of: renewal.session, for: caller.name)
+            let ownership = ownership(of: renewal.session, for: caller.name)
             if let who = caller.name, !ownership.isSettled {
                 let batch: RenewalBuffer.Batch = ([renewal], [[sink]])
                 return accept(.by(who, .renew([renewal])), .renewals(batch), deadline)

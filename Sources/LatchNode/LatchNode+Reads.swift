@@ -45,6 +45,8 @@ extension LatchNode {
             }
         case .view(let primitive):
             return .view(machine.view(primitive), index: machine.lastApplied)
+        case .history(let primitive):
+            return .history(machine.view(primitive), deletedBy: machine.deleter(of: primitive))
         case .list(let namespace, let prefix, let after, let limit):
             let rows = machine.latches(
                 namespace: namespace, prefix: prefix, after: after, limit: limit,

@@ -21,7 +21,7 @@ package final class LatchNode: @unchecked Sendable {
     package let runInBackground: BackgroundRunner
     let inbox: Inbox
     let publication: StatusPublication
-    let publishedAccess: Mutex<AccessRules>
+    let publishedAccess: Mutex<(rules: AccessRules, areKnown: Bool)>
 
     // Everything below is used on `loop` only.
     package internal(set) var raft: Raft
@@ -38,6 +38,8 @@ package final class LatchNode: @unchecked Sendable {
     var subscribers = Subscribers()
     var observers = Observers()
     var gate = AccessGate()
+    /// The rules of `machine`. Swift would copy the whole machine for each look at them there.
+    var rules: RuleTable
     var committed: CommittedLog
     var duties: LeaderDuties
     var digests: DigestLedger
@@ -96,7 +98,8 @@ package final class LatchNode: @unchecked Sendable {
         } else {
             machine = LatchMachine(limits: settings.limits)
         }
-        publishedAccess = Mutex(machine.access)
+        publishedAccess = Mutex((machine.access, false))
+        rules = machine.access.table
         // The clock is read after the snapshot is decoded. Otherwise the election timeout would be
         // over at the start, on all nodes at once, and they would split their votes.
         let now = Instant(loop.now)

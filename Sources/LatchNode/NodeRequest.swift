@@ -116,6 +116,8 @@ package enum ReadQuery: Sendable {
     case get(PrimitiveName, SessionID, requestID: UInt64)
     /// One latch with its ledger, without a session.
     case view(PrimitiveName)
+    /// The same, and the operator who last deleted a latch of this name.
+    case history(PrimitiveName)
     /// Latches in order of (namespace, name), after `after`.
     case list(namespace: String?, prefix: String, after: PrimitiveName?, limit: Int)
     /// The names of all latches, or of those in one namespace.
@@ -138,6 +140,7 @@ package enum NodeResult: Sendable {
     /// The latch with its ledger, at `index`; nil if it does not exist. Also the answer to a
     /// command whose caller wants to see the latch.
     case view(LatchView?, index: UInt64)
+    case history(LatchView?, deletedBy: String?)
     case latches([ListedLatch], index: UInt64)
     case primitives([PrimitiveName])
     case access(AccessRules, index: UInt64)

@@ -128,7 +128,8 @@ extension LatchService {
             switch result {
             case .answer(.closed, _), .answer(.deleted, _):
                 .init(header: .init(session: session))
-            case .answer, .renewed, .latch, .unknownSession, .view, .latches, .primitives, .access,
+            case .answer, .renewed, .latch, .unknownSession, .view, .history, .latches, .primitives,
+                .access,
                 .failed:
                 nil
             }

@@ -86,6 +86,12 @@ struct Subject {
         )
     }
 
+    func deleted(by author: String) -> Failure {
+        Failure(
+            .noSuchLatch,
+            "there is no latch \(latch): an earlier latch of this name was deleted by \(author)")
+    }
+
     var unknownSession: Failure {
         Failure(
             .unknownSession,
@@ -143,7 +149,7 @@ struct Subject {
         case .failed(let failure): Failure(failure)
         case .unknownSession, .renewed(false, _, _): unknownSession
         case .answer(.refused(let rejection), _): failure(rejection)
-        case .answer, .renewed, .latch, .view, .latches, .primitives, .access:
+        case .answer, .renewed, .latch, .view, .history, .latches, .primitives, .access:
             Failure(.outcomeUnknown, "the cluster gave an answer that does not fit this call")
         }
     }

@@ -34,26 +34,28 @@ struct Routes: Sendable {
     /// Returns the answer to a caller that may not see this page, or nil if it may. Health checks
     /// are for everybody.
     func refusal(of request: PageRequest, by caller: Caller) -> PageAnswer? {
-        switch caller {
-        case .unchecked: return nil
-        case .known(let identity):
-            guard case .client(let name) = identity.role, !settings.servesStrangers,
-                !["/livez", "/readyz", "/metrics"].contains(request.path),
+        guard var name = caller.name, !["/livez", "/readyz"].contains(request.path) else {
+            return nil
+        }
+        let text: String
+        if case .known(let identity) = caller {
+            guard case .client = identity.role, request.path != "/metrics",
                 !node.access.allows(name, .observe, on: nil)
             else { return nil }
-            return plain(
-                .forbidden,
+            text =
                 "\(name) may not observe all latches. An administrator can change that:\n"
-                    + "  latchctl access allow \(name) observe '*' --namespace '*'\n")
-        case .plaintext, .nobody:
-            guard !settings.servesStrangers, !["/livez", "/readyz"].contains(request.path) else {
-                return nil
-            }
-            return plain(
-                .forbidden,
+                + "  latchctl access allow \(name) observe '*' --namespace '*'\n"
+        } else {
+            // No rule opens the site to strangers, so the log must not suggest one for them.
+            name = "a reader of the status site without a certificate"
+            text =
                 "this page is for clients of the cluster: use https and a certificate "
-                    + "(latchctl cert client NAME makes one)\n")
+                + "(latchctl cert client NAME makes one)\n"
         }
+        guard settings.servesStrangers else { return plain(.forbidden, text) }
+        let denial = Denial(caller: name, right: .observe, latch: nil)
+        node.loop.execute { [node] in node.report(denial) }
+        return nil
     }
 
     // MARK: Health and metrics

@@ -61,6 +61,40 @@ extension FailoverTests {
             }
         }
 
+        @Test(
+            "several teams: rules from a file, a deletion with its author, and what a drop leaves")
+        func teams() async throws {
+            try await SecureCluster.with { cluster in
+                try await cluster.start(with: ["payments", "oncall"])
+                let file = FileManager.default.temporaryDirectory.appendingPathComponent(
+                    "\(UUID()).txt")
+                defer { try? FileManager.default.removeItem(at: file) }
+                try [
+                    "# saved on Windows", "payments hold default payments/*",
+                    "payments hold staging *",
+                    "* observe default *", "oncall operate * *", "anonymous hold default open",
+                ].joined(separator: "\r\n").write(to: file, atomically: true, encoding: .utf8)
+                #expect(try await cluster.access("apply", file.path).hasPrefix("5 rules. In force"))
+                #expect(try await cluster.latchctl(["run", "open", "--", "true"]).code == 0)
+                let reserved = try await cluster.latchctl(["cert", "client", "anonymous"])
+                #expect(
+                    reserved.code != 0 && reserved.text.contains("reserved"), "\(reserved.text)")
+
+                let (job, why) = (["run", "payments/job", "--", "true"], ["why", "payments/job"])
+                #expect(try await cluster.latchctl(job, as: "payments").code == 0)
+                _ = try await cluster.latchctl(["delete", "payments/job", "--yes"], as: "oncall")
+                let gone = try await cluster.latchctl(why, as: "payments")
+                #expect(gone.code == 4 && gone.text.contains("deleted by oncall"), "\(gone.text)")
+
+                let dropped = try await cluster.access("drop", "payments", "--namespace", "staging")
+                #expect(
+                    dropped.contains("still counts for payments: * may observe *"), "\(dropped)")
+                #expect(try await cluster.latchctl(job, as: "payments").code == 0)
+                let back = try await cluster.latchctl(why, as: "payments")
+                #expect(back.code == 0 && back.text.contains("deleted by oncall"), "\(back.text)")
+            }
+        }
+
         @Test("a withdrawn right ends within the TTL, and one that is mended earlier costs nothing")
         func withdrawal() async throws {
             try await SecureCluster.with { cluster in

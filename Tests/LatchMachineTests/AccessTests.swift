@@ -147,11 +147,7 @@ struct AccessTests {
         var machine = LatchMachine()
         var outcomes: [Outcome] = []
         func apply(_ command: Command, by caller: String) -> Answer? {
-            outcomes = []
-            let record = LogRecord(
-                origin: 1, number: machine.lastApplied, logTimeMilliseconds: 0,
-                command: .by(caller, command))
-            machine.apply(record, at: machine.lastApplied + 1, raftTerm: 1, into: &outcomes)
+            outcomes = machine.apply(command, by: caller)
             guard case .answer(let answer)? = outcomes.last else { return nil }
             return answer
         }
@@ -182,5 +178,48 @@ struct AccessTests {
         #expect(apply(.renew([renewal]), by: "payments") == .renewed([true]))
         _ = apply(.evict(demo, participant: "p", session: 0, fencingToken: 0), by: "oncall")
         #expect(machine.view(demo)?.ledger.last?.endedBy == "oncall")
+    }
+
+    @Test("identities that share a bucket of the table keep their own rights")
+    func buckets() throws {
+        let rules = try rules((0..<1_000).map { line("team-\($0)", .hold, "\($0)") })
+        for latch in [0, 17, 999] {
+            let allowed = (0..<5_000).filter {
+                rules.allows("team-\($0)", .hold, on: name("\(latch)"))
+            }
+            #expect(allowed == [latch])
+        }
+    }
+
+    @Test("an administrator who was dropped cannot come back with a call that is on its way")
+    func droppedAdministrator() {
+        var machine = LatchMachine()
+        let alice = [line("alice", .admin, "*", in: "*")]
+        machine.apply(.changeRules(of: 0, adding: alice, removing: []), by: "admin")
+        machine.apply(.changeRules(of: 1, adding: [], removing: alice), by: "alice")
+        machine.apply(.changeRules(of: 2, adding: alice, removing: []), by: "alice")
+        #expect(machine.access.revision == 2 && machine.access.rules.isEmpty)
+    }
+
+    @Test("snapshots keep the authors of the newest 1,000 deletions")
+    func deletions() throws {
+        var machine = LatchMachine()
+        let names = (0...1_000).map { name("job-\($0)") }
+        for name in names { machine.apply(.openSession(name, timeoutMilliseconds: 1_000), by: "a") }
+        machine.apply(.delete(names + [name("missing")]), by: "oncall")
+        machine = try LatchMachine(snapshot: machine.encodeSnapshot())
+        let asked = [names[0], names[1], names[1_000], name("missing")]
+        #expect(asked.map(machine.deleter) == [nil, "oncall", "oncall", nil])
+    }
+}
+
+extension LatchMachine {
+    @discardableResult
+    fileprivate mutating func apply(_ command: Command, by caller: String) -> [Outcome] {
+        var outcomes: [Outcome] = []
+        let record = LogRecord(
+            origin: 1, number: lastApplied, logTimeMilliseconds: 0, command: .by(caller, command))
+        apply(record, at: lastApplied + 1, raftTerm: 1, into: &outcomes)
+        return outcomes
     }
 }

@@ -205,6 +205,6 @@ struct SnapshotTests {
     func goldenDigest() {
         let machine = Self.busyReplica().machine
         #expect(machine.digest == 4_030_844_877_278_640_761)
-        #expect(machine.fullDigest() == 16_620_251_993_249_034_514)
+        #expect(machine.fullDigest() == 17_160_769_684_741_937_373)
     }
 }

@@ -191,6 +191,7 @@ struct AccessTests {
         }
         stage.loop.advanceTime(by: .milliseconds(100))
         #expect(sinks.allSatisfy { $0.isWaiting })
+        #expect(stage.node.admitsStrangers == nil)
         _ = stage.links.takeSent()
         // While this node was down, payments has lost its right, and billing has got one.
         let change = LogRecord(
@@ -203,6 +204,7 @@ struct AccessTests {
             [Entry(index: LogIndex(2), term: Term(1), payload: change.encoded())], committed: 2)
         stage.loop.advanceTime(by: .milliseconds(1))
         #expect(isDenied(sinks[0].result, .hold))
+        #expect(stage.node.admitsStrangers == false)
         let sent = stage.links.takeSent().flatMap { frame -> [Command] in
             guard case .proposals(let forwarded) = frame else { return [] }
             return forwarded.proposals.compactMap { try? Command(decoding: $0.command) }
@@ -260,5 +262,31 @@ struct AccessTests {
         #expect(trial.node.meters.refusals == [0, 1, 0, 0])
         let rules = Command.changeRules(of: 0, adding: [], removing: [])
         #expect(isDenied(trial.call(as: billing) { .command(rules, $0) }, .admin))
+    }
+
+    @Test("a trial reports an observer that loses its right, and lets it stay")
+    func observerInTrial() throws {
+        let stage = try stage([("billing", .observe, "*")], isTrial: true)
+        let watcher = Guest(stage.loop)
+        stage.node.submit(.observe(.demo, minimumIndex: 0, watcher), from: billing)
+        stage.wait { watcher.isShown }
+        change(stage, removing: [("billing", .observe, "*")])
+        #expect(stage.node.meters.refusals == [1, 0, 0, 0] && watcher.failure == nil)
+    }
+
+    @Test("a flood of refusals hides no other caller in the log, and its own only for a while")
+    func reports() {
+        var gate = AccessGate()
+        func isNews(_ caller: String, _ latch: Int, minute: UInt64 = 0) -> Bool {
+            let name = PrimitiveName(namespace: "", name: "\(latch)")
+            return gate.isNews(
+                Denial(caller: caller, right: .hold, latch: name),
+                at: Instant(milliseconds: minute * 60_000))
+        }
+        #expect((0..<2_000).count { isNews("noisy", $0) } == 100)
+        #expect(
+            [isNews("quiet", 0), isNews("quiet", 0), isNews("noisy", 0, minute: 10)] == [
+                true, false, true,
+            ])
     }
 }

@@ -139,7 +139,8 @@ extension SimulatedClient {
             simulation.note(failure)
             streams[id]?.retryAt = simulation.now + simulation.generator.draw(from: 0...20)
             if isStock { lose(id) }
-        case .answer, .renewed, .latch, .unknownSession, .latches, .primitives, .access, .view:
+        case .answer, .renewed, .latch, .unknownSession, .history, .latches, .primitives, .access,
+            .view:
             break
         }
     }

@@ -252,7 +252,7 @@ final class SimulatedClient {
         case .command(let command, _): kind = .command(command)
         case .renew(let renewal): kind = .renewal(renewal)
         case .read(.get(let name, let session, _)): kind = .get(name, session)
-        case .read(.view(let name)): kind = .get(name, nil)
+        case .read(.view(let name)), .read(.history(let name)): kind = .get(name, nil)
         case .localView(let name): kind = .get(name, nil)
         case .read(.list), .read(.primitives), .read(.access): kind = .get(name, nil)
         }
@@ -360,7 +360,7 @@ final class SimulatedClient {
                 1_000 + number, .get(view.name, nil), at: attempt.sentAt)
             simulation.noteRead(result, read)
             take(.latched(view.state, index: index), of: open, attempt)
-        case .latch, .unknownSession, .latches, .primitives, .access, .view:
+        case .latch, .unknownSession, .history, .latches, .primitives, .access, .view:
             simulation.noteRead(result, attempt.operation)
             if case .unknownSession = result { forgetSession() }
         case .failed:

@@ -76,7 +76,7 @@ extension Simulation {
             history.end(operation, .unknownSession, index: nil, at: now)
         case .view(let view, let index):
             history.end(operation, .state(view?.state), index: index, at: now)
-        case .answer, .renewed, .latches, .primitives, .access, .failed:
+        case .answer, .renewed, .history, .latches, .primitives, .access, .failed:
             break
         }
     }

@@ -894,6 +894,10 @@ package nonisolated struct Latchd_V1_HistoryResponse: Sendable {
   /// a second old while the latch has a holder.
   package var logTimeMs: UInt64 = 0
 
+  /// The operator who last deleted a latch of this name. Empty if none is known: the servers keep the newest 1,000
+  /// deletions, and none without certificates.
+  package var deletedBy: String = String()
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -2107,7 +2111,7 @@ nonisolated extension Latchd_V1_HistoryRequest: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Latchd_V1_HistoryResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".HistoryResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}terms\0\u{1}truncated\0\u{1}index\0\u{3}log_time_ms\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}terms\0\u{1}truncated\0\u{1}index\0\u{3}log_time_ms\0\u{3}deleted_by\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2119,6 +2123,7 @@ nonisolated extension Latchd_V1_HistoryResponse: SwiftProtobuf.Message, SwiftPro
       case 2: try { try decoder.decodeSingularBoolField(value: &self.truncated) }()
       case 3: try { try decoder.decodeSingularUInt64Field(value: &self.index) }()
       case 4: try { try decoder.decodeSingularUInt64Field(value: &self.logTimeMs) }()
+      case 5: try { try decoder.decodeSingularStringField(value: &self.deletedBy) }()
       default: break
       }
     }
@@ -2137,6 +2142,9 @@ nonisolated extension Latchd_V1_HistoryResponse: SwiftProtobuf.Message, SwiftPro
     if self.logTimeMs != 0 {
       try visitor.visitSingularUInt64Field(value: self.logTimeMs, fieldNumber: 4)
     }
+    if !self.deletedBy.isEmpty {
+      try visitor.visitSingularStringField(value: self.deletedBy, fieldNumber: 5)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2145,6 +2153,7 @@ nonisolated extension Latchd_V1_HistoryResponse: SwiftProtobuf.Message, SwiftPro
     if lhs.truncated != rhs.truncated {return false}
     if lhs.index != rhs.index {return false}
     if lhs.logTimeMs != rhs.logTimeMs {return false}
+    if lhs.deletedBy != rhs.deletedBy {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

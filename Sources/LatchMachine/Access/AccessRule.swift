@@ -87,27 +87,21 @@ package struct AccessRule: Hashable, Comparable, Sendable {
     var coversEverything: Bool { namespace.utf8.count == 1 && namespace.utf8.first == Self.star }
 
     /// Whether the rule is for all latches that begin alike.
-    var isBegin: Bool { latch.utf8.last == Self.star }
+    var isPrefix: Bool { latch.utf8.last == Self.star }
 
-    /// - Parameter name: Nil stands for the whole cluster.
-    func covers(_ name: PrimitiveName?) -> Bool {
+    /// Whether the rule is for this latch. Lists ask this; the gate asks ``RuleTable``.
+    func covers(_ name: PrimitiveName) -> Bool {
         if coversEverything { return true }
-        guard let name else { return false }
         guard namespace.hasSameBytes(as: name.namespace) else { return false }
-        return latch.withBytes { pattern in
-            name.name.withBytes { text in
-                guard pattern.last == Self.star else { return equal(pattern, text) }
-                let begin = UnsafeRawBufferPointer(rebasing: pattern.dropLast())
-                return equal(begin, UnsafeRawBufferPointer(rebasing: text.prefix(begin.count)))
-            }
-        }
+        return isPrefix
+            ? name.name.utf8.starts(with: latch.utf8.dropLast()) : latch.hasSameBytes(as: name.name)
     }
 
     /// The first name that the rule can cover, in the order of names.
     var firstName: PrimitiveName {
         if coversEverything { return PrimitiveName(namespace: "", name: "") }
         let begin = String(decoding: latch.utf8.dropLast(), as: UTF8.self)
-        return PrimitiveName(namespace: namespace, name: isBegin ? begin : latch)
+        return PrimitiveName(namespace: namespace, name: isPrefix ? begin : latch)
     }
 
     var byteCount: Int { identity.utf8.count + namespace.utf8.count + latch.utf8.count + 13 }

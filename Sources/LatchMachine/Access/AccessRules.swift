@@ -10,8 +10,8 @@ package struct AccessRules: Sendable {
     package private(set) var rules: [AccessRule] = []
     /// The newest changes, oldest first.
     package private(set) var changes: [AccessChange] = []
-    /// The place of each identity's rules. It follows from the rules, and is never iterated over.
-    private var places: [ExactText: Range<Int>] = [:]
+    /// The same rules, in the form that answers questions.
+    package private(set) var table = RuleTable.empty
 
     private static let mostRules = 1_000
     private static let mostBytes = 256 << 10
@@ -20,51 +20,19 @@ package struct AccessRules: Sendable {
 
     init() {}
 
-    /// The rules that count for one identity. It belongs to one revision, and saves the search for
-    /// the next questions.
-    package struct Selection: Sendable {
-        package let identity: String
-        package let revision: UInt64
-        fileprivate let isAdministrator: Bool
-        fileprivate let own: Range<Int>
-        fileprivate let everybody: Range<Int>
-    }
-
-    package func selection(for identity: String) -> Selection {
-        let isCertified = !identity.hasSameBytes(as: AccessRule.anonymous)
-        return Selection(
-            identity: identity, revision: revision,
-            isAdministrator: identity.hasSameBytes(as: AccessRule.administrator),
-            own: places[ExactText(identity)] ?? 0..<0,
-            everybody: isCertified ? places[ExactText(AccessRule.everybody)] ?? 0..<0 : 0..<0)
-    }
-
     /// Whether an identity has this right to a latch. Nil stands for the whole cluster.
     package func allows(_ identity: String, _ right: Right, on name: PrimitiveName?) -> Bool {
-        allows(selection(for: identity), right, on: name)
-    }
-
-    package func allows(_ who: Selection, _ right: Right, on name: PrimitiveName?) -> Bool {
-        precondition(who.revision == revision, "a selection belongs to one revision")
-        if who.isAdministrator { return true }
-        // Through a pointer, a look at a rule does not count references to its texts. That takes
-        // three times as long as the look.
-        return rules.withUnsafeBufferPointer { rules in
-            func isAllowed(by place: Range<Int>) -> Bool {
-                place.contains { rules[$0].right >= right && rules[$0].covers(name) }
-            }
-            return isAllowed(by: who.own) || isAllowed(by: who.everybody)
-        }
+        table.allows(identity, right, on: name)
     }
 
     /// The rules that count for an identity.
     package func rules(for identity: String) -> [AccessRule] {
-        let who = selection(for: identity)
-        return Array(rules[who.own] + rules[who.everybody])
+        let names = [identity] + (identity == AccessRule.anonymous ? [] : [AccessRule.everybody])
+        return names.flatMap { name in rules.filter { $0.identity.hasSameBytes(as: name) } }
     }
 
     /// Whether a rule names those without a certificate.
-    package var admitsStrangers: Bool { places[ExactText(AccessRule.anonymous)] != nil }
+    package private(set) var admitsStrangers = false
 
     /// Replaces the rules of `revision`.
     mutating func apply(
@@ -95,14 +63,8 @@ package struct AccessRules: Sendable {
 
     private mutating func adopt(_ new: [AccessRule]) {
         rules = new
-        places = [:]
-        var start = 0
-        for end in 1..<(rules.count + 1) {
-            let identity = rules[start].identity
-            if end < rules.count, rules[end].identity.hasSameBytes(as: identity) { continue }
-            places[ExactText(identity)] = start..<end
-            start = end
-        }
+        table = RuleTable(new)
+        admitsStrangers = new.contains { $0.identity == AccessRule.anonymous }
     }
 }
 
@@ -163,7 +125,7 @@ package struct Sight: Sendable {
         guard !access.allows(identity, .observe, on: nil) else { return nil }
         let all = access.rules(for: identity).map { (first: $0.firstName, rule: $0) }
         let sorted = all.sorted {
-            $0.first == $1.first ? $0.rule.isBegin && !$1.rule.isBegin : $0.first < $1.first
+            $0.first == $1.first ? $0.rule.isPrefix && !$1.rule.isPrefix : $0.first < $1.first
         }
         // Names that begin alike stand together. So only the last rule can cover the next one.
         for (first, rule) in sorted where rules.last?.covers(first) != true { rules.append(rule) }

@@ -5,16 +5,8 @@ extension LatchMachine {
     /// The rights of everybody.
     package var access: AccessRules { state.access }
 
-    /// Whether these rules, which count for one caller, are still in force.
-    package func isCurrent(_ rules: AccessRules.Selection) -> Bool {
-        rules.revision == state.access.revision
-    }
-
-    package func allows(
-        _ rules: AccessRules.Selection, _ right: Right, on name: PrimitiveName?
-    ) -> Bool {
-        state.access.allows(rules, right, on: name)
-    }
+    /// The operator who last deleted a latch of this name; nil if none is known.
+    package func deleter(of name: PrimitiveName) -> String? { state.deletions.author(for: name) }
 
     /// How a node that has applied this state knows a session.
     package enum Ownership: Sendable {

@@ -92,7 +92,7 @@ final class KeepAliveStream: @unchecked Sendable {
             switch result {
             case .renewed(true, let timeout, let view): .renewed(timeout: timeout, view)
             case .renewed(false, _, _): .lost
-            case .failed, .unknownSession, .answer, .latch, .view, .latches, .primitives,
+            case .failed, .unknownSession, .answer, .latch, .view, .history, .latches, .primitives,
                 .access:
                 .unknown
             }

@@ -11,16 +11,19 @@ extension LatchService {
         let after = request.afterToken
         let subject = Subject(name: name)
         let sink = call.sink(about: subject) { result throws(Failure) in
-            guard case .view(let found, let index) = result else { return nil }
-            guard let view = found else { throw subject.noSuchLatch }
+            guard case .history(let found, let deleter) = result else { return nil }
+            guard let view = found else {
+                throw deleter.map(subject.deleted) ?? subject.noSuchLatch
+            }
             return Latchd_V1_HistoryResponse.with {
                 $0.terms = view.ledger.filter { $0.fencingToken > after }.map(Latchd_V1_Term.init)
                 $0.truncated = view.lacksTerms(after: after)
-                $0.index = index
+                $0.index = view.index
                 $0.logTimeMs = view.logTimeMilliseconds
+                $0.deletedBy = deleter ?? ""
             }
         }
-        node.submit(.read(.view(name), sink), from: call.caller)
+        node.submit(.read(.history(name), sink), from: call.caller)
     }
 
     @Sendable func checkToken(

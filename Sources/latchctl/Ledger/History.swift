@@ -81,6 +81,7 @@ extension LatchHistory {
         [
             "namespace": namespace, "name": name, "truncated": isTruncated, "index": index,
             "log_time_ms": milliseconds(logTime), "terms": terms.map(\.json),
+            "deleted_by": deletedBy,
         ]
     }
 }

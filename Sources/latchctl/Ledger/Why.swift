@@ -34,9 +34,14 @@ func whyText(
 ) -> String {
     let title = printable(name)
     let terms = history.terms
-    guard let last = terms.last else { return "Nobody has held \(title) yet." }
     let before = terms.dropLast().last
     var sentences: [String] = []
+    if before == nil, let deleter = history.deletedBy {
+        sentences.append("An earlier latch of this name was deleted by \(printable(deleter)).")
+    }
+    guard let last = terms.last else {
+        return (sentences + ["Nobody has held \(title) yet."]).joined(separator: "\n")
+    }
     if let ended = last.ended {
         sentences.append("Nobody holds \(title)\(since(ended, now)).")
         sentences.append(

@@ -117,6 +117,7 @@ enum ClusterAnswer {
             let count = view == nil ? 0 : limit
             return .latches(Array(repeating: row, count: count), index: index)
         case .primitives: return .primitives([Self.view.name])
+        case .history: return .history(view, deletedBy: "oncall")
         case .access: return .access(LatchMachine().access, index: index)
         }
     }

@@ -105,7 +105,7 @@ enum ServiceCall: UInt8, CaseIterable {
             self =
                 switch request {
                 case .command(let command, _), .join(let command, _, _): Question(command)
-                case .read(.view(let name), _): .view(name)
+                case .read(.view(let name), _), .read(.history(let name), _): .view(name)
                 case .read(.list(let namespace, let prefix, let after, let limit), _):
                     .list(
                         namespace: namespace.map { Array($0.utf8) }, prefix: Array(prefix.utf8),
