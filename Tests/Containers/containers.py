@@ -144,6 +144,8 @@ def main(image):
     expect("the token grew", again > token)
     tell(f"the whole project was stopped and started: the next holder has token {again}")
 
+    # Compose cannot remove a network that a container still uses.
+    docker("rm", "--force", last.name)
     compose("down")
     docker("volume", "rm", "latchd-certificates", "latchd-authority")
     expect("it says that all nodes stop", "no certificates yet" in run("make", "up"))
