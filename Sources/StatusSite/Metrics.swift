@@ -98,7 +98,7 @@ enum Metrics {
         peers(read, node, &page)
     }
 
-    private static func peers(
+    static func peers(
         _ read: NodeReading, _ node: NodeSettings, _ page: inout Exposition
     ) {
         let status = read.status

@@ -1,5 +1,7 @@
 import ClusterHarness
 import Foundation
+import GRPCCore
+import LatchAPI
 import LatchClient
 import Testing
 
@@ -162,6 +164,30 @@ extension FailoverTests {
                 let late = try await cluster.latchctl(["get", "billing/primary"])
                 #expect(late.text.contains("wants TLS with a certificate"), "\(late.text)")
                 await new.shutdown()
+            }
+        }
+
+        @Test("backups of a caller without the right never make the node busy")
+        func forbiddenBackups() async throws {
+            try await SecureCluster.with { cluster in
+                try await cluster.start(with: ["payments"])
+                try await cluster.withConnection(as: "payments") { connection in
+                    @Sendable func backUp() async throws {
+                        try await connection.cluster.backup(Latchd_V1_BackupRequest()) { response in
+                            for try await _ in response.messages {}
+                        }
+                    }
+                    let errors = await withTaskGroup(of: RPCError?.self) { group in
+                        for _ in 0..<32 {
+                            group.addTask {
+                                await #expect(throws: RPCError.self) { try await backUp() }
+                            }
+                        }
+                        return await group.reduce(into: [RPCError?]()) { $0.append($1) }
+                    }
+                    #expect(errors.contains { $0?.code == .permissionDenied })
+                    #expect(!errors.contains { $0?.message.contains("another backup") == true })
+                }
             }
         }
 

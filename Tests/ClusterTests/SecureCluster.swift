@@ -220,11 +220,18 @@ actor SecureCluster {
         }
     }
 
+    /// Runs `body` with a connection to node 1 that repeats no call.
+    nonisolated func withConnection(
+        as identity: String, _ body: (NodeConnection) async throws -> Void
+    ) async throws {
+        let directory = folder.appendingPathComponent(identity).path
+        try await NodeConnection.with(endpoint: endpoints[0], tls: directory, body)
+    }
+
     /// Holds an Events stream of the Atomix service open while `body` runs. The nodes end it, and
     /// the client that opens it again has missed nothing.
     nonisolated func withEvents(_ body: () async throws -> Void) async throws {
-        let directory = folder.appendingPathComponent("admin").path
-        try await NodeConnection.with(endpoint: endpoints[0], tls: directory) { connection in
+        try await withConnection(as: "admin") { connection in
             let caller = LatchCaller(connection, name: "events")
             try await caller.create(timeout: 300_000)
             let stream = caller.nextRequestID()

@@ -27,9 +27,10 @@ final class RealNode: Sendable {
     /// - Parameters:
     ///   - own: The certificate of all of them. Nil: `authority` makes one for each.
     ///   - isOpen: Whether other machines can reach their sites.
+    ///   - isTrial: Whether their sites serve strangers too.
     static func start(
         _ count: Int, with authority: Authority? = nil, as own: LiveCredentials? = nil,
-        isOpen: Bool = false
+        isOpen: Bool = false, isTrial: Bool = false
     ) async throws -> [RealNode] {
         let ports = FreePorts.take(count)
         let authority = try authority ?? Authority(cluster: "site")
@@ -39,13 +40,15 @@ final class RealNode: Sendable {
             nodes.append(
                 try await RealNode(
                     position, ports, site: address.flatMap { Endpoint($0) } ?? .loopback(port: 0),
-                    own ?? credentials(.node(UInt16(position + 1)), by: authority)))
+                    own ?? credentials(.node(UInt16(position + 1)), by: authority), isTrial: isTrial
+                ))
         }
         return nodes
     }
 
     private init(
-        _ position: Int, _ ports: [Int], site endpoint: Endpoint, _ credentials: LiveCredentials
+        _ position: Int, _ ports: [Int], site endpoint: Endpoint, _ credentials: LiveCredentials,
+        isTrial: Bool
     ) async throws {
         let id = ServerID(UInt16(position + 1))
         let members = ports.enumerated().map { index, port in
@@ -84,6 +87,7 @@ final class RealNode: Sendable {
             group: MultiThreadedEventLoopGroup.singleton, onEvent: { _ in })
         var settings = SiteSettings(endpoint: endpoint, cluster: "site", version: "1.2.3")
         settings.credentials = credentials
+        settings.servesStrangers = isTrial
         site = StatusSite(settings: settings, node: node, terms: terms, edge: edge)
         port = try await site.start()?.port ?? 0
     }

@@ -2,6 +2,7 @@ import Foundation
 import LatchMachine
 import LatchNode
 import LocalMachine
+import RaftCore
 import Sockets
 import Testing
 import Yams
@@ -68,6 +69,46 @@ struct SiteTests {
         _ = await nodes[0].apply(.changeRules(of: 0, adding: [rule], removing: []))
         #expect(try await nodes[0].get("/", as: client).status == 200)
         await nodes[0].stop()
+    }
+
+    @Test("a trial shows the site to everybody, and counts the readers that it would refuse")
+    func trial() async throws {
+        let authority = try Authority(cluster: "site")
+        let node = try await RealNode.start(1, with: authority, isOpen: true, isTrial: true)[0]
+        func refusals() async throws -> UInt64 {
+            try await node.node.read().meters.refusals.reduce(0, +)
+        }
+        try await node.becomes(200)
+        let client = try credentials(.client("prometheus"), by: authority)
+        #expect(try await node.get("/metrics", as: client).status == 200)
+        #expect(try await refusals() == 0)
+        #expect(try await node.get("/metrics").status == 200)
+        #expect(try await node.get("/", as: client).status == 200)
+        #expect(try await refusals() == 2)
+        await node.stop()
+    }
+
+    @Test("a lost server and its successor give one series, because they have one number")
+    func successor() async throws {
+        let nodes = try await RealNode.start(3)
+        var pages: [String] = []
+        while pages.isEmpty {
+            for node in nodes {
+                try await node.becomes(200)
+                var reading = try await node.node.read()
+                // Only the leader has followers.
+                guard var lost = reading.status.raft.followers.first else { continue }
+                lost.id = ServerID(lost.id.number, admittedAt: LogIndex(7))
+                reading.status.raft.followers.append(lost)
+                var page = Exposition()
+                Metrics.peers(reading, node.node.settings, &page)
+                pages.append(page.text)
+            }
+        }
+        for metric in ["latchd_peer_lag_entries{", "latchd_peer_last_heard_seconds{"] {
+            #expect(pages[0].ranges(of: metric).count == 2, "\(pages[0])")
+        }
+        for node in nodes { await node.stop() }
     }
 
     @Test("a reader with an old certificate is noticed in a rotation, and refused after it")
