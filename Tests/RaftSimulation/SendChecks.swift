@@ -60,3 +60,38 @@ extension SimulatedDisk {
             "\(message.from) acknowledges \(index), its disk ends at \(lastIndex)")
     }
 }
+
+extension Raft {
+    /// A later leader may replace a vote or an entry in the turn that was to write it. No message
+    /// may then promise it. That seldom happens, so the check plays it with a copy of the server.
+    func checkOvertakenWrite(_ effects: Effects) throws(Violation) {
+        guard role != .leader, let write = effects.persist,
+            let peer = effects.sendAfterPersist.first?.to
+        else { return }
+        let replacesEntry = !write.append.isEmpty && log.lastIndex > commitIndex
+        let replacesVote = write.vote?.votedFor != nil
+        let kept = replacesEntry ? log.lastIndex.previous() : log.lastIndex
+        guard replacesEntry || replacesVote, let keptTerm = log.term(at: kept) else { return }
+        let term = Term(currentTerm.rawValue + 1)
+        let append = AppendEntries(
+            prevLogIndex: kept, prevLogTerm: keptTerm,
+            entries: [Entry(index: kept.next(), term: term, payload: [])],
+            leaderCommit: commitIndex, readRound: 0)
+        var (copy, effects) = (self, effects)
+        copy.step(
+            .received(Message(from: peer, term: term, body: .appendEntries(append))),
+            at: Instant(milliseconds: 0), into: &effects)
+        for message in effects.sendAfterPersist.map(\.message) where message.term == currentTerm {
+            let isFalse =
+                switch message.body {
+                case .requestVote(let request): replacesVote && !request.isPreVote
+                case .requestVoteReply(let reply): replacesVote && reply.voteGranted
+                case .appendEntriesReply(let reply): reply.result == .matched(kept.next())
+                case .appendEntries, .installSnapshot, .installSnapshotReply, .timeoutNow: false
+                }
+            try require(
+                !isFalse, "I10 durable before send",
+                "\(id) would send \(message.body) after a later leader has replaced the write")
+        }
+    }
+}

@@ -37,12 +37,37 @@ final class SimulatedObserver {
     private func tend() {
         if let attached {
             let isGone = attached.process.life != attached.life || !attached.process.isAlive
-            guard
-                isGone || attached.sink.isEnded
-                    || !simulation.areFaultsOver && simulation.generator.happens(permille: 100)
-            else { return }
+            guard isGone || attached.sink.isEnded || wantsToLeave(attached.sink) else {
+                return expectNews(from: attached.process, on: attached.sink)
+            }
         }
         move(to: simulation.server())
+    }
+
+    private var isPatient: Bool { simulation.options.clients.areObserversPatient }
+
+    private func wantsToLeave(_ sink: Sink) -> Bool {
+        // A cluster at rest may never reach a future index.
+        simulation.areFaultsOver
+            ? sink.minimumIndex > simulation.observer.commitIndex.rawValue
+            : simulation.generator.happens(permille: isPatient ? 10 : 100)
+    }
+
+    /// A node that has applied a change of the latch must show it within a few turns.
+    private func expectNews(from process: SimulatedProcess, on sink: Sink) {
+        guard sink.views > 0, process.isRunning, let machine = process.node?.machine,
+            machine.latchState(name) != lastState
+        else { return }
+        let (index, life, stops) = (machine.lastApplied, process.life, process.stops)
+        let views = sink.views
+        simulation.time.after(30) { [self] in
+            guard process.life == life, process.stops == stops, process.isRunning, !sink.isLeft,
+                !sink.isEnded, sink.views == views
+            else { return }
+            simulation.fail(
+                Violation(
+                    "I25 observers", "\(process.id) does not show \(name) as it is at \(index)"))
+        }
     }
 
     /// Leaves the present node, and asks another one.
@@ -59,7 +84,10 @@ final class SimulatedObserver {
         guard process.isAlive, let node = process.node, let edge = process.edge else { return }
         // A node that was restarted, stopped or cut off may know less, and must detect that.
         let committed = simulation.observer.commitIndex.rawValue
-        let minimum = max(lastIndex, committed)
+        let isAhead =
+            isPatient && !simulation.areFaultsOver && simulation.generator.happens(permille: 300)
+        let wanted = isAhead ? committed + 10 : lastIndex
+        let minimum = max(wanted, committed)
         let sink = Sink(simulation, loop: edge, minimumIndex: minimum) { [self] view, index, sink in
             simulation.check { () throws(Violation) in
                 try take(view, index, on: sink, of: process)
@@ -67,7 +95,7 @@ final class SimulatedObserver {
         }
         if node.machine.lastApplied < lastIndex { simulation.mark(.observedWhenApplied) }
         attached = (process, process.life, sink)
-        node.submit(.observe(name, minimumIndex: lastIndex, sink), from: caller)
+        node.submit(.observe(name, minimumIndex: wanted, sink), from: caller)
         simulation.submit(to: process, .localView(name), as: caller)
     }
 
@@ -77,8 +105,8 @@ final class SimulatedObserver {
         guard !sink.isLeft else { return }
         try require(
             index >= lastIndex && index >= sink.minimumIndex, "I25 observers",
-            "\(process.id) shows \(name) at \(index) to somebody who has seen \(lastIndex) and came "
-                + "when \(sink.minimumIndex) was committed")
+            "\(process.id) shows \(name) at \(index) to somebody who has seen \(lastIndex) and must "
+                + "see at least \(sink.minimumIndex)")
         try simulation.truth.check(view, of: name, at: index)
         simulation.mark(.observed)
         if view == nil, lastState != nil { simulation.mark(.observedDeletion) }
@@ -108,6 +136,7 @@ final class SimulatedObserver {
         /// Whether the observer has moved to another node.
         var isLeft = false
         private(set) var isEnded = false
+        private(set) var views = 0
         private let simulation: Simulation
         private let onShow: (LatchView?, UInt64, Sink) -> Void
 
@@ -121,7 +150,10 @@ final class SimulatedObserver {
             self.onShow = onShow
         }
 
-        func show(_ view: LatchView?, index: UInt64) { onShow(view, index, self) }
+        func show(_ view: LatchView?, index: UInt64) {
+            views += 1
+            onShow(view, index, self)
+        }
         func end(_ failure: NodeFailure) {
             isEnded = true
             if case .denied = failure { simulation.mark(.dismissedObserver) }

@@ -25,6 +25,7 @@ extension Simulation: TurnObserver {
             try require(
                 effects.persist != nil || effects.sendAfterPersist.isEmpty,
                 "I10 durable before send", "\(process.id) holds messages back for no write")
+            try raft.checkOvertakenWrite(effects)
             try require(
                 effects.proposals.isEmpty, "C17 answered once",
                 "\(process.id) forgets the fate of a proposal")

@@ -63,6 +63,8 @@ package struct SwarmOptions: Sendable {
         package var movePermille: UInt64 = 0
         /// The number of observed latches.
         package var observers = 0
+        /// Whether observers stay long with one node, and sometimes wait for a future index.
+        package var areObserversPatient = false
         /// The share of ticks in which a client sends an additional read.
         package var readPermille: UInt64 = 150
         /// The largest number of calls that wait for an answer at once.
@@ -153,7 +155,11 @@ package struct SwarmOptions: Sendable {
         limits.sessionsPerExpiry = generator.pick([1, 1_024])
         maximumEntriesPerTurn = generator.pick([1, 3, 4_096, 4_096])
         let isLong = generator.happens(permille: 10)
-        if isLong { liveLong() }
+        if isLong {
+            // Only a long run fills the ledger.
+            faultMilliseconds *= 8
+            crowdOneLatch()
+        }
         // Draw from a copy, so that the later draws of a seed do not change.
         var own = generator
         limits.forgetAfterMilliseconds = own.pick([
@@ -171,6 +177,11 @@ package struct SwarmOptions: Sendable {
         if !isLong, !hasLatecomer, own.happens(permille: 550) { drawMembers(&own) }
         clients.identities = own.pick([0, 0, 1, 2])
         if members.isOn, own.happens(permille: 400) { drawUpgrades(&own) }
+        clients.areObserversPatient = own.happens(permille: 200)
+        if !isLong, own.happens(permille: 80) {
+            crowdOneLatch()
+            clients.callsAtOnce = own.pick([1, 3, 5])
+        }
     }
 
     /// The largest number of servers in a run.
@@ -200,9 +211,9 @@ package struct SwarmOptions: Sendable {
     /// The longest time after which latches are forgotten, in the seeds that forget them.
     static let longestForgetting: UInt64 = 500
 
-    /// Makes the run long and calm, with one latch that often changes hands, to fill the ledger.
-    private mutating func liveLong() {
-        faultMilliseconds *= 8
+    /// Makes the run calm, with one latch that often changes hands. Under many faults, few clients
+    /// get as far as a queue.
+    private mutating func crowdOneLatch() {
         requestTimeoutMilliseconds = 1_500
         nemesis.pauseBetweenMilliseconds = 1_000...3_000
         network.lossPermille = 0
