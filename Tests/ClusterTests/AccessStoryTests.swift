@@ -185,8 +185,7 @@ extension FailoverTests {
                         }
                         return await group.reduce(into: [RPCError?]()) { $0.append($1) }
                     }
-                    #expect(errors.contains { $0?.code == .permissionDenied })
-                    #expect(!errors.contains { $0?.message.contains("another backup") == true })
+                    #expect(errors.allSatisfy { $0?.code == .permissionDenied }, "\(errors)")
                 }
             }
         }

@@ -91,22 +91,22 @@ struct SiteTests {
     @Test("a lost server and its successor give one series, because they have one number")
     func successor() async throws {
         let nodes = try await RealNode.start(3)
-        var pages: [String] = []
-        while pages.isEmpty {
-            for node in nodes {
-                try await node.becomes(200)
-                var reading = try await node.node.read()
-                // Only the leader has followers.
-                guard var lost = reading.status.raft.followers.first else { continue }
-                lost.id = ServerID(lost.id.number, admittedAt: LogIndex(7))
-                reading.status.raft.followers.append(lost)
-                var page = Exposition()
-                Metrics.peers(reading, node.node.settings, &page)
-                pages.append(page.text)
-            }
+        var found: (reading: NodeReading, settings: NodeSettings)?
+        // An election may come between two questions.
+        for attempt in 0..<30 where found == nil {
+            let node = nodes[attempt % 3]
+            try await node.becomes(200)
+            let reading = try await node.node.read()
+            if reading.status.raft.role == .leader { found = (reading, node.node.settings) }
         }
+        var leader = try #require(found)
+        var lost = try #require(leader.reading.status.raft.followers.first)
+        lost.id = ServerID(lost.id.number, admittedAt: LogIndex(7))
+        leader.reading.status.raft.followers.append(lost)
+        var page = Exposition()
+        Metrics.peers(leader.reading, leader.settings, &page)
         for metric in ["latchd_peer_lag_entries{", "latchd_peer_last_heard_seconds{"] {
-            #expect(pages[0].ranges(of: metric).count == 2, "\(pages[0])")
+            #expect(page.text.ranges(of: metric).count == 2, "\(page.text)")
         }
         for node in nodes { await node.stop() }
     }
