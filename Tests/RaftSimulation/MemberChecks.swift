@@ -138,12 +138,12 @@ extension Simulation {
             "\(process.id) has \(open) changes of members that are not committed")
     }
 
-    /// I35: leadership never goes to a server without a vote. Real transfers seldom have that
-    /// choice, so a copy of the server gets it.
+    /// I35: leadership never goes to a server without a vote. Such a server seldom has the chance,
+    /// so a copy of it gets one.
     private func checkTransfers(_ raft: Raft) throws(Violation) {
-        func copy(after input: Input) -> Raft {
+        func copy(after input: Input, at milliseconds: UInt64 = 0) -> Raft {
             var (copy, effects) = (raft, Effects())
-            copy.step(input, at: Instant(milliseconds: 0), into: &effects)
+            copy.step(input, at: Instant(milliseconds: milliseconds), into: &effects)
             return copy
         }
         if raft.role == .leader, !raft.isTransferring {
@@ -157,6 +157,9 @@ extension Simulation {
             try require(
                 copy(after: .received(offer)).currentTerm == raft.currentTerm, "I35 learners",
                 "\(raft.id) has no vote, and would take leadership from \(leader)")
+            try require(
+                copy(after: .timerFired, at: 1 << 50).role == .follower, "I35 learners",
+                "\(raft.id) has no vote, and would campaign if \(leader) fell silent")
         }
     }
 

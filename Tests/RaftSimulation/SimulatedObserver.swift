@@ -55,14 +55,14 @@ final class SimulatedObserver {
 
     /// A node that has applied a change of the latch must show it within a few turns.
     private func expectNews(from process: SimulatedProcess, on sink: Sink) {
-        guard sink.views > 0, process.isRunning, let machine = process.node?.machine,
-            machine.latchState(name) != lastState
+        guard sink.hasView, process.isRunning, let applied = process.node?.machine.lastApplied
         else { return }
-        let (index, life, stops) = (machine.lastApplied, process.life, process.stops)
-        let views = sink.views
+        let index = simulation.truth.lastChange(of: name, upTo: applied)
+        guard lastIndex < index else { return }
+        let (life, stops) = (process.life, process.stops)
         simulation.time.after(30) { [self] in
             guard process.life == life, process.stops == stops, process.isRunning, !sink.isLeft,
-                !sink.isEnded, sink.views == views
+                !sink.isEnded, lastIndex < index
             else { return }
             simulation.fail(
                 Violation(
@@ -93,7 +93,7 @@ final class SimulatedObserver {
                 try take(view, index, on: sink, of: process)
             }
         }
-        if node.machine.lastApplied < lastIndex { simulation.mark(.observedWhenApplied) }
+        if node.machine.lastApplied < wanted { simulation.mark(.observedWhenApplied) }
         attached = (process, process.life, sink)
         node.submit(.observe(name, minimumIndex: wanted, sink), from: caller)
         simulation.submit(to: process, .localView(name), as: caller)
@@ -136,7 +136,7 @@ final class SimulatedObserver {
         /// Whether the observer has moved to another node.
         var isLeft = false
         private(set) var isEnded = false
-        private(set) var views = 0
+        private(set) var hasView = false
         private let simulation: Simulation
         private let onShow: (LatchView?, UInt64, Sink) -> Void
 
@@ -151,7 +151,7 @@ final class SimulatedObserver {
         }
 
         func show(_ view: LatchView?, index: UInt64) {
-            views += 1
+            hasView = true
             onShow(view, index, self)
         }
         func end(_ failure: NodeFailure) {

@@ -180,6 +180,7 @@ package struct SwarmOptions: Sendable {
         clients.areObserversPatient = own.happens(permille: 200)
         if !isLong, own.happens(permille: 80) {
             crowdOneLatch()
+            // The calls of one session then overtake each other.
             clients.callsAtOnce = own.pick([1, 3, 5])
         }
     }
