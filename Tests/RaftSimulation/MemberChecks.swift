@@ -7,7 +7,8 @@ import RaftCore
 struct KnownMembers: Sendable {
     /// Ascending by index.
     private var committed: [(index: LogIndex, value: ClusterConfiguration)]
-    private(set) var removed: Set<ServerID> = []
+    /// Each removed server, with the term of the entry that removed it.
+    private(set) var removed: [ServerID: Term] = [:]
     /// All servers that were voters in any log, committed or not.
     private var electorate: Set<ServerID>
 
@@ -42,7 +43,9 @@ struct KnownMembers: Sendable {
     }
 
     /// I29: majorities of two configurations in a row have a common server.
-    mutating func note(_ next: ClusterConfiguration, at index: LogIndex) throws(Violation) {
+    mutating func note(_ next: ClusterConfiguration, at index: LogIndex, in term: Term)
+        throws(Violation)
+    {
         let changed = Set(newest.voters).symmetricDifference(next.voters)
         try require(
             changed.count <= 1, "I29 one voter at a time",
@@ -50,7 +53,7 @@ struct KnownMembers: Sendable {
         try require(
             next.level >= newest.level, "I37 levels",
             "that of the cluster falls to \(next.level) at \(index)")
-        for member in newest.members where next[member.id] == nil { removed.insert(member.id) }
+        for member in newest.members where next[member.id] == nil { removed[member.id] = term }
         committed.append((index, next))
     }
 }
@@ -79,7 +82,7 @@ extension Simulation {
             throw Violation("I30 members in force", "the members of \(entry.index) do not decode")
         }
         let before = members.newest
-        try members.note(next, at: entry.index)
+        try members.note(next, at: entry.index, in: entry.term)
         trace.note("          entry \(entry.index): the members are \(next)")
         for voter in before.voters where !next.voters.contains(voter) { mark(.removedVoter) }
         for member in before.members where next[member.id] == nil { mark(.removedServer) }

@@ -133,7 +133,7 @@ extension Simulation {
         }
         // A server may be removed while it is cut off, and the others may have moved. It knows only
         // old addresses then, until people write the new ones into its file.
-        for process in present where members.removed.contains(process.id) { writeFile(of: process) }
+        for process in present where members.removed[process.id] != nil { writeFile(of: process) }
         let open = clients.flatMap(\.openStreams)
         let agrees = isInAgreement(with: leader) && areMembersSettled(leader)
         if agrees, let process = latecomer {

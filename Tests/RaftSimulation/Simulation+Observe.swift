@@ -149,8 +149,9 @@ extension Simulation: TurnObserver {
             process.electedAt = now
             check { () throws(Violation) in
                 try checkVotes(for: process, in: term)
+                // A paused candidate may still win a term that was over before its removal.
                 try require(
-                    !members.removed.contains(process.id), "I33 removed servers",
+                    members.removed[process.id].map { term < $0 } ?? true, "I33 removed servers",
                     "\(process.id) was removed, and leads term \(term)")
             }
             if process.ledTerm > .zero { mark(.becameLeaderAgain) }
@@ -301,7 +302,10 @@ extension Simulation: TurnObserver {
             process.heardAt = now
             if case .raft(let message) = frame {
                 if message.term == process.node?.raft.currentTerm {
-                    if let position = positions[sender] { process.heard[position] = now }
+                    // A second server may have started under the sender's id by mistake.
+                    for other in processes where other.id == sender {
+                        process.heard[other.position] = now
+                    }
                 }
                 noteRound(message, at: process)
                 noteConfirmation(message, at: process)
