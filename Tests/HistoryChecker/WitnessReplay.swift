@@ -100,9 +100,11 @@ struct WitnessReplay {
             let end = steps[start...].firstIndex { $0.index != steps[start].index } ?? steps.count
             let entry = steps[start..<end]
             let withValue = entry.allSatisfy { $0.view.map { $0.value != nil } ?? true }
-            sorted +=
+            // Not every command is answered, and not every answer shows the latch.
+            let hasSeveralCommands =
                 Set(entry.compactMap { shown($0, withValue) }).count > 1
-                ? released(entry, withValue) : Array(entry)
+                || entry.count { if case .command = $0.action { true } else { false } } > 1
+            sorted += hasSeveralCommands ? released(entry, withValue) : Array(entry)
             start = end
         }
         return sorted
