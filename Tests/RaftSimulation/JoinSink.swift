@@ -59,10 +59,9 @@ final class JoinSink: ReplySink, ObserverSink, @unchecked Sendable {
     /// Stops to observe. All that the node has applied by now must be shown before.
     private func leave() {
         guard process.life == life, process.isRunning, let node = process.node else { return }
-        let (stops, applied) = (process.stops, node.machine.lastApplied)
+        let applied = node.machine.lastApplied
         // A delivery may begin 5 ms late.
-        simulation.time.after(10) { [self] in
-            guard process.life == life, process.stops == stops, process.isRunning else { return }
+        simulation.after(10, ifUndisturbed: process) { [self] in
             checkProgress(to: applied)
             isEnded = true
             simulation.mark(.observedAfterJoin)

@@ -59,11 +59,8 @@ final class SimulatedObserver {
         else { return }
         let index = simulation.truth.lastChange(of: name, upTo: applied)
         guard lastIndex < index else { return }
-        let (life, stops) = (process.life, process.stops)
-        simulation.time.after(30) { [self] in
-            guard process.life == life, process.stops == stops, process.isRunning, !sink.isLeft,
-                !sink.isEnded, lastIndex < index
-            else { return }
+        simulation.after(30, ifUndisturbed: process) { [self] in
+            guard !sink.isLeft, !sink.isEnded, lastIndex < index else { return }
             simulation.fail(
                 Violation(
                     "I25 observers", "\(process.id) does not show \(name) as it is at \(index)"))

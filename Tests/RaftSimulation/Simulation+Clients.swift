@@ -30,16 +30,24 @@ extension Simulation {
     /// C17: a running node must answer each call by the call's deadline.
     private func expectAnswer(on sink: AnswerSink, from process: SimulatedProcess) {
         guard process.isRunning else { return }
-        let (life, stops) = (process.life, process.stops)
         // The node's clock may be 5 % slow, and the node collects keep-alives first.
         let bound = options.requestTimeoutMilliseconds * 106 / 100 + 200
-        time.after(bound) { [self] in
-            guard process.life == life, process.stops == stops, process.isRunning,
-                !sink.isCompleted
-            else { return }
+        after(bound, ifUndisturbed: process) { [self] in
+            guard !sink.isCompleted else { return }
             fail(
                 Violation(
                     "C17 answered once", "\(process.id) has not answered a call for \(bound) ms"))
+        }
+    }
+
+    /// Runs a check later, unless the process crashes or is paused before.
+    func after(
+        _ milliseconds: UInt64, ifUndisturbed process: SimulatedProcess,
+        _ check: @escaping () -> Void
+    ) {
+        let (life, stops) = (process.life, process.stops)
+        time.after(milliseconds) {
+            if process.life == life, process.stops == stops, process.isRunning { check() }
         }
     }
 

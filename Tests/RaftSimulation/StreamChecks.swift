@@ -15,9 +15,7 @@ extension Simulation {
             sink.stream.map { (sink: sink, last: node.machine.lastResponseID(of: $0)) }
         }
         guard !owed.isEmpty else { return }
-        let (life, stops) = (process.life, process.stops)
-        time.after(60) { [self] in
-            guard process.life == life, process.stops == stops, process.isRunning else { return }
+        after(60, ifUndisturbed: process) { [self] in
             check { () throws(Violation) in
                 for (sink, last) in owed where !sink.isEnded {
                     let has = sink.lastResponseID ?? .max
