@@ -38,7 +38,7 @@ struct WitnessReplay {
         self.budget = budget
         self.deadline = deadline
         let ordered = Self.ordered(partition.steps)
-        steps = partition.hasMoves ? Self.sortedWithinEntries(ordered) : ordered
+        steps = partition.hasMoves ? Self.sortedWithinEntries(ordered, unplaced.unknowns) : ordered
         order = SessionOrder(unplaced.unknowns, steps)
         lateDeletes = partition.lateDeletes
         answeredDeletes = partition.deletes.filter { $0.returned < .max }
@@ -93,7 +93,17 @@ struct WitnessReplay {
     ///
     /// A frame comes after the command with the same answer. Other frames are dropped, because it
     /// is unknown which command caused them.
-    private static func sortedWithinEntries(_ steps: [Partition.Step]) -> [Partition.Step] {
+    private static func sortedWithinEntries(
+        _ steps: [Partition.Step], _ unknowns: [Partition.UnknownCommand]
+    ) -> [Partition.Step] {
+        // The frame beside such a command may belong to the unanswered command that released it.
+        func followsUnknown(_ step: Partition.Step) -> Bool {
+            guard case .command(let move, _) = step.action, step.view == nil, step.requestID > 1
+            else { return false }
+            return unknowns.contains {
+                $0.requestID == step.requestID - 1 && $0.move.session == move.session
+            }
+        }
         var sorted: [Partition.Step] = []
         var start = 0
         while start < steps.count {
@@ -104,6 +114,7 @@ struct WitnessReplay {
             let hasSeveralCommands =
                 Set(entry.compactMap { shown($0, withValue) }).count > 1
                 || entry.count { if case .command = $0.action { true } else { false } } > 1
+                || entry.contains(where: followsUnknown)
             sorted += hasSeveralCommands ? released(entry, withValue) : Array(entry)
             start = end
         }
