@@ -7,7 +7,7 @@ import RaftCore
 struct KnownMembers: Sendable {
     /// Ascending by index.
     private var committed: [(index: LogIndex, value: ClusterConfiguration)]
-    /// Each removed server, with the term of the entry that removed it.
+    /// Each removed server, with the term in which its removal was committed.
     private(set) var removed: [ServerID: Term] = [:]
     /// All servers that were voters in any log, committed or not.
     private var electorate: Set<ServerID>
@@ -77,12 +77,12 @@ extension Simulation {
     }
 
     /// Notes a committed entry with a configuration.
-    func noteMembers(_ entry: Entry) throws(Violation) {
+    func noteMembers(_ entry: Entry, committedIn term: Term) throws(Violation) {
         guard let next = try? ClusterConfiguration(decoding: entry.payload) else {
             throw Violation("I30 members in force", "the members of \(entry.index) do not decode")
         }
         let before = members.newest
-        try members.note(next, at: entry.index, in: entry.term)
+        try members.note(next, at: entry.index, in: term)
         trace.note("          entry \(entry.index): the members are \(next)")
         for voter in before.voters where !next.voters.contains(voter) { mark(.removedVoter) }
         for member in before.members where next[member.id] == nil { mark(.removedServer) }

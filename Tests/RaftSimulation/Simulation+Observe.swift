@@ -110,7 +110,7 @@ extension Simulation: TurnObserver {
                 (servers(configuration.voters).map(\.disk), configuration.majority)
             })
         guard isFirst else { return }
-        if entry.isConfiguration { try noteMembers(entry) }
+        if entry.isConfiguration { try noteMembers(entry, committedIn: term) }
         trace.fold(4, entry.index.rawValue, entry.term.rawValue)
         if entry.term < term { mark(.committedOldTerm) }
         let applied = try truth.apply(entry, at: now)
