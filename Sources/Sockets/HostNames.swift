@@ -14,6 +14,10 @@ import Glibc
 /// The system's look-up blocks its thread while a name server is silent, often for 10 s or more. So
 /// each name has its own thread, and a name without an answer delays no other one. Callers with the
 /// same name share one look-up.
+///
+/// A question about a name that does not exist yet can hang for a minute, although a new question
+/// would succeed. Containers that start together meet this. So a slow look-up asks again, and the
+/// first answer counts.
 package final class HostNames: Sendable {
     /// The reason why a name has no address.
     package struct Failure: Error, Equatable, CustomStringConvertible {
@@ -31,7 +35,10 @@ package final class HostNames: Sendable {
     package typealias Answer = Result<[SocketAddress], Failure>
 
     private struct LookUp {
-        var waiting: [UInt64: @Sendable (Answer) -> Void] = [:]
+        /// The ticket of its first caller.
+        let id: UInt64
+        var lastAsked: ContinuousClock.Instant
+        var waiting: [UInt64: @Sendable (Answer) -> Void]
         /// An answer that came after all callers had stopped waiting. The next caller gets it.
         var unclaimed: (answer: Answer, at: ContinuousClock.Instant)?
     }
@@ -39,9 +46,11 @@ package final class HostNames: Sendable {
     private struct State {
         var lookUps: [String: LookUp] = [:]
         var lastTicket: UInt64 = 0
+        var threads = 0
     }
 
-    /// The largest number of look-ups at the same time. Each needs a thread.
+    /// The largest number of look-ups at the same time. They ask again only while fewer threads
+    /// than this run, so there are at most twice as many threads.
     package static let maximumLookUps = 64
     /// How long an unclaimed answer stays valid.
     private static let freshness = Duration.seconds(10)
@@ -50,10 +59,18 @@ package final class HostNames: Sendable {
     package static let system = HostNames(lookUp: askSystem)
 
     private let lookUp: @Sendable (String) -> Answer
+    private let askAgainAfter: Duration
     private let state = Mutex(State())
 
-    /// - Parameter lookUp: Returns the addresses of a name, with port 0. It may block.
-    package init(lookUp: @escaping @Sendable (String) -> Answer) { self.lookUp = lookUp }
+    /// - Parameters:
+    ///   - askAgainAfter: The time without an answer after which a new caller asks again.
+    ///   - lookUp: Returns the addresses of a name, with port 0. It may block.
+    package init(
+        askAgainAfter: Duration = .seconds(5), lookUp: @escaping @Sendable (String) -> Answer
+    ) {
+        self.askAgainAfter = askAgainAfter
+        self.lookUp = lookUp
+    }
 
     /// Calls `body` once with the addresses of `name`. This may be on any thread, and before the
     /// method returns.
@@ -74,23 +91,29 @@ package final class HostNames: Sendable {
                     return (ticket, { body(answer) })
                 }
                 state.lookUps[name]?.waiting[ticket] = body
-                return (ticket, nil)
+                guard now - known.lastAsked >= askAgainAfter, state.threads < Self.maximumLookUps
+                else { return (ticket, nil) }
+                state.lookUps[name]?.lastAsked = now
+                state.threads += 1
+                return (ticket, { [self] in ask(name, for: known.id) })
             }
             guard state.lookUps.count < Self.maximumLookUps else {
                 let reason = "\(Self.maximumLookUps) other look-ups are not answered"
                 return (ticket, { body(.failure(Failure(name: name, reason: reason))) })
             }
-            state.lookUps[name] = LookUp(waiting: [ticket: body])
-            return (ticket, { [self] in begin(name) })
+            state.lookUps[name] = LookUp(id: ticket, lastAsked: now, waiting: [ticket: body])
+            state.threads += 1
+            return (ticket, { [self] in ask(name, for: ticket) })
         }
         next?()
         return ticket
     }
 
-    private func begin(_ name: String) {
-        let hasBegun = Self.runOnThread { [self] in finish(name, lookUp(name)) }
+    private func ask(_ name: String, for id: UInt64) {
+        let hasBegun = Self.runOnThread { [self] in finish(name, id, lookUp(name)) }
         if !hasBegun {
-            finish(name, .failure(Failure(name: name, reason: "the system has no more threads")))
+            finish(
+                name, id, .failure(Failure(name: name, reason: "the system has no more threads")))
         }
     }
 
@@ -101,12 +124,15 @@ package final class HostNames: Sendable {
         state.withLock { $0.lookUps[name]?.waiting.removeValue(forKey: ticket) != nil }
     }
 
-    private func finish(_ name: String, _ answer: Answer) {
-        let waiting = state.withLock { state in
-            let waiting = state.lookUps[name]?.waiting ?? [:]
-            state.lookUps[name] =
-                waiting.isEmpty ? LookUp(unclaimed: (answer, ContinuousClock.now)) : nil
-            return waiting
+    private func finish(_ name: String, _ id: UInt64, _ answer: Answer) {
+        let waiting = state.withLock { state -> [UInt64: @Sendable (Answer) -> Void] in
+            state.threads -= 1
+            guard var open = state.lookUps[name], open.id == id, open.unclaimed == nil else {
+                return [:]
+            }
+            open.unclaimed = (answer, .now)
+            state.lookUps[name] = open.waiting.isEmpty ? open : nil
+            return open.waiting
         }
         // Answer the callers in the order in which they asked.
         for (_, body) in waiting.sorted(by: { $0.key < $1.key }) { body(answer) }

@@ -39,7 +39,7 @@ struct HostNamesTests {
 
     init() {
         let server = server
-        names = HostNames { server.lookUp($0) }
+        names = HostNames(askAgainAfter: .seconds(60)) { server.lookUp($0) }
     }
 
     @Test("a name that has no answer keeps no other name waiting")
@@ -72,6 +72,28 @@ struct HostNamesTests {
         server.answerOne()
         #expect(try await names.answer(for: "stuck").get().count == 1)
         #expect(server.questions == ["stuck"])
+    }
+
+    @Test("a question that hangs does not hide a name that exists by now")
+    func asksAgain() async throws {
+        let isFirst = Atomic(true)
+        let names = HostNames(askAgainAfter: .zero) { [server] name in
+            server.lookUp(isFirst.exchange(false, ordering: .relaxed) ? "stuck" : name)
+        }
+        defer { server.answerOne() }
+        let answers = AsyncStream.makeStream(of: HostNames.Answer.self)
+        for _ in 0..<2 { _ = names.find("node1") { answers.continuation.yield($0) } }
+        let counts = try await answers.stream.prefix(2).reduce([]) { try $0 + [$1.get().count] }
+        #expect(counts == [1, 1])
+    }
+
+    @Test("questions that are asked again have a bound, and leave room for other names")
+    func asksAgainWithinBound() async throws {
+        let names = HostNames(askAgainAfter: .zero) { [server] in server.lookUp($0) }
+        for _ in 0..<500 { _ = names.find("stuck") { _ in } }
+        defer { for _ in 0..<500 { server.answerOne() } }
+        #expect(try await names.answer(for: "fast").get().count == 1)
+        #expect(server.questions.count <= HostNames.maximumLookUps + 1)
     }
 
     @Test("look-ups have a bound, beyond which a name fails at once")
