@@ -12,12 +12,12 @@ import Glibc
 /// Looks up the addresses of host names.
 ///
 /// The system's look-up blocks its thread while a name server is silent, often for 10 s or more. So
-/// each name has its own thread, and a name without an answer delays no other one. Callers with the
-/// same name share one look-up.
+/// each question has its own thread, and a name without an answer delays no other one. Callers with
+/// the same name share one look-up.
 ///
 /// A question about a name that does not exist yet can hang for a minute, although a new question
-/// would succeed. Containers that start together meet this. So a slow look-up asks again, and the
-/// first answer counts.
+/// would succeed. Containers that start together meet this. So a new caller of a slow look-up asks
+/// again, and the first answer counts.
 package final class HostNames: Sendable {
     /// The reason why a name has no address.
     package struct Failure: Error, Equatable, CustomStringConvertible {
@@ -59,15 +59,19 @@ package final class HostNames: Sendable {
     package static let system = HostNames(lookUp: askSystem)
 
     private let lookUp: @Sendable (String) -> Answer
+    private let start: @Sendable (@escaping @Sendable () -> Void) -> Bool
     private let askAgainAfter: Duration
     private let state = Mutex(State())
 
     /// - Parameters:
     ///   - askAgainAfter: The time without an answer after which a new caller asks again.
     ///   - lookUp: Returns the addresses of a name, with port 0. It may block.
+    ///   - start: Starts work that may block. It returns false if it cannot.
     package init(
-        askAgainAfter: Duration = .seconds(5), lookUp: @escaping @Sendable (String) -> Answer
+        askAgainAfter: Duration = .seconds(5), lookUp: @escaping @Sendable (String) -> Answer,
+        start: @escaping @Sendable (@escaping @Sendable () -> Void) -> Bool = runOnThread
     ) {
+        self.start = start
         self.askAgainAfter = askAgainAfter
         self.lookUp = lookUp
     }
@@ -110,7 +114,7 @@ package final class HostNames: Sendable {
     }
 
     private func ask(_ name: String, for id: UInt64) {
-        let hasBegun = Self.runOnThread { [self] in finish(name, id, lookUp(name)) }
+        let hasBegun = start { [self] in finish(name, id, lookUp(name)) }
         if !hasBegun {
             finish(
                 name, id, .failure(Failure(name: name, reason: "the system has no more threads")))

@@ -15,7 +15,7 @@ package final class NameResolver: Resolver, Sendable {
     }
 
     private struct State {
-        var queries: [Query] = []
+        var query: Query?
         var answer: HostNames.Answer?
     }
 
@@ -50,35 +50,35 @@ package final class NameResolver: Resolver, Sendable {
     private func query(
         _ host: String, _ port: Int, _ families: [NIOBSDSocket.ProtocolFamily]
     ) -> EventLoopFuture<[SocketAddress]> {
+        lookUp(host).map { addresses in
+            addresses.filter { families.contains($0.protocol) }.map { address in
+                var address = address
+                address.port = port
+                return address
+            }
+        }
+    }
+
+    /// Asks once for both families. Otherwise the first family would use up a late answer.
+    private func lookUp(_ host: String) -> EventLoopFuture<[SocketAddress]> {
+        if let query = state.withLock({ $0.query }) { return query.promise.futureResult }
         let promise = loop.makePromise(of: [SocketAddress].self)
         let ticket = names.find(host) { [self] answer in
             state.withLock { $0.answer = answer }
-            switch answer {
-            case .success(let addresses):
-                promise.succeed(
-                    addresses.filter { families.contains($0.protocol) }.map { address in
-                        var address = address
-                        address.port = port
-                        return address
-                    })
-            case .failure(let failure): promise.fail(failure)
-            }
+            promise.completeWith(answer.mapError { $0 })
         }
-        state.withLock { $0.queries.append(Query(host: host, ticket: ticket, promise: promise)) }
+        state.withLock { $0.query = Query(host: host, ticket: ticket, promise: promise) }
         return promise.futureResult
     }
 
     /// Fails all queries without an answer. The look-up itself continues, and the next caller may
     /// use its answer.
     package func cancelQueries() {
-        let queries = state.withLock { state in
-            defer { state.queries = [] }
-            return state.queries
-        }
-        for query in queries where names.stopWaiting(for: query.host, query.ticket) {
-            let failure = HostNames.Failure(name: query.host, reason: "no name server answers")
-            state.withLock { $0.answer = $0.answer ?? .failure(failure) }
-            query.promise.fail(failure)
-        }
+        guard let query = state.withLock({ $0.query }),
+            names.stopWaiting(for: query.host, query.ticket)
+        else { return }
+        let failure = HostNames.Failure(name: query.host, reason: "no name server answers")
+        state.withLock { $0.answer = .failure(failure) }
+        query.promise.fail(failure)
     }
 }

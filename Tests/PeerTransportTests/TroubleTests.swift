@@ -43,7 +43,7 @@ struct TroubleTests {
     @Test("a name that is never resolved costs only its own peer its link (O3)")
     func silentNameServer() async throws {
         let gate = DispatchSemaphore(value: 0)
-        let names = HostNames { name in
+        let names = HostNames(askAgainAfter: .seconds(60)) { name in
             if name == "gone" { gate.wait() }
             return .success(Endpoint.loopback(port: 0).socketAddress.map { [$0] } ?? [])
         }

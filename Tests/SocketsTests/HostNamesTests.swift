@@ -23,6 +23,25 @@ private final class NameServer: Sendable {
     }
 }
 
+/// Questions without threads. The test decides when each one is answered.
+private final class OpenQuestions: Sendable {
+    private let work = Mutex<[@Sendable () -> Void]>([])
+
+    var count: Int { work.withLock { $0.count } }
+
+    func names() -> HostNames {
+        HostNames(askAgainAfter: .zero, lookUp: NameServer().lookUp) { [self] body in
+            work.withLock { $0.append(body) }
+            return true
+        }
+    }
+
+    func answer(_ position: Int) throws {
+        try #require(position < count)
+        work.withLock { $0.remove(at: position) }()
+    }
+}
+
 extension HostNames {
     fileprivate func answer(for name: String) async -> Answer {
         await withCheckedContinuation { continuation in
@@ -74,26 +93,46 @@ struct HostNamesTests {
         #expect(server.questions == ["stuck"])
     }
 
-    @Test("a question that hangs does not hide a name that exists by now")
-    func asksAgain() async throws {
-        let isFirst = Atomic(true)
-        let names = HostNames(askAgainAfter: .zero) { [server] name in
-            server.lookUp(isFirst.exchange(false, ordering: .relaxed) ? "stuck" : name)
-        }
-        defer { server.answerOne() }
-        let answers = AsyncStream.makeStream(of: HostNames.Answer.self)
-        for _ in 0..<2 { _ = names.find("node1") { answers.continuation.yield($0) } }
-        let counts = try await answers.stream.prefix(2).reduce([]) { try $0 + [$1.get().count] }
-        #expect(counts == [1, 1])
+    @Test("a late answer lets the next attempt connect to a host with only IPv4")
+    func lateAnswerServesBothFamilies() async throws {
+        let open = OpenQuestions()
+        let names = open.names()
+        #expect(names.stopWaiting(for: "node1", names.find("node1") { _ in }))
+        try open.answer(0)
+        let resolver = NameResolver(on: loop, names: names)
+        let six = resolver.initiateAAAAQuery(host: "node1", port: 7301)
+        let four = resolver.initiateAQuery(host: "node1", port: 7301)
+        resolver.cancelQueries()
+        #expect(try await six.get().isEmpty)
+        #expect(try await four.get().map(\.port) == [7301])
     }
 
-    @Test("questions that are asked again have a bound, and leave room for other names")
-    func asksAgainWithinBound() async throws {
-        let names = HostNames(askAgainAfter: .zero) { [server] in server.lookUp($0) }
-        for _ in 0..<500 { _ = names.find("stuck") { _ in } }
-        defer { for _ in 0..<500 { server.answerOne() } }
-        #expect(try await names.answer(for: "fast").get().count == 1)
-        #expect(server.questions.count <= HostNames.maximumLookUps + 1)
+    @Test("a question that hangs does not hide a name that exists by now")
+    func asksAgain() throws {
+        let open = OpenQuestions()
+        let names = open.names()
+        let told = Mutex<[Int]>([])
+        for caller in 1...2 { _ = names.find("node1") { _ in told.withLock { $0.append(caller) } } }
+        try open.answer(1)
+        #expect(told.withLock { $0 } == [1, 2])
+        // The old answer does not count for a new look-up.
+        _ = names.find("node1") { _ in told.withLock { $0.append(3) } }
+        try open.answer(0)
+        #expect(told.withLock { $0 } == [1, 2])
+        try open.answer(0)
+        #expect(told.withLock { $0 } == [1, 2, 3])
+    }
+
+    @Test("repeated questions have a bound, and leave room for the first question of a name")
+    func asksAgainWithinBound() throws {
+        let open = OpenQuestions()
+        let names = open.names()
+        for round in 1...2 {
+            for _ in 0..<500 { _ = names.find("node\(round)") { _ in } }
+            _ = names.find("other") { _ in }
+            #expect(open.count == HostNames.maximumLookUps + 1)
+            while open.count > 0 { try open.answer(0) }
+        }
     }
 
     @Test("look-ups have a bound, beyond which a name fails at once")
