@@ -28,7 +28,8 @@ from protobuf import field, fields, framed
 
 LOADS = [("1 in flight", 1, 1), ("64 in flight", 8, 8), ("256 in flight", 8, 32)]
 # The smallest rates in units of etcd's, through the leader. Noise takes up to a quarter of those measured in December 2026.
-LEAST = {"write": (0.85, 1.7, 2.0), "read": (1.3, 3.5, 5.5)}
+# Reads with 256 in flight vary more: the same code reached 7.4 on one day and 4.8 on another.
+LEAST = {"write": (0.85, 1.7, 2.0), "read": (1.3, 3.5, 4.3)}
 GRPC_HEADERS = ["-H", "content-type: application/grpc", "-H", "te: trailers"]
 
 
