@@ -1,7 +1,4 @@
-#!/usr/bin/env python3
 """Measures how soon `latchd.v1` tells those who wait, with three durable nodes on loopback.
-
-    python3 Tests/Bench/latency.py --latchd .build/release/latchd [--observers 1000] [--rounds 200] [--json FILE]
 
 - observers: so many Observe streams of one latch, each on a connection of its own, spread over the nodes; the time
   from sending a Leave until the last of them has the next holder's name in its socket.
@@ -12,18 +9,15 @@
 
 The client speaks HTTP/2 by hand, on one thread, so that it costs little beside what it measures.
 """
-import argparse
-import json
-import resource
 import select
 import socket
 import statistics
 import struct
-import tempfile
 import time
 
-from bench import Latchd
+from clusters import Latchd
 from protobuf import field, fields, framed
+from run import figure, table
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 
@@ -219,7 +213,7 @@ def killed(cluster, count, ttl, nodes):
 
 def observers(cluster, count, rounds):
     latch = field(1, "bench") + field(2, "observed")
-    one = Connection(cluster.client[cluster.leader])
+    one = Connection(cluster.client[cluster.leader()])
     session = open_session(one, latch)
     watchers, poll = {}, select.epoll()
     for number in range(count):
@@ -261,34 +255,15 @@ def drain(poll, watchers):
             watchers[number].socket.recv(65536)
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--latchd", required=True, help="the binary to measure")
-    parser.add_argument("--observers", type=int, default=1000)
-    parser.add_argument("--rounds", type=int, default=200)
-    parser.add_argument("--json", help="write the figures here too")
-    options = parser.parse_args()
-    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
-    with tempfile.TemporaryDirectory() as folder:
-        cluster = Latchd(options.latchd, folder)
-        try:
-            followers = [node for node in (1, 2, 3) if node != cluster.leader]
-            figures = {
-                "resign, next on the leader": resign(cluster, options.rounds, [cluster.leader] * 2),
-                "resign, both on followers": resign(cluster, options.rounds, followers),
-                "holder killed, past its TTL": killed(cluster, min(100, options.rounds), 2_000, followers),
-                "%d observers, the last one" % options.observers:
-                    observers(cluster, options.observers, max(10, options.rounds // 10)),
-            }
-        finally:
-            cluster.stop()
-    for what, values in figures.items():
-        print("%-34s p50 %6.2f ms   p99 %6.2f ms   max %6.2f ms" % (what, values["p50"], values["p99"], values["max"]))
-    if options.json:
-        with open(options.json, "w") as out:
-            json.dump(figures, out, indent=2)
-
-
-if __name__ == "__main__":
-    main()
+def measure(run):
+    with Latchd(run.bin) as cluster:
+        leader, rounds = cluster.leader(), round(30 * run.rounds * run.seconds) + 1
+        followers = [node for node in (1, 2, 3) if node != leader]
+        figures = {
+            "resign, next on the leader": resign(cluster, rounds, [leader] * 2),
+            "resign, both on followers": resign(cluster, rounds, followers),
+            "holder killed, past its TTL": killed(cluster, min(100, rounds), 2_000, followers),
+            "1,000 observers, the last one": observers(cluster, 1000, max(10, rounds // 10)),
+        }
+    table("How soon those who wait are told, in ms", ["Event", "median", "p99", "worst"], [
+        [what, *(figure(values[key], 2) for key in ("p50", "p99", "max"))] for what, values in figures.items()])

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Opens many sessions, each on a latch of its own, and keeps them alive: the load of bench.py --many.
+"""Opens many sessions, each on a latch of its own, and keeps them alive: a load of bench.py.
 
 Every session sends beats of its own, at a third of its TTL, evenly spread: as KeepAlive calls of the Atomix service,
 or on one KeepAlive stream of latchd.v1 to each node. The HTTP/2 client is the little that this needs, so that the load
@@ -204,6 +204,7 @@ class Share:
         self.sent = collections.deque()
         self.times, self.beats, self.lost = [], 0, 0
         self.heads = {method: head(ATOMIX + method) for method in ("Create", "Latch", "KeepAlive")}
+        self.heads["GrantLease"] = head("/latchd.v1.LatchService/GrantLease")
         if options.stream:
             self.stream = self.connection.open(head("/latchd.v1.LatchService/KeepAlive"))
             self.connection.windows[self.stream] = self.connection.initial_window
@@ -222,6 +223,9 @@ class Share:
     def open_more(self):
         while self.numbers and self.connection.open_calls < CALLS:
             number = self.numbers.pop()
+            if self.options.leases:
+                self.call("GrantLease", field(1, self.options.ttl * 1000), self.take_granted)
+                continue
             self.call(
                 "Create", field(1, field(1, name_of(number))) + field(2, field(1, self.options.ttl)),
                 lambda message, number=number: self.take_opened(number, message))
@@ -233,7 +237,12 @@ class Share:
         header = field(1, field(1, name_of(number)) + field(2, session))
         if self.options.join:
             self.call("Latch", header + field(2, "holder"), lambda _: None)
-        beat = framed(field(2, session_of(number, session))) if self.options.stream else header
+        self.add(framed(field(2, session_of(number, session))) if self.options.stream else header)
+
+    def take_granted(self, message):
+        self.add(framed(field(3, field(1, fields(message)[1]))))
+
+    def add(self, beat):
         self.steps[self.opened * 7 % self.STEPS].append(beat)
         self.opened += 1
 
@@ -290,6 +299,7 @@ def main():
     parser.add_argument("--ttl", type=int, default=10, metavar="SECONDS")
     parser.add_argument("--seconds", type=float, default=20, help="how long to keep them alive (default 20)")
     parser.add_argument("--stream", action="store_true", help="beats on one latchd.v1 stream to each node, not calls")
+    parser.add_argument("--leases", action="store_true", help="leases instead of sessions; only with --stream")
     parser.add_argument("--join", action="store_true", help="join the latches too, so that each has a holder")
     parser.add_argument("--reconnect", metavar="DIRECTORY",
                         help="at the end, let all sessions come back at once with this certificate; not with --stream")

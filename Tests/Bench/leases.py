@@ -1,0 +1,164 @@
+"""What leases and held latches cost, and whether holders keep their latches under overload."""
+
+import os
+import sys
+import time
+from collections.abc import Callable
+from functools import partial
+
+from clusters import HERE, NODES, SESSIONS, Latchd, wait_for
+from run import RELEASED, SYSTEMS, Run, figure, ratio, running, table, verdict
+
+HOLDERS, HOLDER_TTL = 30, "2s"
+# The latches of one lease in `lockload hold`.
+LATCHES_PER_LEASE = 100_000
+
+
+def renewal(run: Run) -> None:
+    rows = []
+    for system in run.chosen("acquire", "join", "released", "etcd"):
+        row = [SYSTEMS[system]]
+        with run.cluster(system) as cluster:
+            for first in (0, 1):
+                with running(run.lockload("renew", system, cluster.endpoints(first), duration=f"{run.seconds}s")) as load:
+                    load.read()
+                    result = load.read()
+                row += [figure(result["p50_ms"], 1), figure(result["max_ms"], 1)]
+        rows.append(row)
+    table("A lone renewal on an idle cluster, in ms", ["System", "leader, median", "worst", "follower, median", "worst"], rows)
+
+
+def sessions_command(cluster: Latchd, count: int, *flags: object) -> list[object]:
+    """The command that opens this number of sessions. See sessions.py."""
+    return [sys.executable, os.path.join(HERE, "sessions.py"), "--endpoints", cluster.endpoints(), "--sessions", count, *flags]
+
+
+def idle_cost(run: Run, system: str, *flags: str) -> tuple[float, float]:
+    """Returns the servers' CPU time in percent of a core, and the log entries a second."""
+    seconds = run.rounds * run.seconds
+    with run.latchd(system) as cluster, running(sessions_command(cluster, run.sessions, "--seconds", seconds + 2, *flags)) as load:
+        load.read()
+        time.sleep(1)
+        entries, cpu, began = cluster.applied(), cluster.cpu_seconds(), time.monotonic()
+        time.sleep(seconds)
+        cpu, seconds = cluster.cpu_seconds() - cpu, time.monotonic() - began
+        entries = cluster.applied() - entries
+        result = load.read()
+    if result["lost"] or result["unanswered"]:
+        run.fault(f"idle sessions, {SYSTEMS[system]}: {result}")
+    return cpu / seconds * 100, entries / seconds
+
+
+def idle(run: Run) -> None:
+    rows = []
+    released: dict[bool, float] = {}
+    for title, system, flags in (
+        (f"sessions on streams, {RELEASED}", "released", ["--stream"]),
+        ("sessions on streams", "join", ["--stream"]),
+        ("leases on streams", "acquire", ["--stream", "--leases"]),
+        (f"Atomix sessions, {RELEASED}", "released", []),
+        ("Atomix sessions", "join", []),
+    ):
+        if system in run.systems:
+            cpu, entries = idle_cost(run, system, *flags)
+            if system == "released":
+                released[bool(flags)] = cpu
+            rows.append([title, figure(cpu, 1), figure(ratio(cpu, released.get(bool(flags))), 2), figure(entries)])
+    table(
+        f"{run.sessions:,} idle leases or sessions with a TTL of 10 s",
+        ["Kind", "all servers, % of a core", f"to {RELEASED}", "log entries a second"], rows)
+
+
+def beside_holders(run: Run, cluster: Latchd, title: str, trouble: Callable[[], str]) -> list[str]:
+    """Returns a row that says how holders with short leases fare during the trouble."""
+    with running(run.lockload("holders", "acquire", cluster.endpoints(), clients=HOLDERS, ttl=HOLDER_TTL)) as holders:
+        holders.read()
+        outcome = trouble()
+        holders.end_input()
+        result = holders.read()
+    if result["lost"]:
+        run.fault(f"{title}: {result['lost']} holders have lost their latch")
+    return [title, outcome, f"{result['lost']} of {HOLDERS}", figure(result["p50_ms"]), figure(result["max_ms"])]
+
+
+def flood(run: Run, cluster: Latchd, **flags: object) -> dict[str, float]:
+    """Returns the calls a second that were sent, and that ended in each way."""
+    with running(run.lockload("flood", "acquire", cluster.endpoints(), **flags)) as load:
+        load.read()
+        result = load.read()
+    return {what: count / result["seconds"] for what, count in {"sent": result["sent"], **result["outcomes"]}.items()}
+
+
+def too_many_calls(run: Run, cluster: Latchd, capacity: float) -> str:
+    rates = flood(run, cluster, rate=10 * capacity, connections=192, duration=f"{5 * run.seconds}s")
+    sent = rates.pop("sent")
+    outcomes = ", ".join(f"{figure(rate)} {what}" for what, rate in sorted(rates.items(), reverse=True))
+    return f"a second: {figure(sent)} sent ({sent / capacity:.1f} ×), {outcomes}"
+
+
+def too_many_leases(run: Run, cluster: Latchd, count: int) -> str:
+    command = run.lockload(
+        "leases", "acquire", cluster.endpoints(), clients=count, connections=30, ttl=HOLDER_TTL,
+        duration=f"{run.rounds * run.seconds}s")
+    with running(command) as load:
+        load.read()
+        result = load.read()
+    if result["lost"]:
+        run.fault(f"{result['lost']} leases were granted and then lost")
+    return ", ".join(f"{figure(result[what])} {what}" for what in ("granted", "overloaded", "lost"))
+
+
+def overload(run: Run) -> None:
+    with run.latchd("acquire") as cluster:
+        capacity = flood(run, cluster, connections=24, duration=f"{run.seconds}s")["served"]
+        title = f"10 × the {figure(capacity)} tries a second that the cluster serves"
+        rows = [beside_holders(run, cluster, title, partial(too_many_calls, run, cluster, capacity))]
+    with run.latchd("acquire") as cluster:
+        count = 6 * run.sessions
+        title = f"{count:,} leases of {HOLDER_TTL}"
+        rows.append(beside_holders(run, cluster, title, partial(too_many_leases, run, cluster, count)))
+    table(
+        f"Overload, beside holders with a TTL of {HOLDER_TTL}",
+        ["Asked for", "Outcome", "holders that lost", "their renewals, median ms", "worst"], rows)
+
+
+def await_participants(cluster: Latchd, count: int) -> None:
+    wait_for(
+        f"{count} participants on every node", 60,
+        lambda: all(cluster.status(node).get(SESSIONS, 0) == count for node in NODES))
+
+
+def held(run: Run) -> None:
+    rows = []
+    first: tuple[float, float] | None = None
+    for count in run.latches:
+        with run.latchd("acquire") as cluster:
+            with running(run.lockload("hold", "acquire", cluster.endpoints(), clients=count)) as load:
+                load.read()
+                seconds = load.read()["seconds"]
+                await_participants(cluster, count)
+                now, peak = cluster.megabytes(), cluster.megabytes("VmHWM")
+                load.end_input()
+                revoke = load.read()["revoke_ms"]
+            await_participants(cluster, max(0, count - LATCHES_PER_LEASE))
+        first = first or (seconds, max(now))
+        rows.append([
+            figure(count), figure(seconds, 1), ", ".join(f"{one:.0f}" for one in now), ", ".join(f"{one:.0f}" for one in peak),
+            f"{seconds / first[0]:.1f}, {max(now) / first[1]:.1f}", figure(revoke)])
+    table("Latches that one client holds", [
+        "Latches", "seconds to acquire", "MB of each node", "peak", "time, memory to the first row",
+        f"RevokeLease of up to {LATCHES_PER_LEASE:,}, ms"], rows)
+
+
+def backup(run: Run) -> None:
+    contenders, goal, rows = 1000, 2000, []
+    for system in run.chosen("acquire", "join", "released"):
+        with run.latchd(system) as cluster, running(run.lockload(
+            "cycles", system, cluster.endpoints(), clients=contenders, names="one", connections=run.connections,
+            duration=f"{run.rounds * run.seconds}s",
+        )) as load:
+            load.read()
+            hand_offs = load.read()["all_cycles"]
+            each = cluster.backup() / contenders
+        rows.append([SYSTEMS[system], figure(hand_offs), figure(each), verdict(each <= goal)])
+    table(f"A backup with {contenders:,} contenders", ["System", "hand-offs", "bytes a contender", f"at most {goal:,}"], rows)

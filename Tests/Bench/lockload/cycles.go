@@ -1,0 +1,124 @@
+package main
+
+import (
+	"fmt"
+	"log"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// A guard stands for the resource that a lock protects.
+type guard struct {
+	inside atomic.Bool
+	token  atomic.Uint64
+}
+
+// use fails if another holder is inside, or if the token is not above all earlier ones.
+func (g *guard) use(token uint64, work time.Duration) error {
+	if g.inside.Swap(true) {
+		return fmt.Errorf("two holders at once, the second with token %d", token)
+	}
+	if last := g.token.Swap(token); token <= last {
+		return fmt.Errorf("token %d follows token %d", token, last)
+	}
+	time.Sleep(work)
+	g.inside.Store(false)
+	return nil
+}
+
+// A race is the state that the clients of one run share.
+type race struct {
+	shared guard
+	// Counts the clients that have neither queued nor held yet.
+	starting sync.WaitGroup
+	// The time for which a holder keeps the lock, in nanoseconds.
+	work    atomic.Int64
+	done    atomic.Int64
+	stopped atomic.Bool
+	// Receives a value from each client that stops. Such a client keeps its lock.
+	parked chan struct{}
+}
+
+func (r *race) run(number int, c client) {
+	var once sync.Once
+	queued := func() { once.Do(r.starting.Done) }
+	own := prefix + "order-" + strconv.Itoa(number)
+	lock, resource := own, &guard{}
+	if *names == "one" {
+		lock, resource = prefix+"order", &r.shared
+	}
+	for cycle := 0; ; cycle++ {
+		if *names == "new" {
+			lock, resource = own+"-"+strconv.Itoa(cycle), &guard{}
+		}
+		token, err := c.acquire(lock, queued)
+		check(err)
+		if r.stopped.Load() {
+			r.parked <- struct{}{}
+			return
+		}
+		queued()
+		check(resource.use(token, time.Duration(r.work.Load())))
+		check(c.release())
+		r.done.Add(1)
+	}
+}
+
+// cycles counts how often the clients acquire and release a lock.
+func cycles() {
+	if *names != "own" && *names != "new" && *names != "one" {
+		log.Fatal("-names must be own, new or one")
+	}
+	all := connectClients()
+	r := race{parked: make(chan struct{}, len(all))}
+	// Holders stay for a moment at first. Otherwise a second holder would hardly ever meet one.
+	r.work.Store(int64(time.Millisecond))
+	r.starting.Add(len(all))
+	for number, c := range all {
+		go r.run(number, c)
+	}
+	time.Sleep(*warmUp / 2)
+	r.work.Store(0)
+	limit := time.AfterFunc(2*time.Minute, func() { log.Fatal("some clients have not queued after 2 minutes") })
+	r.starting.Wait()
+	limit.Stop()
+	time.Sleep(*warmUp / 2)
+
+	began, before := begin(), r.done.Load()
+	time.Sleep(*duration)
+	total, seconds := r.done.Load(), time.Since(began).Seconds()
+	if total == before {
+		log.Fatal("no cycle has ended")
+	}
+	report(figures{"cycles": total - before, "seconds": seconds, "all_cycles": total})
+	r.stopped.Store(true)
+	<-r.parked
+	for count := 1; count < len(all) && *names != "one"; count++ {
+		<-r.parked
+	}
+
+	awaitEndOfInput()
+	ending.Store(true)
+	each(len(all), 64, func(number int) {
+		if err := all[number].close(); err != nil {
+			log.Fatal(err)
+		}
+	})
+}
+
+func connectClients() []client {
+	count := *connections
+	if count > *clients {
+		count = *clients
+	}
+	links, all := make([]connection, count), make([]client, *clients)
+	each(count, 32, func(number int) { links[number] = systems[*system](endpoint(number)) })
+	each(len(all), 64, func(number int) {
+		c, err := links[number%count].newClient("client-" + strconv.Itoa(number))
+		check(err)
+		all[number] = c
+	})
+	return all
+}
