@@ -70,6 +70,58 @@ package nonisolated enum Latchd_V1_SessionState: SwiftProtobuf.Enum, Swift.CaseI
 
 }
 
+package nonisolated enum Latchd_V1_AcquireState: SwiftProtobuf.Enum, Swift.CaseIterable {
+  package typealias RawValue = Int
+  case unspecified // = 0
+  case queued // = 1
+
+  /// The participant holds the latch, but only until the deadline of its lease.
+  case holding // = 2
+
+  /// Another participant held the latch for all of `wait_ms`. Nothing is left to release.
+  case busy // = 3
+
+  /// The participant is not in the latch, and this request_id is used up. Nothing is left to release.
+  case out // = 4
+  case UNRECOGNIZED(Int)
+
+  package init() {
+    self = .unspecified
+  }
+
+  package init?(rawValue: Int) {
+    switch rawValue {
+    case 0: self = .unspecified
+    case 1: self = .queued
+    case 2: self = .holding
+    case 3: self = .busy
+    case 4: self = .out
+    default: self = .UNRECOGNIZED(rawValue)
+    }
+  }
+
+  package var rawValue: Int {
+    switch self {
+    case .unspecified: return 0
+    case .queued: return 1
+    case .holding: return 2
+    case .busy: return 3
+    case .out: return 4
+    case .UNRECOGNIZED(let i): return i
+    }
+  }
+
+  // The compiler won't synthesize support with the UNRECOGNIZED case.
+  package static let allCases: [Latchd_V1_AcquireState] = [
+    .unspecified,
+    .queued,
+    .holding,
+    .busy,
+    .out,
+  ]
+
+}
+
 package nonisolated enum Latchd_V1_JoinState: SwiftProtobuf.Enum, Swift.CaseIterable {
   package typealias RawValue = Int
   case unspecified // = 0
@@ -170,10 +222,10 @@ package nonisolated enum Latchd_V1_Cause: SwiftProtobuf.Enum, Swift.CaseIterable
   /// The holder left.
   case resigned // = 2
 
-  /// The holder's session was closed.
+  /// The holder's session was closed, it called Release, or its lease was revoked.
   case closed // = 3
 
-  /// The holder's session expired.
+  /// The holder's session or lease expired.
   case expired // = 4
 
   /// An operator took the holder out of the latch.
@@ -361,6 +413,254 @@ package nonisolated struct Latchd_V1_SessionLife: Sendable {
   package init() {}
 }
 
+package nonisolated struct Latchd_V1_GrantLeaseRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// How long the lease lives after its last renewal, in milliseconds: 10 ms to 24 h. Other values are moved to the
+  /// nearest limit. 0: 30 s.
+  package var ttlMs: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Latchd_V1_GrantLeaseResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Never 0, and never used again.
+  package var leaseID: UInt64 = 0
+
+  /// See SessionLife.
+  package var validForMs: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Latchd_V1_RevokeLeaseRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var leaseID: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Latchd_V1_RevokeLeaseResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Latchd_V1_WatchLeaseRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var leaseID: UInt64 = 0
+
+  /// `loss_count` of the newest LeaseState that the client has handled.
+  package var knownLosses: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Latchd_V1_LeaseRenewal: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var leaseID: UInt64 = 0
+
+  /// `loss_count` of the newest LeaseState that the client has handled.
+  package var knownLosses: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// The state of a lease in the cluster. Handle `losses` before you move the deadline of any grant.
+package nonisolated struct Latchd_V1_LeaseState: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var leaseID: UInt64 = 0
+
+  /// WatchLease reports ALIVE, and LOST as its last response.
+  package var state: Latchd_V1_SessionState = .unspecified
+
+  /// See SessionLife. Always 0 in WatchLease, which renews nothing.
+  package var validForMs: UInt64 = 0
+
+  /// The number of grants that the lease has lost since its beginning.
+  package var lossCount: UInt64 = 0
+
+  /// The losses after `known_losses`, oldest first. WatchLease reports each of them once.
+  package var losses: [Latchd_V1_Loss] = []
+
+  /// Whether older losses are missing: the servers keep the newest 256. Then any grant up to `index` may be over.
+  package var reset: Bool = false
+
+  /// The log index of this state.
+  package var index: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// A grant that an operator has ended.
+package nonisolated struct Latchd_V1_Loss: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The Acquire that had the grant.
+  package var requestID: UInt64 = 0
+
+  package var fencingToken: UInt64 = 0
+
+  /// EVICTED or DELETED: the participant is out. HANDED_OVER: it waits at the end of the queue, and a repetition of its
+  /// Acquire follows it there. EXPIRED: the caller's right to hold the latch was withdrawn. Renewals no longer keep this
+  /// latch, and it passes on at the deadline that the lease had then, or with a Release.
+  package var cause: Latchd_V1_Cause = .unspecified
+
+  /// The log entry that ended the grant.
+  package var index: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Latchd_V1_AcquireRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var leaseID: UInt64 = 0
+
+  /// The number of this acquisition in its lease: 1, 2, 3 … and never 0. Calls may arrive in any order, and numbers may
+  /// be left out. A repetition with the same number, latch and participant changes nothing, and reports the present
+  /// place. Each number is a participant of its own, so two numbers of one lease exclude each other.
+  package var requestID: UInt64 = 0
+
+  package var latch: Latchd_V1_LatchName {
+    get {_latch ?? Latchd_V1_LatchName()}
+    set {_latch = newValue}
+  }
+  /// Returns true if `latch` has been explicitly set.
+  package var hasLatch: Bool {self._latch != nil}
+  /// Clears the value of `latch`. Subsequent reads from it will return its default value.
+  package mutating func clearLatch() {self._latch = nil}
+
+  /// The participant's name, for example a host name. Not empty, at most 1024 bytes of UTF-8.
+  package var participant: String = String()
+
+  /// A text that the participant publishes with its grant, such as an address. At most 1024 bytes of UTF-8.
+  package var value: String = String()
+
+  /// The longest time to wait, in milliseconds of the cluster's log time. Absent: no limit. 0: only try. It counts
+  /// from the first call with this request_id.
+  package var waitMs: UInt64 {
+    get {_waitMs ?? 0}
+    set {_waitMs = newValue}
+  }
+  /// Returns true if `waitMs` has been explicitly set.
+  package var hasWaitMs: Bool {self._waitMs != nil}
+  /// Clears the value of `waitMs`. Subsequent reads from it will return its default value.
+  package mutating func clearWaitMs() {self._waitMs = nil}
+
+  /// Whether to report changes of the position, as Join does. Otherwise QUEUED comes once, and then as a sign of life.
+  package var reportPosition: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _latch: Latchd_V1_LatchName? = nil
+  fileprivate var _waitMs: UInt64? = nil
+}
+
+package nonisolated struct Latchd_V1_AcquireResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var state: Latchd_V1_AcquireState = .unspecified
+
+  /// For HOLDING: the token and the term of this grant.
+  package var fencingToken: UInt64 = 0
+
+  package var term: UInt64 = 0
+
+  /// For QUEUED and HOLDING: the id of this participant in LatchState.session_ids, in the ledger, and for Evict.
+  package var sessionID: UInt64 = 0
+
+  /// For QUEUED: 1 if the participant is next.
+  package var position: UInt32 = 0
+
+  /// For QUEUED, and for BUSY after a try: the name of the holder.
+  package var holder: String = String()
+
+  /// The log index of this place.
+  package var index: UInt64 = 0
+
+  /// For OUT: the reason. Unspecified if the participant was out before this call.
+  package var cause: Latchd_V1_Cause = .unspecified
+
+  /// Whether this is only a sign of life. The node sends one every 5 seconds while nothing changes.
+  package var heartbeat: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Latchd_V1_ReleaseRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var leaseID: UInt64 = 0
+
+  /// The number of the Acquire.
+  package var requestID: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Latchd_V1_ReleaseResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var index: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
 package nonisolated struct Latchd_V1_OpenSessionRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -425,8 +725,10 @@ package nonisolated struct Latchd_V1_KeepAliveRequest: Sendable {
   /// The response has the same number. The servers do not use it.
   package var sequence: UInt64 = 0
 
-  /// At most 1000. For more sessions, send more requests.
+  /// At most 1000, together with the leases. For more, send more requests.
   package var sessions: [Latchd_V1_Session] = []
+
+  package var leases: [Latchd_V1_LeaseRenewal] = []
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -442,6 +744,9 @@ package nonisolated struct Latchd_V1_KeepAliveResponse: Sendable {
 
   /// One for each session of the request, in the same order.
   package var sessions: [Latchd_V1_SessionLife] = []
+
+  /// One for each lease of the request, in the same order.
+  package var leases: [Latchd_V1_LeaseState] = []
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -541,6 +846,9 @@ package nonisolated struct Latchd_V1_JoinResponse: Sendable {
   /// Whether this is only a sign of life. The node sends one every 5 seconds while nothing changes.
   package var heartbeat: Bool = false
 
+  /// For JOIN_STATE_QUEUED: the name of the holder. Empty if the node knows only level 1.
+  package var holder: String = String()
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -564,6 +872,9 @@ package nonisolated struct Latchd_V1_LeaveRequest: Sendable {
 
   /// See JoinRequest.
   package var requestID: UInt64 = 0
+
+  /// Whether to leave `state` out of the response. It has the whole queue.
+  package var omitState: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -629,6 +940,9 @@ package nonisolated struct Latchd_V1_HandOverRequest: Sendable {
   /// See JoinRequest. 0 without a session.
   package var requestID: UInt64 = 0
 
+  /// The lease of a holder that came by Acquire. The request then has no session.
+  package var leaseID: UInt64 = 0
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -684,11 +998,24 @@ package nonisolated struct Latchd_V1_PublishRequest: Sendable {
   /// See JoinRequest.
   package var requestID: UInt64 = 0
 
+  /// The lease and the latch of a holder that came by Acquire. The request then has no session, and request_id is 0.
+  package var leaseID: UInt64 = 0
+
+  package var latch: Latchd_V1_LatchName {
+    get {_latch ?? Latchd_V1_LatchName()}
+    set {_latch = newValue}
+  }
+  /// Returns true if `latch` has been explicitly set.
+  package var hasLatch: Bool {self._latch != nil}
+  /// Clears the value of `latch`. Subsequent reads from it will return its default value.
+  package mutating func clearLatch() {self._latch = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _session: Latchd_V1_Session? = nil
+  fileprivate var _latch: Latchd_V1_LatchName? = nil
 }
 
 package nonisolated struct Latchd_V1_PublishResponse: Sendable {
@@ -1094,6 +1421,10 @@ nonisolated extension Latchd_V1_SessionState: SwiftProtobuf._ProtoNameProviding 
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0SESSION_STATE_UNSPECIFIED\0\u{1}SESSION_STATE_ALIVE\0\u{1}SESSION_STATE_JEOPARDY\0\u{1}SESSION_STATE_LOST\0")
 }
 
+nonisolated extension Latchd_V1_AcquireState: SwiftProtobuf._ProtoNameProviding {
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0ACQUIRE_STATE_UNSPECIFIED\0\u{1}ACQUIRE_STATE_QUEUED\0\u{1}ACQUIRE_STATE_HOLDING\0\u{1}ACQUIRE_STATE_BUSY\0\u{1}ACQUIRE_STATE_OUT\0")
+}
+
 nonisolated extension Latchd_V1_JoinState: SwiftProtobuf._ProtoNameProviding {
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0JOIN_STATE_UNSPECIFIED\0\u{1}JOIN_STATE_QUEUED\0\u{1}JOIN_STATE_HOLDING\0\u{1}JOIN_STATE_OUT\0")
 }
@@ -1244,6 +1575,494 @@ nonisolated extension Latchd_V1_SessionLife: SwiftProtobuf.Message, SwiftProtobu
   }
 }
 
+nonisolated extension Latchd_V1_GrantLeaseRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".GrantLeaseRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}ttl_ms\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.ttlMs) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.ttlMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.ttlMs, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_GrantLeaseRequest, rhs: Latchd_V1_GrantLeaseRequest) -> Bool {
+    if lhs.ttlMs != rhs.ttlMs {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_GrantLeaseResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".GrantLeaseResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{3}valid_for_ms\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.leaseID) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.validForMs) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.leaseID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.leaseID, fieldNumber: 1)
+    }
+    if self.validForMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.validForMs, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_GrantLeaseResponse, rhs: Latchd_V1_GrantLeaseResponse) -> Bool {
+    if lhs.leaseID != rhs.leaseID {return false}
+    if lhs.validForMs != rhs.validForMs {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_RevokeLeaseRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".RevokeLeaseRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.leaseID) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.leaseID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.leaseID, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_RevokeLeaseRequest, rhs: Latchd_V1_RevokeLeaseRequest) -> Bool {
+    if lhs.leaseID != rhs.leaseID {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_RevokeLeaseResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".RevokeLeaseResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap()
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    // Load everything into unknown fields
+    while try decoder.nextFieldNumber() != nil {}
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_RevokeLeaseResponse, rhs: Latchd_V1_RevokeLeaseResponse) -> Bool {
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_WatchLeaseRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".WatchLeaseRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{3}known_losses\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.leaseID) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.knownLosses) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.leaseID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.leaseID, fieldNumber: 1)
+    }
+    if self.knownLosses != 0 {
+      try visitor.visitSingularUInt64Field(value: self.knownLosses, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_WatchLeaseRequest, rhs: Latchd_V1_WatchLeaseRequest) -> Bool {
+    if lhs.leaseID != rhs.leaseID {return false}
+    if lhs.knownLosses != rhs.knownLosses {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_LeaseRenewal: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".LeaseRenewal"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{3}known_losses\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.leaseID) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.knownLosses) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.leaseID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.leaseID, fieldNumber: 1)
+    }
+    if self.knownLosses != 0 {
+      try visitor.visitSingularUInt64Field(value: self.knownLosses, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_LeaseRenewal, rhs: Latchd_V1_LeaseRenewal) -> Bool {
+    if lhs.leaseID != rhs.leaseID {return false}
+    if lhs.knownLosses != rhs.knownLosses {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_LeaseState: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".LeaseState"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{1}state\0\u{3}valid_for_ms\0\u{3}loss_count\0\u{1}losses\0\u{1}reset\0\u{1}index\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.leaseID) }()
+      case 2: try { try decoder.decodeSingularEnumField(value: &self.state) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.validForMs) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.lossCount) }()
+      case 5: try { try decoder.decodeRepeatedMessageField(value: &self.losses) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.reset) }()
+      case 7: try { try decoder.decodeSingularUInt64Field(value: &self.index) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.leaseID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.leaseID, fieldNumber: 1)
+    }
+    if self.state != .unspecified {
+      try visitor.visitSingularEnumField(value: self.state, fieldNumber: 2)
+    }
+    if self.validForMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.validForMs, fieldNumber: 3)
+    }
+    if self.lossCount != 0 {
+      try visitor.visitSingularUInt64Field(value: self.lossCount, fieldNumber: 4)
+    }
+    if !self.losses.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.losses, fieldNumber: 5)
+    }
+    if self.reset != false {
+      try visitor.visitSingularBoolField(value: self.reset, fieldNumber: 6)
+    }
+    if self.index != 0 {
+      try visitor.visitSingularUInt64Field(value: self.index, fieldNumber: 7)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_LeaseState, rhs: Latchd_V1_LeaseState) -> Bool {
+    if lhs.leaseID != rhs.leaseID {return false}
+    if lhs.state != rhs.state {return false}
+    if lhs.validForMs != rhs.validForMs {return false}
+    if lhs.lossCount != rhs.lossCount {return false}
+    if lhs.losses != rhs.losses {return false}
+    if lhs.reset != rhs.reset {return false}
+    if lhs.index != rhs.index {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_Loss: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".Loss"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}request_id\0\u{3}fencing_token\0\u{1}cause\0\u{1}index\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.requestID) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.fencingToken) }()
+      case 3: try { try decoder.decodeSingularEnumField(value: &self.cause) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.index) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.requestID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.requestID, fieldNumber: 1)
+    }
+    if self.fencingToken != 0 {
+      try visitor.visitSingularUInt64Field(value: self.fencingToken, fieldNumber: 2)
+    }
+    if self.cause != .unspecified {
+      try visitor.visitSingularEnumField(value: self.cause, fieldNumber: 3)
+    }
+    if self.index != 0 {
+      try visitor.visitSingularUInt64Field(value: self.index, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_Loss, rhs: Latchd_V1_Loss) -> Bool {
+    if lhs.requestID != rhs.requestID {return false}
+    if lhs.fencingToken != rhs.fencingToken {return false}
+    if lhs.cause != rhs.cause {return false}
+    if lhs.index != rhs.index {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_AcquireRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".AcquireRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{3}request_id\0\u{1}latch\0\u{1}participant\0\u{1}value\0\u{3}wait_ms\0\u{3}report_position\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.leaseID) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.requestID) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._latch) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.participant) }()
+      case 5: try { try decoder.decodeSingularStringField(value: &self.value) }()
+      case 6: try { try decoder.decodeSingularUInt64Field(value: &self._waitMs) }()
+      case 7: try { try decoder.decodeSingularBoolField(value: &self.reportPosition) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if self.leaseID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.leaseID, fieldNumber: 1)
+    }
+    if self.requestID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.requestID, fieldNumber: 2)
+    }
+    try { if let v = self._latch {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    if !self.participant.isEmpty {
+      try visitor.visitSingularStringField(value: self.participant, fieldNumber: 4)
+    }
+    if !self.value.isEmpty {
+      try visitor.visitSingularStringField(value: self.value, fieldNumber: 5)
+    }
+    try { if let v = self._waitMs {
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 6)
+    } }()
+    if self.reportPosition != false {
+      try visitor.visitSingularBoolField(value: self.reportPosition, fieldNumber: 7)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_AcquireRequest, rhs: Latchd_V1_AcquireRequest) -> Bool {
+    if lhs.leaseID != rhs.leaseID {return false}
+    if lhs.requestID != rhs.requestID {return false}
+    if lhs._latch != rhs._latch {return false}
+    if lhs.participant != rhs.participant {return false}
+    if lhs.value != rhs.value {return false}
+    if lhs._waitMs != rhs._waitMs {return false}
+    if lhs.reportPosition != rhs.reportPosition {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_AcquireResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".AcquireResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{3}fencing_token\0\u{1}term\0\u{3}session_id\0\u{1}position\0\u{1}holder\0\u{1}index\0\u{1}cause\0\u{1}heartbeat\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularEnumField(value: &self.state) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.fencingToken) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.term) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.sessionID) }()
+      case 5: try { try decoder.decodeSingularUInt32Field(value: &self.position) }()
+      case 6: try { try decoder.decodeSingularStringField(value: &self.holder) }()
+      case 7: try { try decoder.decodeSingularUInt64Field(value: &self.index) }()
+      case 8: try { try decoder.decodeSingularEnumField(value: &self.cause) }()
+      case 9: try { try decoder.decodeSingularBoolField(value: &self.heartbeat) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.state != .unspecified {
+      try visitor.visitSingularEnumField(value: self.state, fieldNumber: 1)
+    }
+    if self.fencingToken != 0 {
+      try visitor.visitSingularUInt64Field(value: self.fencingToken, fieldNumber: 2)
+    }
+    if self.term != 0 {
+      try visitor.visitSingularUInt64Field(value: self.term, fieldNumber: 3)
+    }
+    if self.sessionID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.sessionID, fieldNumber: 4)
+    }
+    if self.position != 0 {
+      try visitor.visitSingularUInt32Field(value: self.position, fieldNumber: 5)
+    }
+    if !self.holder.isEmpty {
+      try visitor.visitSingularStringField(value: self.holder, fieldNumber: 6)
+    }
+    if self.index != 0 {
+      try visitor.visitSingularUInt64Field(value: self.index, fieldNumber: 7)
+    }
+    if self.cause != .unspecified {
+      try visitor.visitSingularEnumField(value: self.cause, fieldNumber: 8)
+    }
+    if self.heartbeat != false {
+      try visitor.visitSingularBoolField(value: self.heartbeat, fieldNumber: 9)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_AcquireResponse, rhs: Latchd_V1_AcquireResponse) -> Bool {
+    if lhs.state != rhs.state {return false}
+    if lhs.fencingToken != rhs.fencingToken {return false}
+    if lhs.term != rhs.term {return false}
+    if lhs.sessionID != rhs.sessionID {return false}
+    if lhs.position != rhs.position {return false}
+    if lhs.holder != rhs.holder {return false}
+    if lhs.index != rhs.index {return false}
+    if lhs.cause != rhs.cause {return false}
+    if lhs.heartbeat != rhs.heartbeat {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_ReleaseRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ReleaseRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{3}request_id\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.leaseID) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.requestID) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.leaseID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.leaseID, fieldNumber: 1)
+    }
+    if self.requestID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.requestID, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_ReleaseRequest, rhs: Latchd_V1_ReleaseRequest) -> Bool {
+    if lhs.leaseID != rhs.leaseID {return false}
+    if lhs.requestID != rhs.requestID {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_ReleaseResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ReleaseResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}index\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.index) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.index != 0 {
+      try visitor.visitSingularUInt64Field(value: self.index, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_ReleaseResponse, rhs: Latchd_V1_ReleaseResponse) -> Bool {
+    if lhs.index != rhs.index {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
 nonisolated extension Latchd_V1_OpenSessionRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".OpenSessionRequest"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}latch\0\u{3}ttl_ms\0")
@@ -1324,7 +2143,7 @@ nonisolated extension Latchd_V1_OpenSessionResponse: SwiftProtobuf.Message, Swif
 
 nonisolated extension Latchd_V1_KeepAliveRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".KeepAliveRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}sequence\0\u{1}sessions\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}sequence\0\u{1}sessions\0\u{1}leases\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1334,6 +2153,7 @@ nonisolated extension Latchd_V1_KeepAliveRequest: SwiftProtobuf.Message, SwiftPr
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularUInt64Field(value: &self.sequence) }()
       case 2: try { try decoder.decodeRepeatedMessageField(value: &self.sessions) }()
+      case 3: try { try decoder.decodeRepeatedMessageField(value: &self.leases) }()
       default: break
       }
     }
@@ -1345,6 +2165,9 @@ nonisolated extension Latchd_V1_KeepAliveRequest: SwiftProtobuf.Message, SwiftPr
     }
     if !self.sessions.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.sessions, fieldNumber: 2)
+    }
+    if !self.leases.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.leases, fieldNumber: 3)
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1352,6 +2175,7 @@ nonisolated extension Latchd_V1_KeepAliveRequest: SwiftProtobuf.Message, SwiftPr
   package static func ==(lhs: Latchd_V1_KeepAliveRequest, rhs: Latchd_V1_KeepAliveRequest) -> Bool {
     if lhs.sequence != rhs.sequence {return false}
     if lhs.sessions != rhs.sessions {return false}
+    if lhs.leases != rhs.leases {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1359,7 +2183,7 @@ nonisolated extension Latchd_V1_KeepAliveRequest: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Latchd_V1_KeepAliveResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".KeepAliveResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}sequence\0\u{1}sessions\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}sequence\0\u{1}sessions\0\u{1}leases\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1369,6 +2193,7 @@ nonisolated extension Latchd_V1_KeepAliveResponse: SwiftProtobuf.Message, SwiftP
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularUInt64Field(value: &self.sequence) }()
       case 2: try { try decoder.decodeRepeatedMessageField(value: &self.sessions) }()
+      case 3: try { try decoder.decodeRepeatedMessageField(value: &self.leases) }()
       default: break
       }
     }
@@ -1381,12 +2206,16 @@ nonisolated extension Latchd_V1_KeepAliveResponse: SwiftProtobuf.Message, SwiftP
     if !self.sessions.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.sessions, fieldNumber: 2)
     }
+    if !self.leases.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.leases, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Latchd_V1_KeepAliveResponse, rhs: Latchd_V1_KeepAliveResponse) -> Bool {
     if lhs.sequence != rhs.sequence {return false}
     if lhs.sessions != rhs.sessions {return false}
+    if lhs.leases != rhs.leases {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1496,7 +2325,7 @@ nonisolated extension Latchd_V1_JoinRequest: SwiftProtobuf.Message, SwiftProtobu
 
 nonisolated extension Latchd_V1_JoinResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".JoinResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}position\0\u{1}participants\0\u{3}fencing_token\0\u{1}term\0\u{1}index\0\u{1}cause\0\u{1}heartbeat\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}position\0\u{1}participants\0\u{3}fencing_token\0\u{1}term\0\u{1}index\0\u{1}cause\0\u{1}heartbeat\0\u{1}holder\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1512,6 +2341,7 @@ nonisolated extension Latchd_V1_JoinResponse: SwiftProtobuf.Message, SwiftProtob
       case 6: try { try decoder.decodeSingularUInt64Field(value: &self.index) }()
       case 7: try { try decoder.decodeSingularEnumField(value: &self.cause) }()
       case 8: try { try decoder.decodeSingularBoolField(value: &self.heartbeat) }()
+      case 9: try { try decoder.decodeSingularStringField(value: &self.holder) }()
       default: break
       }
     }
@@ -1542,6 +2372,9 @@ nonisolated extension Latchd_V1_JoinResponse: SwiftProtobuf.Message, SwiftProtob
     if self.heartbeat != false {
       try visitor.visitSingularBoolField(value: self.heartbeat, fieldNumber: 8)
     }
+    if !self.holder.isEmpty {
+      try visitor.visitSingularStringField(value: self.holder, fieldNumber: 9)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1554,6 +2387,7 @@ nonisolated extension Latchd_V1_JoinResponse: SwiftProtobuf.Message, SwiftProtob
     if lhs.index != rhs.index {return false}
     if lhs.cause != rhs.cause {return false}
     if lhs.heartbeat != rhs.heartbeat {return false}
+    if lhs.holder != rhs.holder {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1561,7 +2395,7 @@ nonisolated extension Latchd_V1_JoinResponse: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Latchd_V1_LeaveRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".LeaveRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}session\0\u{1}participant\0\u{3}request_id\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}session\0\u{1}participant\0\u{3}request_id\0\u{3}omit_state\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1572,6 +2406,7 @@ nonisolated extension Latchd_V1_LeaveRequest: SwiftProtobuf.Message, SwiftProtob
       case 1: try { try decoder.decodeSingularMessageField(value: &self._session) }()
       case 2: try { try decoder.decodeSingularStringField(value: &self.participant) }()
       case 3: try { try decoder.decodeSingularUInt64Field(value: &self.requestID) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.omitState) }()
       default: break
       }
     }
@@ -1591,6 +2426,9 @@ nonisolated extension Latchd_V1_LeaveRequest: SwiftProtobuf.Message, SwiftProtob
     if self.requestID != 0 {
       try visitor.visitSingularUInt64Field(value: self.requestID, fieldNumber: 3)
     }
+    if self.omitState != false {
+      try visitor.visitSingularBoolField(value: self.omitState, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1598,6 +2436,7 @@ nonisolated extension Latchd_V1_LeaveRequest: SwiftProtobuf.Message, SwiftProtob
     if lhs._session != rhs._session {return false}
     if lhs.participant != rhs.participant {return false}
     if lhs.requestID != rhs.requestID {return false}
+    if lhs.omitState != rhs.omitState {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1644,7 +2483,7 @@ nonisolated extension Latchd_V1_LeaveResponse: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Latchd_V1_HandOverRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".HandOverRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}latch\0\u{1}session\0\u{3}fencing_token\0\u{1}to\0\u{3}request_id\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}latch\0\u{1}session\0\u{3}fencing_token\0\u{1}to\0\u{3}request_id\0\u{3}lease_id\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1657,6 +2496,7 @@ nonisolated extension Latchd_V1_HandOverRequest: SwiftProtobuf.Message, SwiftPro
       case 3: try { try decoder.decodeSingularUInt64Field(value: &self.fencingToken) }()
       case 4: try { try decoder.decodeSingularStringField(value: &self.to) }()
       case 5: try { try decoder.decodeSingularUInt64Field(value: &self.requestID) }()
+      case 6: try { try decoder.decodeSingularUInt64Field(value: &self.leaseID) }()
       default: break
       }
     }
@@ -1682,6 +2522,9 @@ nonisolated extension Latchd_V1_HandOverRequest: SwiftProtobuf.Message, SwiftPro
     if self.requestID != 0 {
       try visitor.visitSingularUInt64Field(value: self.requestID, fieldNumber: 5)
     }
+    if self.leaseID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.leaseID, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1691,6 +2534,7 @@ nonisolated extension Latchd_V1_HandOverRequest: SwiftProtobuf.Message, SwiftPro
     if lhs.fencingToken != rhs.fencingToken {return false}
     if lhs.to != rhs.to {return false}
     if lhs.requestID != rhs.requestID {return false}
+    if lhs.leaseID != rhs.leaseID {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1737,7 +2581,7 @@ nonisolated extension Latchd_V1_HandOverResponse: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Latchd_V1_PublishRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".PublishRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}session\0\u{3}fencing_token\0\u{1}value\0\u{3}request_id\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}session\0\u{3}fencing_token\0\u{1}value\0\u{3}request_id\0\u{3}lease_id\0\u{1}latch\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1749,6 +2593,8 @@ nonisolated extension Latchd_V1_PublishRequest: SwiftProtobuf.Message, SwiftProt
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.fencingToken) }()
       case 3: try { try decoder.decodeSingularStringField(value: &self.value) }()
       case 4: try { try decoder.decodeSingularUInt64Field(value: &self.requestID) }()
+      case 5: try { try decoder.decodeSingularUInt64Field(value: &self.leaseID) }()
+      case 6: try { try decoder.decodeSingularMessageField(value: &self._latch) }()
       default: break
       }
     }
@@ -1771,6 +2617,12 @@ nonisolated extension Latchd_V1_PublishRequest: SwiftProtobuf.Message, SwiftProt
     if self.requestID != 0 {
       try visitor.visitSingularUInt64Field(value: self.requestID, fieldNumber: 4)
     }
+    if self.leaseID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.leaseID, fieldNumber: 5)
+    }
+    try { if let v = self._latch {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1779,6 +2631,8 @@ nonisolated extension Latchd_V1_PublishRequest: SwiftProtobuf.Message, SwiftProt
     if lhs.fencingToken != rhs.fencingToken {return false}
     if lhs.value != rhs.value {return false}
     if lhs.requestID != rhs.requestID {return false}
+    if lhs.leaseID != rhs.leaseID {return false}
+    if lhs._latch != rhs._latch {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -21,6 +21,71 @@ package enum Latchd_V1_LatchService: Sendable {
     package static let descriptor = GRPCCore.ServiceDescriptor(fullyQualifiedService: "latchd.v1.LatchService")
     /// Namespace for method metadata.
     package enum Method: Sendable {
+        /// Namespace for "GrantLease" metadata.
+        package enum GrantLease: Sendable {
+            /// Request type for "GrantLease".
+            package typealias Input = Latchd_V1_GrantLeaseRequest
+            /// Response type for "GrantLease".
+            package typealias Output = Latchd_V1_GrantLeaseResponse
+            /// Descriptor for "GrantLease".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "latchd.v1.LatchService"),
+                method: "GrantLease",
+                type: .unary
+            )
+        }
+        /// Namespace for "RevokeLease" metadata.
+        package enum RevokeLease: Sendable {
+            /// Request type for "RevokeLease".
+            package typealias Input = Latchd_V1_RevokeLeaseRequest
+            /// Response type for "RevokeLease".
+            package typealias Output = Latchd_V1_RevokeLeaseResponse
+            /// Descriptor for "RevokeLease".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "latchd.v1.LatchService"),
+                method: "RevokeLease",
+                type: .unary
+            )
+        }
+        /// Namespace for "WatchLease" metadata.
+        package enum WatchLease: Sendable {
+            /// Request type for "WatchLease".
+            package typealias Input = Latchd_V1_WatchLeaseRequest
+            /// Response type for "WatchLease".
+            package typealias Output = Latchd_V1_LeaseState
+            /// Descriptor for "WatchLease".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "latchd.v1.LatchService"),
+                method: "WatchLease",
+                type: .serverStreaming
+            )
+        }
+        /// Namespace for "Acquire" metadata.
+        package enum Acquire: Sendable {
+            /// Request type for "Acquire".
+            package typealias Input = Latchd_V1_AcquireRequest
+            /// Response type for "Acquire".
+            package typealias Output = Latchd_V1_AcquireResponse
+            /// Descriptor for "Acquire".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "latchd.v1.LatchService"),
+                method: "Acquire",
+                type: .serverStreaming
+            )
+        }
+        /// Namespace for "Release" metadata.
+        package enum Release: Sendable {
+            /// Request type for "Release".
+            package typealias Input = Latchd_V1_ReleaseRequest
+            /// Response type for "Release".
+            package typealias Output = Latchd_V1_ReleaseResponse
+            /// Descriptor for "Release".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "latchd.v1.LatchService"),
+                method: "Release",
+                type: .unary
+            )
+        }
         /// Namespace for "OpenSession" metadata.
         package enum OpenSession: Sendable {
             /// Request type for "OpenSession".
@@ -179,6 +244,11 @@ package enum Latchd_V1_LatchService: Sendable {
         }
         /// Descriptors for all methods in the "latchd.v1.LatchService" service.
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
+            GrantLease.descriptor,
+            RevokeLease.descriptor,
+            WatchLease.descriptor,
+            Acquire.descriptor,
+            Release.descriptor,
             OpenSession.descriptor,
             KeepAlive.descriptor,
             CloseSession.descriptor,
@@ -212,20 +282,140 @@ extension Latchd_V1_LatchService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Grants latches. A program opens a session on a named latch, keeps it alive, and joins as a participant. The
-    /// > participant that has waited longest holds the latch, with a fencing token that only ever grows. Every node answers
-    /// > every call.
+    /// > Grants latches. A program gets a lease, renews it, and acquires and releases named latches under it. The participant
+    /// > that has waited longest holds the latch, with a fencing token that only ever grows. Every node answers every call.
+    /// > 
+    /// > A program may also open a session on one latch, and join it. Both kinds of participant stand in one queue.
     /// > 
     /// > A call that fails has a gRPC status and two fields in its trailing metadata. `latchd-reason` is a word for programs
     /// > (see Docs/ClientAPI.md), and `latchd-message` is a text for people. Important reasons are:
     /// > - UNAVAILABLE with `no-leader`: the cluster has no leader now, and did nothing.
     /// > - UNAVAILABLE with `outcome-unknown`: the call may or may not have been executed. Repeat it with the same
     /// >   request_id to find out.
-    /// > - FAILED_PRECONDITION with `unknown-session`: the session is over. Open a new one.
+    /// > - FAILED_PRECONDITION with `unknown-session`: the lease or the session is over. Get a new one.
+    /// > - FAILED_PRECONDITION with `upgrade-needed`: the cluster is at level 1, which has no leases. Use a session.
     /// > 
     /// > A latch cannot stop a former holder from writing elsewhere. So the store that you write to must remember the
     /// > highest fencing token it has seen, and refuse lower ones.
     package protocol ClientProtocol: Sendable {
+        /// Call the "GrantLease" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Grants a lease. It holds nothing yet. KeepAlive renews it. A repetition grants another lease.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_GrantLeaseRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_GrantLeaseRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_GrantLeaseResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func grantLease<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_GrantLeaseRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_GrantLeaseRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_GrantLeaseResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_GrantLeaseResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "RevokeLease" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Ends a lease, and frees all its latches in one step. Succeeds if the lease is already over.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_RevokeLeaseRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_RevokeLeaseRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_RevokeLeaseResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func revokeLease<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_RevokeLeaseRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_RevokeLeaseRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_RevokeLeaseResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_RevokeLeaseResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "WatchLease" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reports the losses of a lease at once, and its end. Optional: every renewal reports them too.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_WatchLeaseRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_WatchLeaseRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_LeaseState` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func watchLease<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_WatchLeaseRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_WatchLeaseRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_LeaseState>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Latchd_V1_LeaseState>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Acquire" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Takes a latch under a lease, and creates the latch if it does not exist. The stream ends after the first response
+        /// > that is not QUEUED, so a held latch needs no stream. If the client ends the stream, the participant keeps its
+        /// > place: call Release, or call Acquire again with the same lease_id and request_id, on any node.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_AcquireRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_AcquireRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_AcquireResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func acquire<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_AcquireRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_AcquireRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_AcquireResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Latchd_V1_AcquireResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Release" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Gives a latch back, or leaves its queue. Succeeds if there is nothing to release. An Acquire with this request_id
+        /// > has no effect afterwards, even if it arrives later.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_ReleaseRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_ReleaseRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_ReleaseResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func release<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_ReleaseRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_ReleaseRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_ReleaseResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_ReleaseResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
         /// Call the "OpenSession" method.
         ///
         /// > Source IDL Documentation:
@@ -253,9 +443,9 @@ extension Latchd_V1_LatchService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Renews sessions. A client needs only one stream for all its sessions: it sends a request for each beat, and gets
-        /// > the responses in the same order. Send a request at least every third of the shortest TTL. The stream ends when
-        /// > the client half-closes it; the sessions then live until their TTL has passed.
+        /// > Renews leases and sessions. A client needs only one stream for all of them: it sends a request for each beat, and
+        /// > gets the responses in the same order. Send a request at least every third of the shortest TTL. The stream ends
+        /// > when the client half-closes it; leases and sessions then live until their TTL has passed.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Latchd_V1_KeepAliveRequest` messages.
@@ -301,9 +491,10 @@ extension Latchd_V1_LatchService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Joins the latch, and reports the participant's place now and after every change. The stream ends when the
-        /// > participant is out of the latch. If the client ends the stream, the participant keeps its place. To continue on
-        /// > any node, call again with the same session, participant and request_id: this does not join twice.
+        /// > Joins the latch, and reports the participant's place. The node reports at once that the participant holds, is
+        /// > next, or is out; other changes of the place take up to a second. The stream ends when the participant is out of
+        /// > the latch. If the client ends the stream, the participant keeps its place. To continue on any node, call again
+        /// > with the same session, participant and request_id: this does not join twice.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Latchd_V1_JoinRequest` message.
@@ -521,16 +712,18 @@ extension Latchd_V1_LatchService {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Grants latches. A program opens a session on a named latch, keeps it alive, and joins as a participant. The
-    /// > participant that has waited longest holds the latch, with a fencing token that only ever grows. Every node answers
-    /// > every call.
+    /// > Grants latches. A program gets a lease, renews it, and acquires and releases named latches under it. The participant
+    /// > that has waited longest holds the latch, with a fencing token that only ever grows. Every node answers every call.
+    /// > 
+    /// > A program may also open a session on one latch, and join it. Both kinds of participant stand in one queue.
     /// > 
     /// > A call that fails has a gRPC status and two fields in its trailing metadata. `latchd-reason` is a word for programs
     /// > (see Docs/ClientAPI.md), and `latchd-message` is a text for people. Important reasons are:
     /// > - UNAVAILABLE with `no-leader`: the cluster has no leader now, and did nothing.
     /// > - UNAVAILABLE with `outcome-unknown`: the call may or may not have been executed. Repeat it with the same
     /// >   request_id to find out.
-    /// > - FAILED_PRECONDITION with `unknown-session`: the session is over. Open a new one.
+    /// > - FAILED_PRECONDITION with `unknown-session`: the lease or the session is over. Get a new one.
+    /// > - FAILED_PRECONDITION with `upgrade-needed`: the cluster is at level 1, which has no leases. Use a session.
     /// > 
     /// > A latch cannot stop a former holder from writing elsewhere. So the store that you write to must remember the
     /// > highest fencing token it has seen, and refuse lower ones.
@@ -543,6 +736,175 @@ extension Latchd_V1_LatchService {
         ///   - client: A `GRPCCore.GRPCClient` providing a communication channel to the service.
         package init(wrapping client: GRPCCore.GRPCClient<Transport>) {
             self.client = client
+        }
+
+        /// Call the "GrantLease" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Grants a lease. It holds nothing yet. KeepAlive renews it. A repetition grants another lease.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_GrantLeaseRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_GrantLeaseRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_GrantLeaseResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func grantLease<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_GrantLeaseRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_GrantLeaseRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_GrantLeaseResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_GrantLeaseResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Latchd_V1_LatchService.Method.GrantLease.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "RevokeLease" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Ends a lease, and frees all its latches in one step. Succeeds if the lease is already over.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_RevokeLeaseRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_RevokeLeaseRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_RevokeLeaseResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func revokeLease<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_RevokeLeaseRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_RevokeLeaseRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_RevokeLeaseResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_RevokeLeaseResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Latchd_V1_LatchService.Method.RevokeLease.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "WatchLease" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Reports the losses of a lease at once, and its end. Optional: every renewal reports them too.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_WatchLeaseRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_WatchLeaseRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_LeaseState` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func watchLease<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_WatchLeaseRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_WatchLeaseRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_LeaseState>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Latchd_V1_LeaseState>) async throws -> Result
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.serverStreaming(
+                request: request,
+                descriptor: Latchd_V1_LatchService.Method.WatchLease.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Acquire" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Takes a latch under a lease, and creates the latch if it does not exist. The stream ends after the first response
+        /// > that is not QUEUED, so a held latch needs no stream. If the client ends the stream, the participant keeps its
+        /// > place: call Release, or call Acquire again with the same lease_id and request_id, on any node.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_AcquireRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_AcquireRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_AcquireResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func acquire<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_AcquireRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_AcquireRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_AcquireResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Latchd_V1_AcquireResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.serverStreaming(
+                request: request,
+                descriptor: Latchd_V1_LatchService.Method.Acquire.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Release" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Gives a latch back, or leaves its queue. Succeeds if there is nothing to release. An Acquire with this request_id
+        /// > has no effect afterwards, even if it arrives later.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_ReleaseRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_ReleaseRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_ReleaseResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func release<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_ReleaseRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_ReleaseRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_ReleaseResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_ReleaseResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Latchd_V1_LatchService.Method.Release.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
         }
 
         /// Call the "OpenSession" method.
@@ -583,9 +945,9 @@ extension Latchd_V1_LatchService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Renews sessions. A client needs only one stream for all its sessions: it sends a request for each beat, and gets
-        /// > the responses in the same order. Send a request at least every third of the shortest TTL. The stream ends when
-        /// > the client half-closes it; the sessions then live until their TTL has passed.
+        /// > Renews leases and sessions. A client needs only one stream for all of them: it sends a request for each beat, and
+        /// > gets the responses in the same order. Send a request at least every third of the shortest TTL. The stream ends
+        /// > when the client half-closes it; leases and sessions then live until their TTL has passed.
         ///
         /// - Parameters:
         ///   - request: A streaming request producing `Latchd_V1_KeepAliveRequest` messages.
@@ -651,9 +1013,10 @@ extension Latchd_V1_LatchService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Joins the latch, and reports the participant's place now and after every change. The stream ends when the
-        /// > participant is out of the latch. If the client ends the stream, the participant keeps its place. To continue on
-        /// > any node, call again with the same session, participant and request_id: this does not join twice.
+        /// > Joins the latch, and reports the participant's place. The node reports at once that the participant holds, is
+        /// > next, or is out; other changes of the place take up to a second. The stream ends when the participant is out of
+        /// > the latch. If the client ends the stream, the participant keeps its place. To continue on any node, call again
+        /// > with the same session, participant and request_id: this does not join twice.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Latchd_V1_JoinRequest` message.
@@ -962,6 +1325,150 @@ extension Latchd_V1_LatchService {
 // Helpers providing default arguments to 'ClientProtocol' methods.
 @available(macOS 15.0, iOS 18.0, watchOS 11.0, tvOS 18.0, visionOS 2.0, *)
 extension Latchd_V1_LatchService.ClientProtocol {
+    /// Call the "GrantLease" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Grants a lease. It holds nothing yet. KeepAlive renews it. A repetition grants another lease.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Latchd_V1_GrantLeaseRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func grantLease<Result>(
+        request: GRPCCore.ClientRequest<Latchd_V1_GrantLeaseRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_GrantLeaseResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.grantLease(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Latchd_V1_GrantLeaseRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Latchd_V1_GrantLeaseResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "RevokeLease" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Ends a lease, and frees all its latches in one step. Succeeds if the lease is already over.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Latchd_V1_RevokeLeaseRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func revokeLease<Result>(
+        request: GRPCCore.ClientRequest<Latchd_V1_RevokeLeaseRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_RevokeLeaseResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.revokeLease(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Latchd_V1_RevokeLeaseRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Latchd_V1_RevokeLeaseResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "WatchLease" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Reports the losses of a lease at once, and its end. Optional: every renewal reports them too.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Latchd_V1_WatchLeaseRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func watchLease<Result>(
+        request: GRPCCore.ClientRequest<Latchd_V1_WatchLeaseRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Latchd_V1_LeaseState>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        try await self.watchLease(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Latchd_V1_WatchLeaseRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Latchd_V1_LeaseState>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Acquire" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Takes a latch under a lease, and creates the latch if it does not exist. The stream ends after the first response
+    /// > that is not QUEUED, so a held latch needs no stream. If the client ends the stream, the participant keeps its
+    /// > place: call Release, or call Acquire again with the same lease_id and request_id, on any node.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Latchd_V1_AcquireRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func acquire<Result>(
+        request: GRPCCore.ClientRequest<Latchd_V1_AcquireRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Latchd_V1_AcquireResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        try await self.acquire(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Latchd_V1_AcquireRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Latchd_V1_AcquireResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Release" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Gives a latch back, or leaves its queue. Succeeds if there is nothing to release. An Acquire with this request_id
+    /// > has no effect afterwards, even if it arrives later.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Latchd_V1_ReleaseRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func release<Result>(
+        request: GRPCCore.ClientRequest<Latchd_V1_ReleaseRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_ReleaseResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.release(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Latchd_V1_ReleaseRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Latchd_V1_ReleaseResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "OpenSession" method.
     ///
     /// > Source IDL Documentation:
@@ -995,9 +1502,9 @@ extension Latchd_V1_LatchService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Renews sessions. A client needs only one stream for all its sessions: it sends a request for each beat, and gets
-    /// > the responses in the same order. Send a request at least every third of the shortest TTL. The stream ends when
-    /// > the client half-closes it; the sessions then live until their TTL has passed.
+    /// > Renews leases and sessions. A client needs only one stream for all of them: it sends a request for each beat, and
+    /// > gets the responses in the same order. Send a request at least every third of the shortest TTL. The stream ends
+    /// > when the client half-closes it; leases and sessions then live until their TTL has passed.
     ///
     /// - Parameters:
     ///   - request: A streaming request producing `Latchd_V1_KeepAliveRequest` messages.
@@ -1053,9 +1560,10 @@ extension Latchd_V1_LatchService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Joins the latch, and reports the participant's place now and after every change. The stream ends when the
-    /// > participant is out of the latch. If the client ends the stream, the participant keeps its place. To continue on
-    /// > any node, call again with the same session, participant and request_id: this does not join twice.
+    /// > Joins the latch, and reports the participant's place. The node reports at once that the participant holds, is
+    /// > next, or is out; other changes of the place take up to a second. The stream ends when the participant is out of
+    /// > the latch. If the client ends the stream, the participant keeps its place. To continue on any node, call again
+    /// > with the same session, participant and request_id: this does not join twice.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Latchd_V1_JoinRequest` message.
@@ -1318,6 +1826,170 @@ extension Latchd_V1_LatchService.ClientProtocol {
 // Helpers providing sugared APIs for 'ClientProtocol' methods.
 @available(macOS 15.0, iOS 18.0, watchOS 11.0, tvOS 18.0, visionOS 2.0, *)
 extension Latchd_V1_LatchService.ClientProtocol {
+    /// Call the "GrantLease" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Grants a lease. It holds nothing yet. KeepAlive renews it. A repetition grants another lease.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func grantLease<Result>(
+        _ message: Latchd_V1_GrantLeaseRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_GrantLeaseResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Latchd_V1_GrantLeaseRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.grantLease(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "RevokeLease" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Ends a lease, and frees all its latches in one step. Succeeds if the lease is already over.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func revokeLease<Result>(
+        _ message: Latchd_V1_RevokeLeaseRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_RevokeLeaseResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Latchd_V1_RevokeLeaseRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.revokeLease(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "WatchLease" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Reports the losses of a lease at once, and its end. Optional: every renewal reports them too.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func watchLease<Result>(
+        _ message: Latchd_V1_WatchLeaseRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Latchd_V1_LeaseState>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Latchd_V1_WatchLeaseRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.watchLease(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Acquire" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Takes a latch under a lease, and creates the latch if it does not exist. The stream ends after the first response
+    /// > that is not QUEUED, so a held latch needs no stream. If the client ends the stream, the participant keeps its
+    /// > place: call Release, or call Acquire again with the same lease_id and request_id, on any node.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func acquire<Result>(
+        _ message: Latchd_V1_AcquireRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Latchd_V1_AcquireResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Latchd_V1_AcquireRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.acquire(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Release" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Gives a latch back, or leaves its queue. Succeeds if there is nothing to release. An Acquire with this request_id
+    /// > has no effect afterwards, even if it arrives later.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func release<Result>(
+        _ message: Latchd_V1_ReleaseRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_ReleaseResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Latchd_V1_ReleaseRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.release(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "OpenSession" method.
     ///
     /// > Source IDL Documentation:
@@ -1355,9 +2027,9 @@ extension Latchd_V1_LatchService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Renews sessions. A client needs only one stream for all its sessions: it sends a request for each beat, and gets
-    /// > the responses in the same order. Send a request at least every third of the shortest TTL. The stream ends when
-    /// > the client half-closes it; the sessions then live until their TTL has passed.
+    /// > Renews leases and sessions. A client needs only one stream for all of them: it sends a request for each beat, and
+    /// > gets the responses in the same order. Send a request at least every third of the shortest TTL. The stream ends
+    /// > when the client half-closes it; leases and sessions then live until their TTL has passed.
     ///
     /// - Parameters:
     ///   - metadata: Additional metadata to send, defaults to empty.
@@ -1422,9 +2094,10 @@ extension Latchd_V1_LatchService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Joins the latch, and reports the participant's place now and after every change. The stream ends when the
-    /// > participant is out of the latch. If the client ends the stream, the participant keeps its place. To continue on
-    /// > any node, call again with the same session, participant and request_id: this does not join twice.
+    /// > Joins the latch, and reports the participant's place. The node reports at once that the participant holds, is
+    /// > next, or is out; other changes of the place take up to a second. The stream ends when the participant is out of
+    /// > the latch. If the client ends the stream, the participant keeps its place. To continue on any node, call again
+    /// > with the same session, participant and request_id: this does not join twice.
     ///
     /// - Parameters:
     ///   - message: request message to send.
