@@ -232,6 +232,8 @@ struct BlackBoxSearch {
             return observe(state, reply, by: observer, at: place)
         case .read(let session, let view):
             return observe(state, .view(view), by: .init(session: session), at: place)
+        case .standing(let session, let standing):
+            return observe(state, .standing(standing, session: session), by: .nobody, at: place)
         case .frame:
             break
         }

@@ -63,6 +63,21 @@ package enum Call: Hashable, Sendable {
     case read(latch: String, session: UInt64?)
     /// One received frame of an events stream.
     case frame(latch: String, session: UInt64, stream: UInt64, responseID: UInt64)
+
+    /// GrantLease. The answer is `opened`, because leases and sessions share their ids.
+    case grantLease(ttlMilliseconds: UInt64)
+    case renewLease(lease: UInt64, knownLosses: UInt64)
+    case revokeLease(lease: UInt64)
+    /// One response of an Acquire, or an attempt without any. The same lease and request id mean
+    /// the same participant. The wait is in milliseconds: nil has no limit, and 0 only tries.
+    case acquire(
+        latch: String, lease: UInt64, requestID: UInt64, participant: String, value: String,
+        wait: UInt64?)
+    case release(lease: UInt64, requestID: UInt64)
+    /// A hand-over by a holder that came by Acquire. Each attempt is a command of its own.
+    case handOverUnderLease(latch: String, lease: UInt64, token: UInt64, to: String)
+    /// A publish by a holder that came by Acquire. Each attempt is a command of its own.
+    case publishUnderLease(latch: String, lease: UInt64, token: UInt64, value: String)
 }
 
 /// The answer to a client.
@@ -86,6 +101,64 @@ package enum Outcome: Hashable, Sendable {
     case refused(reason: String)
     case streamOpened
     case streamClosed
+    /// A response of an Acquire.
+    case acquired(AcquireAnswer)
+    /// The lease was renewed.
+    case renewed(RenewalAnswer)
+}
+
+/// The place of a participant that came by Acquire. `session` is its id, the number of its entry.
+/// The checker compares a position and a holder only if they are not nil.
+package enum AcquireAnswer: Hashable, Sendable {
+    case queued(session: UInt64, position: UInt64?, holder: String?)
+    case holding(session: UInt64, term: UInt64, token: UInt64)
+    /// Another participant held the latch for the whole wait.
+    case busy(holder: String?)
+    /// The participant is not in the latch, and the request id is used up.
+    case out
+
+    /// The participant's id, if it is in the latch.
+    package var session: UInt64? {
+        switch self {
+        case .queued(let session, _, _), .holding(let session, _, _): session
+        case .busy, .out: nil
+        }
+    }
+}
+
+/// The losses in the answer to a renewal.
+package struct RenewalAnswer: Hashable, Sendable {
+    /// The number of grants that the lease has lost since its beginning.
+    package var lossCount: UInt64
+    /// The losses after the known ones, the oldest first.
+    package var losses: [ReportedLoss]
+    /// Whether older losses are missing.
+    package var isReset: Bool
+
+    package init(lossCount: UInt64 = 0, losses: [ReportedLoss] = [], isReset: Bool = false) {
+        self.lossCount = lossCount
+        self.losses = losses
+        self.isReset = isReset
+    }
+}
+
+/// A grant of a lease that an operator has ended.
+package struct ReportedLoss: Hashable, Sendable {
+    package enum Cause: String, CaseIterable, Hashable, Sendable {
+        case evicted
+        case handedOver = "handed-over"
+        case deleted
+    }
+
+    package var requestID: UInt64
+    package var token: UInt64
+    package var cause: Cause
+
+    package init(requestID: UInt64, token: UInt64, cause: Cause) {
+        self.requestID = requestID
+        self.token = token
+        self.cause = cause
+    }
 }
 
 /// The reason why the latch denied a command.
@@ -122,21 +195,49 @@ package struct LatchView: Hashable, Sendable {
 }
 
 extension Call {
-    /// The latch that the call refers to.
+    /// The latch that the call refers to. It is empty for a call that names only a lease.
     package var latch: String {
         switch self {
         case .openSession(let latch, _), .keepAlive(let latch, _), .closeSession(let latch, _),
             .deleteLatch(let latch), .join(let latch, _, _, _), .leave(let latch, _, _, _),
             .handOver(let latch, _, _, _, _), .publish(let latch, _, _, _, _),
-            .evict(let latch, _, _, _), .read(let latch, _), .frame(let latch, _, _, _):
+            .evict(let latch, _, _, _), .read(let latch, _), .frame(let latch, _, _, _),
+            .acquire(let latch, _, _, _, _, _), .handOverUnderLease(let latch, _, _, _),
+            .publishUnderLease(let latch, _, _, _):
             latch
+        case .grantLease, .renewLease, .revokeLease, .release: ""
+        }
+    }
+
+    /// The lease that makes the call.
+    package var lease: UInt64? {
+        switch self {
+        case .renewLease(let lease, _), .revokeLease(let lease), .release(let lease, _),
+            .acquire(_, let lease, _, _, _, _), .handOverUnderLease(_, let lease, _, _),
+            .publishUnderLease(_, let lease, _, _):
+            lease
+        case .grantLease, .openSession, .keepAlive, .closeSession, .deleteLatch, .join, .leave,
+            .handOver, .publish, .evict, .read, .frame:
+            nil
+        }
+    }
+
+    /// Whether the call names no latch. It may then concern every latch of its lease.
+    package var namesOnlyLease: Bool {
+        switch self {
+        case .grantLease, .renewLease, .revokeLease, .release: true
+        case .acquire, .handOverUnderLease, .publishUnderLease, .openSession, .keepAlive,
+            .closeSession, .deleteLatch, .join, .leave, .handOver, .publish, .evict, .read, .frame:
+            false
         }
     }
 
     /// The session that makes the call. An evict may name a session, but does not belong to it.
     package var session: UInt64? {
         switch self {
-        case .openSession, .deleteLatch, .evict: nil
+        case .openSession, .deleteLatch, .evict, .grantLease, .renewLease, .revokeLease, .acquire,
+            .release, .handOverUnderLease, .publishUnderLease:
+            nil
         case .keepAlive(_, let session), .closeSession(_, let session),
             .join(_, let session, _, _), .leave(_, let session, _, _),
             .publish(_, let session, _, _, _), .frame(_, let session, _, _):
@@ -151,8 +252,10 @@ extension Call {
         case .join(_, _, let request, _), .leave(_, _, let request, _),
             .handOver(_, _, let request, _, _), .publish(_, _, let request, _, _):
             request
-        case .evict: 0
-        case .openSession, .keepAlive, .closeSession, .deleteLatch, .read, .frame: nil
+        case .evict, .handOverUnderLease, .publishUnderLease: 0
+        case .openSession, .keepAlive, .closeSession, .deleteLatch, .read, .frame, .grantLease,
+            .renewLease, .revokeLease, .acquire, .release:
+            nil
         }
     }
 }

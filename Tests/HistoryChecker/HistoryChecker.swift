@@ -1,4 +1,4 @@
-/// Checks histories of latch and session operations. It uses only the answers that clients got.
+/// Checks histories of latches, sessions and leases. It uses only the answers that clients got.
 ///
 /// The checker knows the contract and shares no code with the product. It has three layers, the
 /// cheapest first: scans for single promises, which give the clearest reports; a replay in the
@@ -10,11 +10,12 @@ package enum HistoryChecker {
         _ history: [ClientOperation], budget: Budget = .standard
     ) -> Verdict {
         let deadline = ContinuousClock.now + budget.search
-        let partitions = Partition.split(history, tolerance: budget.expiryTolerance)
+        let leases = Leases(history, tolerance: budget.expiryTolerance)
+        let partitions = Partition.split(history, leases, tolerance: budget.expiryTolerance)
         var statistics = Statistics()
         statistics.operations = history.count
         statistics.partitions = partitions.count
-        if let report = scan(history, partitions) { return .violation(report) }
+        if let report = scan(history, partitions, leases) { return .violation(report) }
 
         let times = TimeBounds(partitions)
         var undecided: [String] = []
@@ -35,7 +36,9 @@ package enum HistoryChecker {
 
     /// Runs only the scans (layer 3). Returns nil if they find no broken promise.
     package static func scan(_ history: [ClientOperation], budget: Budget = .standard) -> Report? {
-        scan(history, Partition.split(history, tolerance: budget.expiryTolerance))
+        let leases = Leases(history, tolerance: budget.expiryTolerance)
+        let partitions = Partition.split(history, leases, tolerance: budget.expiryTolerance)
+        return scan(history, partitions, leases)
     }
 
     private enum Judgement {

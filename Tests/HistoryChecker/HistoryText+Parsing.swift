@@ -86,13 +86,24 @@ private struct LineParser {
                 latch: try quoted(), session: try value("session="),
                 requestID: try value("request="), participant: try text("participant="))
         case "hand-over":
+            let latch = try quoted()
+            if let lease = try optional("lease=") {
+                return .handOverUnderLease(
+                    latch: latch, lease: lease, token: try value("token="), to: try text("to="))
+            }
             return .handOver(
-                latch: try quoted(), session: try optional("session="),
+                latch: latch, session: try optional("session="),
                 requestID: try value("request="), token: try value("token="),
                 to: try text("to="))
         case "publish":
+            let latch = try quoted()
+            if let lease = try optional("lease=") {
+                return .publishUnderLease(
+                    latch: latch, lease: lease, token: try value("token="),
+                    value: try text("value="))
+            }
             return .publish(
-                latch: try quoted(), session: try value("session="),
+                latch: latch, session: try value("session="),
                 requestID: try value("request="), token: try value("token="),
                 value: try text("value="))
         case "evict":
@@ -106,6 +117,24 @@ private struct LineParser {
             return .frame(
                 latch: try quoted(), session: try value("session="), stream: try value("stream="),
                 responseID: try value("response="))
+        default:  // default: open set (words of a file)
+            return try leaseCall(verb)
+        }
+    }
+
+    private mutating func leaseCall(_ verb: String) throws(LineFailure) -> Call {
+        switch verb {
+        case "grant-lease": return .grantLease(ttlMilliseconds: try milliseconds("ttl="))
+        case "renew-lease":
+            return .renewLease(lease: try value("lease="), knownLosses: try value("known="))
+        case "revoke-lease": return .revokeLease(lease: try value("lease="))
+        case "acquire":
+            return .acquire(
+                latch: try quoted(), lease: try value("lease="), requestID: try value("request="),
+                participant: try text("participant="), value: try optionalText("value=") ?? "",
+                wait: skip("wait=") ? try milliseconds("") : nil)
+        case "release":
+            return .release(lease: try value("lease="), requestID: try value("request="))
         default:  // default: open set (words of a file)
             throw LineFailure("there is no call \"\(verb)\"")
         }
@@ -130,6 +159,19 @@ private struct LineParser {
         case "stream-opened": return .streamOpened
         case "stream-closed": return .streamClosed
         case "state": return .state(try view())
+        case "queued":
+            return .acquired(
+                .queued(
+                    session: try value("session="), position: try optional("position="),
+                    holder: try optionalText("holder=")))
+        case "holding":
+            return .acquired(
+                .holding(
+                    session: try value("session="), term: try value("term="),
+                    token: try value("token=")))
+        case "busy": return .acquired(.busy(holder: try optionalText("holder=")))
+        case "out": return .acquired(.out)
+        case "renewed": return .renewed(try renewal())
         default:  // default: open set (words of a file)
             throw LineFailure("there is no outcome \"\(verb)\"")
         }
@@ -144,6 +186,17 @@ private struct LineParser {
         }
         if skip("value=") { view.value = try quoted() }
         return view
+    }
+
+    private mutating func renewal() throws(LineFailure) -> RenewalAnswer {
+        var answer = RenewalAnswer(lossCount: try value("losses="))
+        answer.isReset = skip("reset")
+        while let cause = ReportedLoss.Cause.allCases.first(where: { skip($0.rawValue) }) {
+            answer.losses.append(
+                ReportedLoss(
+                    requestID: try value("request="), token: try value("token="), cause: cause))
+        }
+        return answer
     }
 
     // MARK: Parts
@@ -196,6 +249,10 @@ private struct LineParser {
     private mutating func text(_ key: String) throws(LineFailure) -> String {
         guard skip(key) else { throw LineFailure("\"\(key)\" is missing") }
         return try quoted()
+    }
+
+    private mutating func optionalText(_ key: String) throws(LineFailure) -> String? {
+        skip(key) ? try quoted() : nil
     }
 
     private func number(_ word: String, _ what: String) throws(LineFailure) -> UInt64 {

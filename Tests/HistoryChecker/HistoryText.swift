@@ -32,9 +32,7 @@ package enum HistoryText {
     private static func words(of call: Call) -> [String] {
         let latch = quote(call.latch)
         switch call {
-        case .openSession(_, let timeout):
-            let (length, isLong) = timeout.multipliedReportingOverflow(by: 1_000_000)
-            return ["open", latch, "timeout=\(time(isLong ? .max : length))"]
+        case .openSession(_, let timeout): return ["open", latch, "timeout=\(length(timeout))"]
         case .keepAlive(_, let session): return ["keep-alive", latch, "session=\(session)"]
         case .closeSession(_, let session): return ["close", latch, "session=\(session)"]
         case .deleteLatch: return ["delete", latch]
@@ -65,7 +63,28 @@ package enum HistoryText {
             return [
                 "frame", latch, "session=\(session)", "stream=\(stream)", "response=\(response)",
             ]
+        case .grantLease(let ttl): return ["grant-lease", "ttl=\(length(ttl))"]
+        case .renewLease(let lease, let known):
+            return ["renew-lease", "lease=\(lease)", "known=\(known)"]
+        case .revokeLease(let lease): return ["revoke-lease", "lease=\(lease)"]
+        case .acquire(_, let lease, let request, let participant, let value, let wait):
+            var words = ["acquire", latch, "lease=\(lease)", "request=\(request)"]
+            words.append("participant=\(quote(participant))")
+            if !value.isEmpty { words.append("value=\(quote(value))") }
+            if let wait { words.append("wait=\(length(wait))") }
+            return words
+        case .release(let lease, let request):
+            return ["release", "lease=\(lease)", "request=\(request)"]
+        case .handOverUnderLease(_, let lease, let token, let target):
+            return ["hand-over", latch, "lease=\(lease)", "token=\(token)", "to=\(quote(target))"]
+        case .publishUnderLease(_, let lease, let token, let value):
+            return ["publish", latch, "lease=\(lease)", "token=\(token)", "value=\(quote(value))"]
         }
+    }
+
+    private static func length(_ milliseconds: UInt64) -> String {
+        let (length, isLong) = milliseconds.multipliedReportingOverflow(by: 1_000_000)
+        return time(isLong ? .max : length)
     }
 
     private static func optional(_ key: String, _ number: UInt64?) -> [String] {
@@ -93,6 +112,26 @@ package enum HistoryText {
             }
             if let value = view.value { words.append("value=\(quote(value))") }
             return words
+        case .acquired(let answer): return words(of: answer)
+        case .renewed(let answer):
+            var words = ["renewed", "losses=\(answer.lossCount)"]
+            if answer.isReset { words.append("reset") }
+            for loss in answer.losses {
+                words += [loss.cause.rawValue, "request=\(loss.requestID)", "token=\(loss.token)"]
+            }
+            return words
+        }
+    }
+
+    private static func words(of answer: AcquireAnswer) -> [String] {
+        func named(_ holder: String?) -> [String] { holder.map { ["holder=\(quote($0))"] } ?? [] }
+        switch answer {
+        case .queued(let session, let position, let holder):
+            return ["queued", "session=\(session)"] + optional("position", position) + named(holder)
+        case .holding(let session, let term, let token):
+            return ["holding", "session=\(session)", "term=\(term)", "token=\(token)"]
+        case .busy(let holder): return ["busy"] + named(holder)
+        case .out: return ["out"]
         }
     }
 

@@ -40,17 +40,26 @@ extension LatchModel {
     ///
     /// Since the last answer, sessions may have ended and commands of unknown outcome may have
     /// taken effect. The answer shows only the result: missing members, new members, and additional
-    /// terms. If only joins are possible, the answer is compared as a whole. Otherwise
-    /// ``UnseenSteps`` tries the commands step by step.
+    /// terms. If only joins of sessions are possible, the answer is compared as a whole.
+    /// Otherwise ``UnseenSteps`` tries the commands step by step.
     ///
     /// - Returns: The possible states, and whether there are no others.
     func observe(
         _ reply: Reply, by observer: Observer, at place: Place
     ) -> (states: [LatchModel], isComplete: Bool) {
         if let session = observer.session, ended.contains(session) { return ([], true) }
+        if case .standing(.gone, let session) = reply,
+            ended.contains(session) || place.partition.sessions[session].endFrom <= place.bound
+        {
+            // The next answer shows when the participant left, as after a close.
+            var next = self
+            next.ended.insert(session)
+            return ([next], true)
+        }
         guard case .view(let view) = reply, observer.move.map({ $0.joining != nil }) ?? true,
+            members.allSatisfy({ $0.lease == nil }),
             place.unseen(in: self).allSatisfy({
-                place.partition.unknowns[$0].move.joining != nil
+                place.partition.unknowns[$0].move.joining.map { $0.lease == nil } ?? false
             })
         else {
             var steps = UnseenSteps(from: self, to: reply, observer, place)

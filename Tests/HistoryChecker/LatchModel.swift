@@ -7,6 +7,15 @@ struct LatchModel: Hashable, Sendable {
     struct Member: Hashable, Sendable {
         let participant: Int
         let session: Int
+        /// The lease of a participant that came by Acquire. Its session is the acquisition.
+        var lease: Int?
+        /// The number of the value that each of its grants publishes.
+        var value = 0
+        /// Whether it enters only a free latch.
+        var isTry = false
+
+        /// Returns whether this session or lease may act for the member.
+        func belongs(to owner: Int) -> Bool { owner == session || owner == lease }
     }
 
     /// The members, the oldest first. The first one holds the latch. Members whose session is in
@@ -45,6 +54,7 @@ struct LatchModel: Hashable, Sendable {
     /// Removes the latch and its sessions (AS10). Terms start again, tokens do not. Earlier
     /// commands of these sessions can no longer take effect.
     mutating func delete(in partition: Partition) {
+        for member in members where member.lease != nil { ended.insert(member.session) }
         members = []
         term = 0
         isTokenCurrent = false
@@ -100,6 +110,27 @@ struct LatchModel: Hashable, Sendable {
         members.count == view.participants.count
             && zip(members, view.participants).allSatisfy { $0.participant == $1 }
             && takeTerm(view, steps: 0)
+    }
+
+    /// Accepts a response of an Acquire, or returns false without a change.
+    mutating func take(_ standing: Standing, of session: Int) -> Bool {
+        switch standing {
+        case .holding(let term, let token):
+            guard let holder = members.first, holder.session == session else { return false }
+            let view = PartitionView(term: term, token: token, participants: [holder.participant])
+            return takeTerm(view, steps: 0)
+        case .queued(let position, let holder):
+            guard let found = members.firstIndex(where: { $0.session == session }), found > 0
+            else { return false }
+            return position ?? UInt64(found) == UInt64(found) && isHeld(by: holder)
+        case .gone:
+            return ended.contains(session)
+        }
+    }
+
+    /// Returns whether this participant holds the latch. Nil allows any participant.
+    func isHeld(by participant: Int?) -> Bool {
+        members.first.map { participant ?? $0.participant == $0.participant } ?? false
     }
 
     /// Excludes the earlier commands of sessions that have ended. They can no longer take effect.

@@ -2,7 +2,7 @@
 enum Move: Hashable, Sendable {
     case join(LatchModel.Member)
     case leave(LatchModel.Member)
-    /// A nil session means an operator.
+    /// A nil session means an operator. Here and in `publish`, the session may be a lease.
     case handOver(session: Int?, token: UInt64, to: Int)
     case publish(session: Int, token: UInt64, value: Int)
     /// The command has an effect only for this session and this token. Nil allows any.
@@ -30,6 +30,16 @@ enum Reply: Hashable, Sendable {
     case view(PartitionView)
     case done
     case denied(Denial)
+    /// A try found the latch held. Nil: the answer does not name the holder.
+    case busy(holder: Int?)
+    case standing(Standing, session: Int)
+}
+
+/// The place of one acquisition, without the rest of the latch.
+enum Standing: Hashable, Sendable {
+    case holding(term: UInt64, token: UInt64)
+    case queued(position: UInt64?, holder: Int?)
+    case gone
 }
 
 /// The effects of commands on the latch, step by step.
@@ -40,19 +50,19 @@ extension LatchModel {
         switch move {
         case .join(let member):
             guard !members.contains(member) else { return true }
+            guard !member.isTry || members.isEmpty else { return false }
             members.append(member)
             if members.count == 1 { grant() }
         case .leave(let member):
             if let position = members.firstIndex(of: member) { remove(at: position) }
         case .handOver(let session, let token, let target):
-            guard let holder = members.first, session == nil || session == holder.session,
-                let position = waiting(target), hasToken(token)
+            guard !isElsewhere(session), let position = waiting(target), hasToken(token)
             else { return false }
             members.insert(members.remove(at: position), at: 0)
             members.append(members.remove(at: 1))
             grant()
         case .publish(let session, let token, let value):
-            guard session == members.first?.session, hasToken(token) else { return false }
+            guard !isElsewhere(session), hasToken(token) else { return false }
             self.value = value
         case .evict(let participant, let session, let token):
             guard let position = position(of: participant, session),
@@ -89,14 +99,16 @@ extension LatchModel {
         if isHolder { grant() }
     }
 
+    /// Removes a member. A session stays open without it, but an acquisition is over.
     private mutating func remove(at position: Int) {
-        members.remove(at: position)
+        let member = members.remove(at: position)
+        if member.lease != nil { ended.insert(member.session) }
         if position == 0 { grant() }
     }
 
     /// Makes the first member the holder, if there is one. Its token is not known yet.
     private mutating func grant() {
-        value = 0
+        value = members.first?.value ?? 0
         guard !members.isEmpty else { return }
         term &+= 1
         isTokenCurrent = false
@@ -117,7 +129,7 @@ extension LatchModel {
     /// there is no holder.
     private func isElsewhere(_ session: Int?) -> Bool {
         guard let holder = members.first else { return true }
-        return session != nil && session != holder.session
+        return session.map { !holder.belongs(to: $0) } ?? false
     }
 
     private mutating func hasToken(_ guarded: UInt64) -> Bool {

@@ -1,14 +1,16 @@
 extension Partition {
     /// Splits the history into latches, in the order of their first use.
-    static func split(_ history: [ClientOperation], tolerance: UInt64) -> [Partition] {
+    static func split(
+        _ history: [ClientOperation], _ leases: Leases, tolerance: UInt64
+    ) -> [Partition] {
         var numbers: [String: Int] = [:]
         var builders: [PartitionBuilder] = []
-        for (position, operation) in history.enumerated() {
+        for (position, operation) in history.enumerated() where !operation.call.namesOnlyLease {
             let latch = operation.call.latch
             let number = numbers[latch] ?? builders.count
             if number == builders.count {
                 numbers[latch] = number
-                builders.append(PartitionBuilder(latch: latch, tolerance: tolerance))
+                builders.append(PartitionBuilder(latch: latch, leases, tolerance: tolerance))
             }
             builders[number].add(operation, at: position)
         }
@@ -40,16 +42,25 @@ private struct PartitionBuilder {
         let position: Int?
     }
 
+    /// The things that have a session's number in the partition.
+    private enum Owner: Hashable {
+        case session(UInt64)
+        case lease(UInt64)
+        case acquisition(Leases.Key)
+    }
+
     private var partition: Partition
+    private let leases: Leases
     private let tolerance: UInt64
-    private var sessionNumbers: [UInt64: Int] = [:]
+    private var sessionNumbers: [Owner: Int] = [:]
     private var participantNumbers: [String: Int] = [:]
     private var valueNumbers = ["": 0]
     private var commandNumbers: [CommandKey: Int] = [:]
     private var commands: [Command] = []
     private var timeouts: [Int: UInt64] = [:]
 
-    init(latch: String, tolerance: UInt64) {
+    init(latch: String, _ leases: Leases, tolerance: UInt64) {
+        self.leases = leases
         partition = Partition(latch: latch)
         self.tolerance = tolerance
     }
@@ -78,14 +89,22 @@ private struct PartitionBuilder {
             let move = Move.publish(session: session(id), token: token, value: number(of: value))
             command(move, operation, position)
         case .evict(_, let participant, let id, let token):
-            let guarded = id.map { session($0) }
-            command(
-                .evict(participant: number(participant), session: guarded, token: token),
-                operation, position)
+            evict(participant, id, token, operation, position)
         case .read(_, let id):
             read(id.map { session($0) }, operation, position)
         case .frame(_, let id, _, _):
             frame(session(id), operation, position)
+        case .acquire(_, let id, let request, _, _, _):
+            let key = Leases.Key(lease: id, request: request)
+            if let facts = leases.acquisitions[key], facts.attempts.first == position { add(facts) }
+        case .handOverUnderLease(_, let id, let token, let target):
+            let move = Move.handOver(session: lease(id), token: token, to: number(target))
+            command(move, operation, position)
+        case .publishUnderLease(_, let id, let token, let value):
+            let move = Move.publish(session: lease(id), token: token, value: number(of: value))
+            command(move, operation, position)
+        case .grantLease, .renewLease, .revokeLease, .release:
+            break
         }
     }
 
@@ -113,14 +132,15 @@ private struct PartitionBuilder {
 
     private mutating func close(_ session: Int, _ operation: ClientOperation, _ position: Int) {
         switch operation.outcome {
-        case .closed:
+        case .closed, .done:
             append(.close(session), operation, position)
             over(session, operation)
         case nil:
             partition.sessions[session].unplacedCloseFrom = min(
                 partition.sessions[session].unplacedCloseFrom, operation.invoked)
         case .unknownSession: noteEnd(session, operation, position)
-        case .opened, .alive, .state, .done, .denied, .refused, .streamOpened, .streamClosed:
+        case .opened, .alive, .state, .denied, .refused, .streamOpened, .streamClosed,
+            .acquired, .renewed:
             break
         }
     }
@@ -136,9 +156,32 @@ private struct PartitionBuilder {
             partition.deletes.append(
                 Partition.Delete(invoked: operation.invoked, returned: .max))
         case .unknownSession, .opened, .alive, .state, .done, .denied, .refused, .streamOpened,
-            .streamClosed:
+            .streamClosed, .acquired, .renewed:
             break
         }
+    }
+
+    private mutating func evict(
+        _ participant: String, _ id: UInt64?, _ token: UInt64?, _ operation: ClientOperation,
+        _ position: Int
+    ) {
+        var guarded: Int?
+        if let id {
+            let named = leases.acquisitions(of: participant, in: partition.latch)
+            if let known = named.first(where: { $0.id == id }) {
+                guarded = acquisition(known.key)
+            } else if !leases.sessions.contains(id),
+                let likely = named.first(where: { $0.id == nil })
+            {
+                // No answer has told the id of this participant. A denial then says nothing.
+                if case .denied = operation.outcome { return }
+                guarded = acquisition(likely.key)
+            } else {
+                guarded = session(id)
+            }
+        }
+        let move = Move.evict(participant: number(participant), session: guarded, token: token)
+        command(move, operation, position)
     }
 
     private mutating func command(
@@ -156,7 +199,7 @@ private struct PartitionBuilder {
                     move: move, requestID: requestID, invoked: operation.invoked,
                     position: position))
         }
-        if move.joining == nil { partition.hasMoves = true }
+        if move.joining == nil || operation.outcome == .done { partition.hasMoves = true }
         switch operation.outcome {
         case .state(let view): answer(number, .view(translate(view)), operation, position)
         case .done: answer(number, .done, operation, position)
@@ -165,7 +208,8 @@ private struct PartitionBuilder {
             if let session = move.session { noteEnd(session, operation, position) }
             return
         case .refused(let reason): if reason != "already-acknowledged" { return }
-        case nil, .opened, .alive, .closed, .streamOpened, .streamClosed: break
+        case nil, .opened, .alive, .closed, .streamOpened, .streamClosed, .acquired, .renewed:
+            break
         }
         // A refused attempt cannot be the one that took effect.
         commands[number].invoked =
@@ -194,7 +238,7 @@ private struct PartitionBuilder {
         case .unknownSession:
             if let session { noteEnd(session, operation, position) }
         case nil, .opened, .alive, .closed, .done, .denied, .refused, .streamOpened,
-            .streamClosed:
+            .streamClosed, .acquired, .renewed:
             break
         }
     }
@@ -205,8 +249,71 @@ private struct PartitionBuilder {
             append(.frame(translate(view)), operation, position)
         case .streamOpened: seenAlive(session, operation.invoked)
         case .unknownSession: noteEnd(session, operation, position)
-        case nil, .opened, .alive, .closed, .done, .denied, .refused, .streamClosed: break
+        case nil, .opened, .alive, .closed, .done, .denied, .refused, .streamClosed, .acquired,
+            .renewed:
+            break
         }
+    }
+
+    // MARK: Leases
+
+    /// Adds all attempts of an acquisition as one join, and their responses as reads of its place.
+    private mutating func add(_ facts: Leases.Acquisition) {
+        let session = acquisition(facts.key)
+        let member = LatchModel.Member(
+            participant: number(facts.participant), session: session,
+            lease: lease(facts.key.lease), value: number(of: facts.value), isTry: facts.isTry)
+        partition.hasMoves = true
+        partition.sessions[session].timeoutFrom = facts.timeoutFrom
+        var join = Command(
+            move: .join(member), requestID: 0, invoked: facts.sent, position: facts.attempts[0],
+            isOpen: true)
+        for position in facts.attempts {
+            let operation = leases.history[position]
+            guard case .acquired(let answer) = operation.outcome else { continue }
+            var reply: Reply?
+            switch answer {
+            case .holding(_, let term, let token):
+                append(.standing(session, .holding(term: term, token: token)), operation, position)
+                reply = .done
+            case .queued(_, let place, let holder):
+                let standing = Standing.queued(position: place, holder: holder.map { number($0) })
+                append(.standing(session, standing), operation, position)
+                reply = .done
+            case .busy(let holder) where facts.isTry && facts.id == nil:
+                reply = .busy(holder: holder.map { number($0) })
+            case .busy, .out:
+                append(.standing(session, .gone), operation, position)
+            }
+            if answer.session == nil {
+                over(session, operation)
+            } else {
+                seenAlive(session, operation.invoked)
+            }
+            guard let reply, let returned = operation.returned, returned < join.returned ?? .max
+            else { continue }
+            (join.reply, join.returned, join.position) = (reply, returned, position)
+            join.index = operation.index.map { facts.entry ?? $0 } ?? 0
+        }
+        commands.append(join)
+        // The model does not follow a participant that came and went without a trace.
+        let isTraceless = join.reply == nil && partition.sessions[session].overBy < .max
+        partition.sessions[session].unplacedCloseFrom = min(
+            facts.limitFrom, isTraceless ? leases.removalFrom(facts) : .max,
+            isTraceless ? facts.timeoutFrom ?? .max : .max)
+        for position in facts.releases { close(session, leases.history[position], position) }
+        follow(facts.key.lease, with: session)
+    }
+
+    /// Lets a session end when its lease can, and ends it at the first answer that says so.
+    private mutating func follow(_ id: UInt64, with session: Int) {
+        let facts = leases.leases[id] ?? Leases.Lease()
+        partition.sessions[session].expiresFrom = facts.endFrom
+        guard let position = facts.over else { return }
+        let operation = leases.history[position]
+        guard operation.invoked <= partition.sessions[session].overBy else { return }
+        append(.unknown(session), operation, position)
+        over(session, operation)
     }
 
     // MARK: Facts
@@ -248,9 +355,27 @@ private struct PartitionBuilder {
     // MARK: Numbers
 
     private mutating func session(_ id: UInt64) -> Int {
-        if let number = sessionNumbers[id] { return number }
-        sessionNumbers[id] = partition.sessions.count
-        partition.sessions.append(Partition.SessionFacts(id: id))
+        number(of: .session(id), Partition.SessionFacts(id: id))
+    }
+
+    private mutating func acquisition(_ key: Leases.Key) -> Int {
+        let id = leases.acquisitions[key]?.id ?? 0
+        let facts = Partition.SessionFacts(id: id, isOpenedHere: true, isOfLease: true)
+        return number(of: .acquisition(key), facts)
+    }
+
+    private mutating func lease(_ id: UInt64) -> Int {
+        if let number = sessionNumbers[.lease(id)] { return number }
+        let facts = Partition.SessionFacts(id: id, isOpenedHere: true, isOfLease: true)
+        let number = number(of: .lease(id), facts)
+        follow(id, with: number)
+        return number
+    }
+
+    private mutating func number(of owner: Owner, _ facts: Partition.SessionFacts) -> Int {
+        if let number = sessionNumbers[owner] { return number }
+        sessionNumbers[owner] = partition.sessions.count
+        partition.sessions.append(facts)
         return partition.sessions.count - 1
     }
 
@@ -298,18 +423,22 @@ private struct PartitionBuilder {
             }
         }
         partition.sortUnknowns()
-        for session in partition.sessions.indices {
+        for session in partition.sessions.indices where !partition.sessions[session].isOfLease {
             guard let renewed = partition.sessions[session].expiresFrom else { continue }
-            partition.sessions[session].expiresFrom = expiry(renewed, timeouts[session])
+            partition.sessions[session].expiresFrom = timeouts[session].map {
+                renewed.later(byMilliseconds: $0, tolerance: tolerance)
+            }
         }
         return partition
     }
+}
 
-    private func expiry(_ renewed: UInt64, _ timeout: UInt64?) -> UInt64? {
-        guard let timeout else { return nil }
+extension UInt64 {
+    /// Returns the earliest time at which a timeout that began at this time can be over.
+    func later(byMilliseconds timeout: UInt64, tolerance: UInt64) -> UInt64 {
         let (length, isLong) = timeout.multipliedReportingOverflow(by: 1_000_000)
         guard !isLong else { return .max }
-        let (time, isLate) = renewed.addingReportingOverflow(length - min(length, tolerance))
+        let (time, isLate) = addingReportingOverflow(length - Swift.min(length, tolerance))
         return isLate ? .max : time
     }
 }

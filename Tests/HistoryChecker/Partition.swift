@@ -1,7 +1,9 @@
 /// The operations of a history that belong to one latch and its sessions, with numbers for names.
 ///
 /// A session belongs to one latch (AS13). So latches are independent,
-/// and each can be checked alone (linearizability is local).
+/// and each can be checked alone (linearizability is local). A lease spans latches. Here each of
+/// its acquisitions is a session of its own, which can end when the lease can. ``LeaseScans``
+/// checks what the latches of a lease have in common.
 struct Partition: Sendable {
     /// The facts about one session from the whole history.
     struct SessionFacts: Sendable {
@@ -18,6 +20,10 @@ struct Partition: Sendable {
         var overBy = UInt64.max
         /// Whether the history contains the session's Create.
         var isOpenedHere = false
+        /// Whether this is a lease or one of its acquisitions.
+        var isOfLease = false
+        /// The earliest time at which the wait of an acquisition can be over. Nil: it has no limit.
+        var timeoutFrom: UInt64?
 
         /// The earliest time at which the session can have ended without an answer.
         var endFrom: UInt64 {
@@ -59,6 +65,7 @@ struct Partition: Sendable {
         case command(Move, Reply)
         case read(Int?, PartitionView)
         case frame(PartitionView)
+        case standing(Int, Standing)
     }
 
     struct Step: Sendable {
@@ -102,7 +109,8 @@ struct Partition: Sendable {
     /// Returns whether a delete can have taken effect before `time` in this state. No session that
     /// it ends may have been alive later.
     func allowsDelete(of model: LatchModel, before time: UInt64) -> Bool {
-        model.opened.numbers.allSatisfy {
+        (model.opened.numbers + model.members.filter { $0.lease != nil }.map(\.session)).allSatisfy
+        {
             model.ended.contains($0) || sessions[$0].aliveFrom <= time
         }
     }
@@ -120,7 +128,7 @@ struct Partition: Sendable {
                 copy.unknowns.append(
                     UnknownCommand(
                         move: move, requestID: step.requestID, invoked: step.invoked))
-            case .open, .alive, .unknown, .delete, .command, .read, .frame:
+            case .open, .alive, .unknown, .delete, .command, .read, .frame, .standing:
                 break
             }
         }

@@ -17,7 +17,9 @@ extension HistoryChecker {
             else { continue }
             switch operation.outcome {
             case .state, .streamOpened, .streamClosed: break
-            case nil, .opened, .alive, .closed, .unknownSession, .done, .denied, .refused: continue
+            case nil, .opened, .alive, .closed, .unknownSession, .done, .denied, .refused,
+                .acquired, .renewed:
+                continue
             }
             let key = StreamKey(latch: latch, session: session, stream: stream)
             if frames[key] == nil { order.append(key) }

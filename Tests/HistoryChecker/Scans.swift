@@ -1,6 +1,8 @@
 // Layer 3: checks of single promises. Each one reads the history once and gives a clear report.
 extension HistoryChecker {
-    static func scan(_ history: [ClientOperation], _ partitions: [Partition]) -> Report? {
+    static func scan(
+        _ history: [ClientOperation], _ partitions: [Partition], _ leases: Leases
+    ) -> Report? {
         answersFitCalls(history)
             ?? sessionsEndOnce(history, partitions)
             ?? sessionsOpenOnce(history)
@@ -8,6 +10,7 @@ extension HistoryChecker {
             ?? indexesFollowTime(history)
             ?? streamsHaveNoGaps(history)
             ?? streamsMissNothing(history)
+            ?? LeaseScans(leases).run()
     }
 
     private static func scanCommands(_ history: [ClientOperation]) -> Report? {
@@ -33,17 +36,21 @@ extension HistoryChecker {
                 switch (operation.call, outcome) {
                 case (_, .refused), (.openSession, .opened), (.keepAlive, .alive),
                     (.closeSession, .closed), (.deleteLatch, .closed), (.join, .state),
-                    (.leave, .state), (.leave, .done),
+                    (.join, .done), (.leave, .state), (.leave, .done),
                     (.handOver, .state), (.handOver, .done), (.handOver, .denied),
                     (.publish, .state), (.publish, .done), (.publish, .denied(.tokenMoved)),
                     (.evict, .state), (.evict, .done), (.evict, .denied),
                     (.read, .state),
                     (.frame, .state), (.frame, .streamOpened), (.frame, .streamClosed):
                     true
-                case (_, .unknownSession): operation.call.session != nil
-                case (_, .opened), (_, .alive), (_, .closed), (_, .state), (_, .done),
-                    (_, .denied), (_, .streamOpened), (_, .streamClosed):
-                    false
+                case (.grantLease, .opened), (.renewLease, .renewed), (.revokeLease, .closed),
+                    (.acquire, .acquired), (.release, .done), (.handOverUnderLease, .state),
+                    (.handOverUnderLease, .done), (.handOverUnderLease, .denied),
+                    (.publishUnderLease, .state), (.publishUnderLease, .done),
+                    (.publishUnderLease, .denied(.tokenMoved)):
+                    true
+                case (_, .unknownSession): (operation.call.session ?? operation.call.lease) != nil
+                default: false  // default: open set (pairs)
                 }
             if !fits { return fail("an answer fits its call", [position], history) }
         }
@@ -59,7 +66,8 @@ extension HistoryChecker {
         for partition in partitions {
             let placed = partition.unplaced
             let deleteFrom = partition.deletes.map(\.invoked).min() ?? .max
-            for (number, facts) in placed.sessions.enumerated() where facts.overBy < .max {
+            for (number, facts) in placed.sessions.enumerated()
+            where facts.overBy < .max && !facts.isOfLease {
                 if facts.aliveFrom > facts.overBy {
                     return fail(
                         "a session never comes back after its end: session \(facts.id) was told "
@@ -127,7 +135,7 @@ extension HistoryChecker {
         switch outcome {
         case .state, .done, .denied: true
         case nil, .opened, .alive, .closed, .unknownSession, .refused, .streamOpened,
-            .streamClosed:
+            .streamClosed, .acquired, .renewed:
             false
         }
     }
@@ -182,8 +190,7 @@ extension HistoryChecker {
         _ history: [ClientOperation]
     ) -> [(position: Int, latch: String, view: LatchView)] {
         history.enumerated().compactMap { position, operation in
-            guard case .state(let view) = operation.outcome else { return nil }
-            return (position, operation.call.latch, view)
+            operation.shownHead.map { (position, operation.call.latch, $0) }
         }
     }
 
@@ -219,7 +226,7 @@ extension HistoryChecker {
             if let token = view.token {
                 let first = byToken[GrantKey(latch: latch, number: token)] ?? position
                 byToken[GrantKey(latch: latch, number: token)] = first
-                if case .state(let other) = history[first].outcome,
+                if let other = history[first].shownHead,
                     other.holder != holder || other.term != view.term
                 {
                     return fail(
@@ -230,7 +237,7 @@ extension HistoryChecker {
             guard !deleted.contains(latch) else { continue }
             let first = byTerm[GrantKey(latch: latch, number: view.term)] ?? position
             byTerm[GrantKey(latch: latch, number: view.term)] = first
-            if case .state(let other) = history[first].outcome, other.holder != holder {
+            if let other = history[first].shownHead, other.holder != holder {
                 return fail(
                     "at most one participant holds a latch in one term: term \(view.term) of "
                         + "latch \(HistoryText.quote(latch))", [first, position], history)
@@ -249,10 +256,7 @@ extension HistoryChecker {
             if isRepeated(position) { continue }
             latches[latch, default: []].append(position)
         }
-        func token(_ position: Int) -> UInt64 {
-            guard case .state(let view) = history[position].outcome else { return 0 }
-            return view.token ?? 0
-        }
+        func token(_ position: Int) -> UInt64 { history[position].shownHead?.token ?? 0 }
         for positions in latches.values {
             if let (first, second) = regression(
                 positions, history, value: token, isCommand: { _ in false })
@@ -277,8 +281,12 @@ extension HistoryChecker {
         }
         func isCommand(_ position: Int) -> Bool {
             switch history[position].call {
-            case .openSession, .join, .leave, .handOver, .publish, .evict: true
-            case .keepAlive, .closeSession, .deleteLatch, .read, .frame: false
+            case .openSession, .join, .leave, .handOver, .publish, .evict, .grantLease,
+                .handOverUnderLease, .publishUnderLease:
+                true
+            case .keepAlive, .closeSession, .deleteLatch, .read, .frame, .renewLease, .revokeLease,
+                .acquire, .release:
+                false
             }
         }
         guard
@@ -307,7 +315,7 @@ extension HistoryChecker {
 
     /// Finds two operations of which the first was answered before the second was sent, but the
     /// second has a smaller value. For a command, an equal value is wrong too.
-    private static func regression(
+    static func regression(
         _ positions: [Int], _ history: [ClientOperation], value: (Int) -> UInt64,
         isCommand: (Int) -> Bool
     ) -> (Int, Int)? {
@@ -331,5 +339,16 @@ extension HistoryChecker {
             if told < known || (told == known && isCommand(position)) { return (highest, position) }
         }
         return nil
+    }
+}
+
+extension ClientOperation {
+    /// The latch in the answer. An Acquire that holds shows only the head of the queue.
+    var shownHead: LatchView? {
+        if case .state(let view) = outcome { return view }
+        guard case .acquire(_, _, _, let name, _, _) = call,
+            case .acquired(.holding(_, let term, let token)) = outcome
+        else { return nil }
+        return LatchView(term: term, token: token, holder: name, participants: [name])
     }
 }

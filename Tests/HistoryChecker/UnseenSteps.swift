@@ -72,7 +72,12 @@ struct UnseenSteps {
             guard next.perform(move) else { return false }
         case (.view(let view), let move):
             guard move.map({ next.perform($0) }) ?? true, next.takeView(view) else { return false }
-        case (.denied, nil), (.done, nil):
+        case (.busy(let holder), let move?):
+            guard let session = move.session, next.isHeld(by: holder) else { return false }
+            next.ended.insert(session)
+        case (.standing(let standing, let session), _):
+            guard next.take(standing, of: session) else { return false }
+        case (.denied, nil), (.done, nil), (.busy, nil):
             return false
         }
         next.forgetLateCommands(of: partition)
@@ -99,17 +104,22 @@ struct UnseenSteps {
     /// Returns whether the command may pass the latch on. The number of grants, and the next
     /// holder, then depend on who left before. A hand-over puts the holder at the end, behind those
     /// who joined before. And an operator's command of unknown outcome that names the present token
-    /// can only have come before it.
+    /// can only have come before it. A join is behind all who reached the end of the queue before.
     private func passesOn(_ state: LatchModel) -> Bool {
         switch observer.move {
         case .leave, .evict: state.members.count > 1
         case .handOver(let session, _, _):
-            session == nil
+            session == nil || state.members.contains { canTimeOut($0.session) }
                 || place.unseen(in: state).contains {
                     let move = partition.unknowns[$0].move
                     return move.session == nil || move.joining != nil
                 }
-        case .join, .publish, nil: false
+        case .join:
+            place.unseen(in: state).contains {
+                let move = partition.unknowns[$0].move
+                return move.joining != nil || Self.reorders(move)
+            }
+        case .publish, nil: false
         }
     }
 
@@ -140,7 +150,13 @@ struct UnseenSteps {
     private func canEnd(_ session: Int, in state: LatchModel) -> Bool {
         session != observer.session
             && (state.ended.contains(session)
-                || partition.sessions[session].endFrom <= place.bound)
+                || partition.sessions[session].endFrom <= place.bound
+                || canTimeOut(session) && state.members.first?.session != session)
+    }
+
+    /// Returns whether the wait of an acquisition can be over. That ends it only while it waits.
+    private func canTimeOut(_ session: Int) -> Bool {
+        partition.sessions[session].timeoutFrom.map { $0 <= place.bound } ?? false
     }
 
     /// Returns whether the command is worth a try. A published value that the answer does not show
@@ -156,6 +172,7 @@ struct UnseenSteps {
 
     /// Returns whether no further steps can lead to the answer.
     private func isHopeless(_ state: LatchModel) -> Bool {
+        if case .standing(.holding(let term, _), _) = reply { return state.term > term }
         guard case .view(let view) = reply else { return false }
         if state.term > view.term { return true }
         var known: [Int: Int] = [:]
@@ -178,7 +195,7 @@ struct UnseenSteps {
     }
 
     private func canGo(_ member: LatchModel.Member, in state: LatchModel) -> Bool {
-        canEnd(member.session, in: state)
+        canEnd(member.session, in: state) || canTimeOut(member.session)
             || takers.contains {
                 switch $0 {
                 case .leave(member): true

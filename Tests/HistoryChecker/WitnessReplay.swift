@@ -78,6 +78,7 @@ struct WitnessReplay {
             case .command: (0, 1, step.requestID)
             case .frame(let view): (view.participants.count, 2, 0)
             case .read(_, let view): (view.participants.count, 3, 0)
+            case .standing: (0, 3, 0)
             case .open, .alive, .unknown, .close, .delete: (0, 0, 0)
             }
         }
@@ -131,7 +132,7 @@ struct WitnessReplay {
             switch step.action {
             case .command: commands.append(step)
             case .frame: frames.append(step)
-            case .read, .open, .alive, .unknown, .close, .delete: others.append(step)
+            case .read, .open, .alive, .unknown, .close, .delete, .standing: others.append(step)
             }
         }
         commands.sort { $0.requestID < $1.requestID }
@@ -210,7 +211,11 @@ struct WitnessReplay {
             observe(.view(view), by: .init(session: session), place)
         case .frame(let view):
             observe(.view(view), by: .nobody, place)
-        case .alive, .unknown, .close, .delete:
+        case .standing(let session, let standing):
+            observe(.standing(standing, session: session), by: .nobody, place)
+        case .close(let session):
+            for position in states.indices { states[position].ended.insert(session) }
+        case .alive, .unknown, .delete:
             break
         }
     }
@@ -265,7 +270,7 @@ extension Partition.Step {
     fileprivate var view: PartitionView? {
         switch action {
         case .command(_, .view(let view)), .read(_, let view), .frame(let view): view
-        case .command, .open, .alive, .unknown, .close, .delete: nil
+        case .command, .open, .alive, .unknown, .close, .delete, .standing: nil
         }
     }
 }

@@ -34,7 +34,9 @@ struct BruteForce {
         switch operation.call {
         case .handOver(_, _, _, let token, _), .publish(_, _, _, let token, _): tokens = [token]
         case .evict(_, _, _, let token): tokens = token.map { [$0] } ?? []
-        case .openSession, .keepAlive, .closeSession, .deleteLatch, .join, .leave, .read, .frame:
+        case .openSession, .keepAlive, .closeSession, .deleteLatch, .join, .leave, .read, .frame,
+            .grantLease, .renewLease, .revokeLease, .acquire, .release, .handOverUnderLease,
+            .publishUnderLease:
             break
         }
         if case .state(let view) = operation.outcome, let token = view.token {
@@ -85,6 +87,9 @@ struct BruteForce {
         var next = latch
         let isOver = operation.call.session.map { latch.ended.contains($0) } ?? false
         switch operation.call {
+        case .grantLease, .renewLease, .revokeLease, .acquire, .release, .handOverUnderLease,
+            .publishUnderLease:
+            preconditionFailure("the brute force knows no leases")
         case .frame:
             return [next]
         case .openSession:
@@ -131,7 +136,10 @@ struct BruteForce {
         case .join(_, _, let request, _), .leave(_, _, let request, _),
             .handOver(_, _, let request, _, _), .publish(_, _, let request, _, _):
             request
-        case .evict, .openSession, .keepAlive, .closeSession, .deleteLatch, .read, .frame: 0
+        case .evict, .openSession, .keepAlive, .closeSession, .deleteLatch, .read, .frame,
+            .grantLease, .renewLease, .revokeLease, .acquire, .release, .handOverUnderLease,
+            .publishUnderLease:
+            0
         }
     }
 
@@ -148,7 +156,9 @@ struct BruteForce {
             .evict(
                 latch: latch, participant: participant, session: session,
                 token: token.map { 2 * $0 })
-        case .join, .leave, .openSession, .keepAlive, .closeSession, .deleteLatch, .read, .frame:
+        case .join, .leave, .openSession, .keepAlive, .closeSession, .deleteLatch, .read, .frame,
+            .grantLease, .renewLease, .revokeLease, .acquire, .release, .handOverUnderLease,
+            .publishUnderLease:
             call
         }
     }

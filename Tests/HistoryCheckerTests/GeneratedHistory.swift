@@ -250,7 +250,7 @@ enum GeneratedHistory {
             }
             view.holder = view.participants.first
             return .state(view)
-        case nil, .opened, .closed, .refused, .streamOpened, .streamClosed:
+        case nil, .opened, .closed, .refused, .streamOpened, .streamClosed, .acquired, .renewed:
             return operation.outcome
         }
     }

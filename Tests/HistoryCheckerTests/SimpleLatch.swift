@@ -51,7 +51,8 @@ struct SimpleLatch {
                 (token.map { guarded(nil, $0) } ?? []) + (place == nil ? [.noSuchParticipant] : [])
             guard denials.isEmpty, let place else { return denials }
             remove(place)
-        case .openSession, .keepAlive, .closeSession, .deleteLatch, .read, .frame:
+        case .openSession, .keepAlive, .closeSession, .deleteLatch, .read, .frame, .grantLease,
+            .renewLease, .revokeLease, .acquire, .release, .handOverUnderLease, .publishUnderLease:
             break
         }
         return []

@@ -49,7 +49,7 @@ extension ChaosClients {
             session.isOver = true
         case nil:
             avoid(node)
-        case .refused, .opened, .alive, .closed, .streamOpened, .streamClosed:
+        case .refused, .opened, .alive, .closed, .streamOpened, .streamClosed, .acquired, .renewed:
             break
         }
         await pause()

@@ -176,7 +176,8 @@ extension Recorder.State {
         case .refused, .unknownSession:
             refused += 1
             recentFailures += 1
-        case .opened, .alive, .closed, .state, .done, .streamOpened, .streamClosed:
+        case .opened, .alive, .closed, .state, .done, .streamOpened, .streamClosed, .acquired,
+            .renewed:
             acknowledged += 1
             recentAcknowledged += 1
             done[call.verb, default: 0] += 1
@@ -206,6 +207,13 @@ extension Call {
         case .evict: "evict"
         case .read: "read"
         case .frame: "frame"
+        case .grantLease: "grant-lease"
+        case .renewLease: "renew-lease"
+        case .revokeLease: "revoke-lease"
+        case .acquire: "acquire"
+        case .release: "release"
+        case .handOverUnderLease: "lease's hand-over"
+        case .publishUnderLease: "lease's publish"
         }
     }
 }

@@ -1,0 +1,140 @@
+// Checks of the losses that renewals report.
+extension LeaseScans {
+    /// A loss, and the first renewal that reported it.
+    private typealias Known = (loss: ReportedLoss, position: Int)
+
+    func scanLosses(_ id: UInt64, _ lease: Leases.Lease, _ all: [Leases.Acquisition]) -> Report? {
+        // The losses by their numbers, which begin at 1.
+        var losses: [UInt64: Known] = [:]
+        if let report = collect(&losses, of: id, lease) { return report }
+        if let (first, second) = HistoryChecker.regression(
+            lease.renewals, history, value: lossCount, isCommand: { _ in false })
+        {
+            return fail("the count of a lease's losses only grows: lease \(id)", [first, second])
+        }
+        var tokens: [Leases.Key: Set<UInt64>] = [:]
+        for (_, known) in losses.sorted(by: { $0.key < $1.key }) {
+            let key = Leases.Key(lease: id, request: known.loss.requestID)
+            guard tokens[key, default: []].insert(known.loss.token).inserted else {
+                return fail("a grant is lost once: lease \(id)", [known.position])
+            }
+            if let acquisition = facts.acquisitions[key], !hasCause(known, acquisition) {
+                return fail("only an operator's call causes a loss: lease \(id)", [known.position])
+            }
+        }
+        return all.lazy.compactMap { [losses] in reportsLosses(of: $0, lease, losses) }.first
+    }
+
+    private func lossCount(_ position: Int) -> UInt64 {
+        if case .renewed(let answer) = history[position].outcome { answer.lossCount } else { 0 }
+    }
+
+    /// Numbers the losses. Checks that each renewal lists all new ones, and that the lists agree.
+    private func collect(
+        _ losses: inout [UInt64: Known], of id: UInt64, _ lease: Leases.Lease
+    ) -> Report? {
+        for position in lease.renewals.sorted(by: { arrival($0) < arrival($1) }) {
+            guard case .renewLease(_, let known) = history[position].call,
+                case .renewed(let answer) = history[position].outcome
+            else { continue }
+            let new = answer.lossCount - min(known, answer.lossCount)
+            let listed = UInt64(answer.losses.count)
+            guard answer.isReset ? listed < new : listed == new else {
+                return fail(
+                    "a renewal lists the losses after the known ones: lease \(id)", [position])
+            }
+            for (offset, loss) in answer.losses.enumerated() {
+                let number = answer.lossCount - listed + UInt64(offset) + 1
+                let first = losses[number] ?? (loss, position)
+                losses[number] = first
+                guard first.loss != loss else { continue }
+                return fail(
+                    "renewals agree on each loss: lease \(id), loss \(number)",
+                    [first.position, position])
+            }
+        }
+        return nil
+    }
+
+    /// Returns whether an operator has sent a call that explains the loss.
+    private func hasCause(_ known: Known, _ acquisition: Leases.Acquisition) -> Bool {
+        let calls: [Int] =
+            switch known.loss.cause {
+            case .evicted: facts.evicts[acquisition.name, default: []]
+            case .deleted: facts.deletes[acquisition.latch, default: []]
+            case .handedOver:
+                facts.handOvers[acquisition.latch, default: []].filter {
+                    isOperatorsHandOver($0, of: known.loss.token)
+                }
+            }
+        return facts.firstSent(calls, for: acquisition) <= arrival(known.position)
+    }
+
+    private func isOperatorsHandOver(_ position: Int, of token: UInt64) -> Bool {
+        if case .handOver(_, nil, _, token, _) = history[position].call { true } else { false }
+    }
+
+    /// Checks that each renewal after an eviction, an operator's hand-over or a delete reports the
+    /// loss of the grant.
+    private func reportsLosses(
+        of acquisition: Leases.Acquisition, _ lease: Leases.Lease, _ losses: [UInt64: Known]
+    ) -> Report? {
+        var tokens: Set<UInt64> = []
+        for held in presence(of: acquisition).sorted(by: { arrival($0) < arrival($1) }) {
+            guard let view = history[held].shownHead, view.holder == acquisition.participant,
+                let token = view.token, tokens.insert(token).inserted,
+                let end = forcedEnd(of: token, acquisition, shownAt: held)
+            else { continue }
+            let number = losses.first {
+                $0.value.loss.token == token && $0.value.loss.requestID == acquisition.key.request
+            }?.key
+            for renewal in lease.renewals where includes(renewal, end) {
+                let count = lossCount(renewal)
+                // A loss that no renewal lists may be this one.
+                let isComplete = UInt64(losses.keys.count { $0 <= count }) == count
+                guard number.map({ $0 > count }) ?? isComplete else { continue }
+                return fail(
+                    "a renewal after an eviction, a hand-over or a delete reports the loss: lease "
+                        + "\(acquisition.key.lease), token \(token)", [held, end, renewal])
+            }
+        }
+        return nil
+    }
+
+    /// Returns the first answer that shows that a grant is over, unless its holder may have given
+    /// it up by then.
+    private func forcedEnd(
+        of token: UInt64, _ acquisition: Leases.Acquisition, shownAt held: Int
+    ) -> Int? {
+        let handOvers = facts.handOvers[acquisition.latch, default: []]
+        let own = handOvers.filter {
+            guard case .handOverUnderLease(_, let lease, token, _) = history[$0].call else {
+                return false
+            }
+            return lease == acquisition.key.lease
+        }
+        let givenUp = (acquisition.releases + own).map { history[$0].invoked }.min() ?? .max
+        var ends = handOvers.filter { isOperatorsHandOver($0, of: token) && hasSucceeded($0) }
+        let evicts = facts.hasOwnName(acquisition) ? facts.evicts[acquisition.name] : nil
+        ends += ((evicts ?? []) + facts.deletes[acquisition.latch, default: []]).filter {
+            guard hasSucceeded($0) else { return false }
+            if case .evict(_, _, _, token) = history[$0].call { return true }
+            return history[$0].invoked > arrival(held)
+        }
+        ends += acquisition.attempts.filter {
+            history[$0].acquireAnswer != nil && history[$0].shownHead == nil && includes($0, held)
+        }
+        for sight in sights(of: acquisition.latch, from: acquisition.sent) {
+            guard arrival(sight) < givenUp else { break }
+            guard history[sight].shownHead?.token ?? 0 > token else { continue }
+            ends.append(sight)
+            break
+        }
+        return ends.filter { arrival($0) < givenUp }.min { arrival($0) < arrival($1) }
+    }
+
+    private func hasSucceeded(_ position: Int) -> Bool {
+        let outcome = history[position].outcome
+        return outcome == .done || outcome == .closed || history[position].shownHead != nil
+    }
+}
