@@ -13,6 +13,7 @@ SWIFT_FILES = find Package.swift Sources Tests -name '*.swift' -not -path '*/Gen
 STRICT := --scratch-path .build/verify -Xswiftc -warnings-as-errors
 
 # Settings of single targets, for example `make sim SEED=42`.
+BENCH ?=
 SEED ?=
 SEEDS ?= 20000
 MINUTES ?= 10
@@ -49,14 +50,11 @@ demo: setup ## Three real nodes, three participants, two kill -9: who holds the 
 	@.ci/build --product latchctl
 	@Tests/Demo/demo.sh .build/debug
 
-bench: release ## Measure against etcd in the same run (installs h2load and etcd)
+bench: release ## Lock cycles beside etcd, ZooKeeper and f88f290; BENCH='cycles --seconds 1' selects
 	@.ci/setup bench
-	@.ci/build -c release --product gatebench
-	.build/release/gatebench
-	python3 Tests/Bench/bench.py --latchd .build/release/latchd --failover 15
-	python3 Tests/Bench/bench.py --latchd .build/release/latchd --many
-	python3 Tests/Bench/latency.py --latchd .build/release/latchd
-	python3 Tests/Bench/bench.py --latchd .build/release/latchd
+	@$(if $(RELEASED),,.ci/build-released release)
+	@.ci/build -c release --product latchbench
+	@Tests/Bench/bench.py --bin .build/release --released $(or $(RELEASED),.build-f88f290/release) $(BENCH)
 
 sim: setup ## Simulate: SEED=42 tells one seed's story, SEEDS=20000 runs that many
 	@.ci/build -c release --product latchsim

@@ -160,6 +160,9 @@ let package = Package(
                 nioCore, logging, product("NIOEmbedded", "swift-nio"),
             ],
             path: "Tests/Bench/gatebench", swiftSettings: strict),
+        .executableTarget(
+            name: "latchbench", dependencies: ["LatchClient"], path: "Tests/Bench/latchbench",
+            swiftSettings: strict),
         .target(
             name: "FaultyDisk",
             dependencies: ["RaftCore", "RaftStorage", "CSQLite"],

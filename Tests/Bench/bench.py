@@ -56,22 +56,25 @@ def parse_options() -> tuple[list[str], Run]:
         help=f"{', '.join(PARTS)} (default: all but {' and '.join(ON_REQUEST)})")
     add("--bin", default=".build/release", help="the folder with latchd, latchctl and latchbench (default %(default)s)")
     add("--released", default="", metavar="FOLDER", help="the folder with latchd and latchctl of the released version")
-    add("--systems", type=some_of(SYSTEMS), help=f"some of {','.join(SYSTEMS)} (default: all; released needs --released)")
+    add("--systems", type=some_of(SYSTEMS),
+        help=f"some of {','.join(SYSTEMS)} (default: all; released needs --released)")
     add("--shapes", type=some_of(cycles.SHAPES), default=list(cycles.SHAPES), help=f"some of {','.join(cycles.SHAPES)}")
     add("--seconds", type=float, default=2, help="the time of one round (default %(default)s)")
     add("--rounds", type=int, default=3, help="the rounds of each measurement (default %(default)s)")
     add("--connections", type=int, default=1000, help="further clients share the connections (default %(default)s)")
-    add("--sessions", type=int, default=10_000, help="idle sessions; overload asks for 6 times as many leases (default %(default)s)")
-    add("--latches", type=numbers, default="100000,1000000", help="held latches; restarts takes the first (default %(default)s)")
+    add("--sessions", type=int, default=10_000,
+        help="idle sessions; overload asks for 6 times as many leases (default %(default)s)")
+    add("--latches", type=numbers, default="100000,1000000",
+        help="held latches; restarts takes the first (default %(default)s)")
     options = vars(parser.parse_intermixed_args())
-    parts = [part for some in options.pop("parts") for part in some] or [part for part in PARTS if part not in ON_REQUEST]
+    parts = [part for some in options.pop("parts") for part in some]
     options["systems"] = options["systems"] or [one for one in SYSTEMS if one != "released" or options["released"]]
     run = Run(**options)
     if min(run.seconds, run.rounds, run.connections, run.sessions, *run.latches) <= 0:
         parser.error("all numbers must be above 0")
     if "released" in run.systems and not run.released:
         parser.error("the system `released` needs --released")
-    return parts, run
+    return parts or [part for part in PARTS if part not in ON_REQUEST], run
 
 
 def output(*command: str) -> str:
@@ -88,6 +91,7 @@ def describe(run: Run) -> None:
 
     with open("/proc/cpuinfo") as cpus:
         processor = first(r"model name\s*: (.*)", cpus.read())
+    cores = len(os.sched_getaffinity(0))
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30
     disk = " on ".join(output("findmnt", "-n", "-f", "-o", "FSTYPE,SOURCE", "-T", tempfile.gettempdir()).split())
     versions = {
@@ -100,7 +104,7 @@ def describe(run: Run) -> None:
     }
     print(
         f"### The run\n\n- {time.strftime('%Y-%m-%d')}; rounds: {run.rounds} of {run.seconds:g} s.\n"
-        f"- {len(os.sched_getaffinity(0))} cores of {processor}, {memory:.0f} GiB, {disk}, Linux {platform.release()}.\n"
+        f"- {cores} cores of {processor}, {memory:.0f} GiB, {disk}, Linux {platform.release()}.\n"
         f"- {', '.join(f'{name} {version}' for name, version in versions.items())}.")
 
 

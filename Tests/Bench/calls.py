@@ -6,6 +6,7 @@ import statistics
 import subprocess
 import time
 from contextlib import ExitStack
+from itertools import pairwise
 
 from clusters import GRPC_HEADERS, Etcd, Failure, Latchd, SecureLatchd, call
 from protobuf import field, fields, framed
@@ -98,7 +99,7 @@ def silence(cluster: Latchd, writer: Repeater, fault: signal.Signals) -> float:
     # Answers that were on their way arrive just after the fault.
     if ends[-1] < at + 2:
         raise Failure("the cluster did not answer again after the leader's fault")
-    return max(later - earlier for earlier, later in zip(ends, ends[1:]) if later > at) * 1e3
+    return max(later - earlier for earlier, later in pairwise(ends) if later > at) * 1e3
 
 
 def failover(run: Run) -> None:
@@ -109,4 +110,6 @@ def failover(run: Run) -> None:
             for fault, title in ((signal.SIGKILL, "killed"), (signal.SIGSTOP, "frozen")):
                 found = [silence(cluster, writer, fault) for _ in range(run.rounds)]
                 rows.append([title + suffix, figure(statistics.median(found)), figure(max(found))])
-    table("The time without an answer when the leader fails, in ms", ["The leader is", "median", f"worst of {run.rounds}"], rows)
+    table(
+        "The time without an answer when the leader fails, in ms",
+        ["The leader is", "median", f"worst of {run.rounds}"], rows)

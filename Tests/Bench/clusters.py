@@ -10,13 +10,13 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any, Self, TypeVar
 
-from protobuf import field, fields, framed
+from protobuf import fields, framed
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.append(os.path.join(HERE, "..", "Python"))
-from free_ports import free_ports  # noqa: E402
+from free_ports import free_ports
 
 NODES = (1, 2, 3)
 GRPC_HEADERS = ["-H", "content-type: application/grpc", "-H", "te: trailers"]
@@ -25,7 +25,6 @@ ZOOKEEPER_JAR = "/usr/share/java/zookeeper.jar"
 ROLE, READY, APPLIED, SESSIONS, LATCHES = 3, 4, 13, 20, 21
 
 Value = TypeVar("Value")
-Self = TypeVar("Self", bound="Cluster")
 
 
 class Failure(Exception):
@@ -69,7 +68,7 @@ class Cluster:
         self.client = dict(zip(NODES, free_ports(3)))
         self.folder = ""
 
-    def __enter__(self: Self) -> Self:
+    def __enter__(self) -> Self:
         self.folder = tempfile.mkdtemp(prefix="latchd-bench-")
         try:
             self.start_all()

@@ -20,23 +20,29 @@ def renewal(run: Run) -> None:
         row = [SYSTEMS[system]]
         with run.cluster(system) as cluster:
             for first in (0, 1):
-                with running(run.lockload("renew", system, cluster.endpoints(first), duration=f"{run.seconds}s")) as load:
+                command = run.lockload("renew", system, cluster.endpoints(first), ttl="10s", duration=f"{run.seconds}s")
+                with running(command) as load:
                     load.read()
                     result = load.read()
                 row += [figure(result["p50_ms"], 1), figure(result["max_ms"], 1)]
         rows.append(row)
-    table("A lone renewal on an idle cluster, in ms", ["System", "leader, median", "worst", "follower, median", "worst"], rows)
+    table(
+        "A lone renewal on an idle cluster, in ms",
+        ["System", "leader, median", "worst", "follower, median", "worst"], rows)
 
 
 def sessions_command(cluster: Latchd, count: int, *flags: object) -> list[object]:
     """The command that opens this number of sessions. See sessions.py."""
-    return [sys.executable, os.path.join(HERE, "sessions.py"), "--endpoints", cluster.endpoints(), "--sessions", count, *flags]
+    program = os.path.join(HERE, "sessions.py")
+    return [sys.executable, program, "--endpoints", cluster.endpoints(), "--sessions", count, *flags]
 
 
 def idle_cost(run: Run, system: str, *flags: str) -> tuple[float, float]:
     """Returns the servers' CPU time in percent of a core, and the log entries a second."""
     seconds = run.rounds * run.seconds
-    with run.latchd(system) as cluster, running(sessions_command(cluster, run.sessions, "--seconds", seconds + 2, *flags)) as load:
+    with run.latchd(system) as cluster, running(
+        sessions_command(cluster, run.sessions, "--seconds", seconds + 2, *flags),
+    ) as load:
         load.read()
         time.sleep(1)
         entries, cpu, began = cluster.applied(), cluster.cpu_seconds(), time.monotonic()
@@ -143,7 +149,7 @@ def held(run: Run) -> None:
             await_participants(cluster, max(0, count - LATCHES_PER_LEASE))
         first = first or (seconds, max(now))
         rows.append([
-            figure(count), figure(seconds, 1), ", ".join(f"{one:.0f}" for one in now), ", ".join(f"{one:.0f}" for one in peak),
+            figure(count), figure(seconds, 1), " / ".join(map(figure, now)), " / ".join(map(figure, peak)),
             f"{seconds / first[0]:.1f}, {max(now) / first[1]:.1f}", figure(revoke)])
     table("Latches that one client holds", [
         "Latches", "seconds to acquire", "MB of each node", "peak", "time, memory to the first row",
@@ -155,10 +161,12 @@ def backup(run: Run) -> None:
     for system in run.chosen("acquire", "join", "released"):
         with run.latchd(system) as cluster, running(run.lockload(
             "cycles", system, cluster.endpoints(), clients=contenders, names="one", connections=run.connections,
-            duration=f"{run.rounds * run.seconds}s",
+            duration=f"{5 * run.seconds}s",
         )) as load:
             load.read()
             hand_offs = load.read()["all_cycles"]
             each = cluster.backup() / contenders
         rows.append([SYSTEMS[system], figure(hand_offs), figure(each), verdict(each <= goal)])
-    table(f"A backup with {contenders:,} contenders", ["System", "hand-offs", "bytes a contender", f"at most {goal:,}"], rows)
+    table(
+        f"A backup with {contenders:,} contenders",
+        ["System", "hand-offs", "bytes a contender", f"at most {goal:,}"], rows)

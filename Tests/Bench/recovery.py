@@ -72,7 +72,8 @@ def reconnect(run: Run) -> None:
         others.read()
         for count in (500, 1000):
             certificate = os.path.join(cluster.folder, "admin")
-            with running(sessions_command(cluster, count, "--ttl", 5, "--seconds", 2, "--reconnect", certificate)) as crowd:
+            command = sessions_command(cluster, count, "--ttl", 5, "--seconds", 2, "--reconnect", certificate)
+            with running(command) as crowd:
                 result = [crowd.read() for _ in range(3)][-1]
             rows.append([f"{count:,} come back at once", figure(result["seconds"], 1), figure(result["lost"])])
         rows.append([f"{run.sessions:,} others stay connected", "–", figure(others.read()["lost"])])
