@@ -187,6 +187,11 @@ let package = Package(
         .executableTarget(
             name: "latchchaos", dependencies: ["Chaos", arguments],
             path: "Tests/Chaos/latchchaos", swiftSettings: strict),
+        // It is compiled as an application is, and never run.
+        .target(
+            name: "ReleasedAPI",
+            dependencies: ["LatchClient", product("ServiceLifecycle", "swift-service-lifecycle")],
+            path: "Tests/ReleasedAPI", packageAccess: false),
         .testTarget(
             name: "BinaryCodingTests", dependencies: ["BinaryCoding"], swiftSettings: strict),
         .testTarget(

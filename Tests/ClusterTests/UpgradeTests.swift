@@ -4,7 +4,7 @@ import LatchClient
 import Testing
 
 extension FailoverTests {
-    /// The debug build of latchd can play the next release, which knows level 2.
+    /// The debug build of latchd can play the next release, which knows one level more.
     @Suite("Two versions of latchd in one cluster", .serialized, .timeLimit(.minutes(3)))
     struct UpgradeTests {
         private static let nextRelease = ["--next-release"]
@@ -13,6 +13,8 @@ extension FailoverTests {
         func session() async throws {
             try await TestCluster.withCluster { cluster in
                 let client = try LatchCluster(endpoints: cluster.endpoints)
+                let old = try await client.nodeStatus().knownLevel
+                let new = old + 1
                 let hold = try await client.hold("job", participant: "alpha")
                 let token = try await client.latch("job").fencingToken
                 let load = SteadyWriter(client)
@@ -32,15 +34,15 @@ extension FailoverTests {
                 // One node after the other gets the next release.
                 for id in [3, 2] { try await restart(id, Self.nextRelease) }
                 let half = try await tool.run(["upgrade"])
-                #expect(half.text.contains("level 2 is not known on node 1"), "\(half.text)")
-                try await expectRefusal("node 1 knows only level 1, not 2.")
+                #expect(half.text.contains("level \(new) is not known on node 1"), "\(half.text)")
+                try await expectRefusal("node 1 knows only level \(old), not \(new).")
                 try await restart(1, Self.nextRelease)
                 let whole = try await tool.run(["status"])
-                #expect(whole.text.contains("All nodes know level 2"), "\(whole.text)")
+                #expect(whole.text.contains("All nodes know level \(new)"), "\(whole.text)")
 
                 // Second thoughts: node 3 goes back, and works.
                 try await restart(3)
-                try await expectRefusal("node 3 knows only level 1, not 2.")
+                try await expectRefusal("node 3 knows only level \(old), not \(new).")
                 try await restart(3, Self.nextRelease)
 
                 // Nobody knows the version of a node that is down.
@@ -50,7 +52,7 @@ extension FailoverTests {
                 try await cluster.start(2, arguments: Self.nextRelease)
                 try await cluster.catchUp(2)
                 let end = try await tool.run(["upgrade", "--finish"])
-                #expect(end.code == 0 && end.text.contains("is at level 2."), "\(end.text)")
+                #expect(end.code == 0 && end.text.contains("is at level \(new)."), "\(end.text)")
                 try await load.progress()
                 try await load.finish()
 
@@ -62,7 +64,8 @@ extension FailoverTests {
                 try await #expect(cluster.exitCode(of: 3) == 65)
                 let words = try await cluster.process(3).output
                 #expect(
-                    words.contains("written by a newer version (level 2, this latchd knows 1)"),
+                    words.contains(
+                        "written by a newer version (level \(new), this latchd knows \(old))"),
                     "\(words)")
                 try await cluster.start(3, arguments: Self.nextRelease)
                 try await cluster.catchUp(3)
