@@ -17,8 +17,10 @@ BENCH ?=
 SEED ?=
 SEEDS ?= 20000
 MINUTES ?= 10
+RELEASED ?=
 
 .PHONY: package examples site help setup build release test verify lint fix demo bench sim soak mutants chaos fuzz proto up down containers service clean
+.PHONY: upgrade
 
 help: ## Print this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -36,11 +38,12 @@ release: setup ## Build latchd and latchctl for use: .build/release
 test: setup ## Build and run all tests, up to real processes
 	@.ci/test
 
-verify: setup lint ## The gate: format, no warnings, all tests, 10,000 seeds; edits nothing
+verify: setup lint ## The gate: linters, no warnings, all tests, 10,000 seeds; edits nothing
 	@.ci/test --seeds 10000 $(STRICT)
 
-lint: ## Check the format only
-	@$(SWIFT_FILES) -print0 | xargs -0 swift format lint --strict $(FORMAT)
+lint: ## Run the linters only: Swift, Python, Go and shell
+	@.ci/setup lint
+	@.ci/lint
 
 fix: ## Format the sources: the only target that edits them
 	@$(SWIFT_FILES) -print0 | xargs -0 swift format format --in-place $(FORMAT)
@@ -74,6 +77,13 @@ chaos: release ## Real nodes, real faults, checked histories, for MINUTES=10
 	@.ci/build -c release --product latchchaos
 	.build/release/latchchaos --latchd .build/release/latchd --minutes $(MINUTES) --whole
 
+upgrade: setup ## From the release f88f290 to this tree and back, under load; RELEASED=folder has its programs
+	@.ci/setup upgrade
+	@$(if $(RELEASED),,.ci/build-released)
+	@.ci/build --product latchd
+	@.ci/build --product latchctl
+	Tests/Upgrade/upgrade.py --old $(or $(RELEASED),.build-f88f290/debug) --new .build/debug
+
 package: release ## Build a Debian package: .build/package
 	@.ci/setup package
 	Packaging/build-deb .build/release
@@ -105,4 +115,4 @@ service: package ## Install the package under a real systemd, and try every serv
 	@[ "$$(id -u)" -eq 0 ] || sudo=sudo; $$sudo Tests/Service/service.sh
 
 clean: ## Remove what was built
-	rm -rf .build
+	rm -rf .build .build-f88f290 .build-lint

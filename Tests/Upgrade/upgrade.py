@@ -1,0 +1,192 @@
+#!/usr/bin/env python3
+"""`make upgrade`: takes a cluster from the released programs to those of this tree, back, and forth again.
+
+Old and new clients hold latches and take turns all the time. After each step every holder must still have its token.
+"""
+import argparse
+import os
+import re
+import sys
+import time
+from pathlib import Path
+
+from holders import Holder, Turns, other
+from mixed_cluster import KINDS, PATIENCE, MixedCluster, expect, until
+
+
+def keys(value):
+    """The paths of all keys in a JSON value."""
+    if isinstance(value, list):
+        return {path for item in value for path in keys(item)}
+    if isinstance(value, dict):
+        return {(key, *path) for key, item in value.items() for path in keys(item) | {()}}
+    return set()
+
+
+class Story:
+    def __init__(self, cluster):
+        self.cluster = cluster
+        self.turns = Turns(cluster)
+        self.holders = []
+        self.began = time.monotonic()
+
+    def tell(self, text):
+        print(f"ok {time.monotonic() - self.began:4.0f} s  {text}", flush=True)
+
+    def passed(self, text, level):
+        """Ends a step: the load goes on, the nodes agree, and no latch of a holder has changed hands."""
+        self.turns.go_on()
+        nodes = self.cluster.agree()
+        expect(f"the cluster is at level {level}: {nodes}", all(node["level"] == level for node in nodes))
+        for holder in self.holders:
+            holder.check()
+        self.tell(text)
+
+    def add_holders(self, stage):
+        self.holders += [Holder(self.cluster, kind, verb, stage) for kind in KINDS for verb in ("hold", "run")]
+
+    def leases(self):
+        counts = [self.cluster.metric(n, "latchd_leases") for n in self.cluster.ids]
+        expect("new nodes count leases", None not in counts)
+        return min(counts), max(counts)
+
+    def use_verbs(self, stage):
+        """Each latchctl reads, and operates on a latch that the other one holds."""
+        cluster = self.cluster
+        for verb in ("get", "queue", "history"):
+            old, new = (keys(cluster.ask(kind, verb, self.holders[-1].name)) for kind in KINDS)
+            expect(f"the new {verb} --json has all keys of the old one: {old - new}", old <= new)
+        for kind in KINDS:
+            listed = cluster.latchctl(kind, "list")
+            expect(f"list shows all latches: {listed}", all(holder.name in listed for holder in self.holders))
+            why = cluster.latchctl(kind, "why", self.holders[-1].name)
+            expect(f"why names the token: {why}", f"token {self.holders[-1].token}" in why)
+            cluster.latchctl(kind, "status")
+            cluster.latchctl(kind, "run", self.holders[-1].name, "--if-free", "--", "true", code=123)
+            cluster.latchctl(kind, "run", self.holders[-2].name, "--wait", "1s", "--", "true", code=124)
+
+            victim = Holder(cluster, other(kind), "hold", f"evicted-{stage}")
+            cluster.latchctl(kind, "evict", victim.name, "holder", "--token", str(victim.token))
+            expect("the evicted holder ends with 3", victim.holder.wait(PATIENCE) == 3)
+            token = until("the next grant", PATIENCE, lambda victim=victim: victim.granted("waiter"))
+            expect(f"token {token} follows {victim.token}", token > victim.token)
+            cluster.latchctl(kind, "delete", victim.name, "--force", "--yes")
+            expect("the holder of a deleted latch ends with 3", victim.waiter.wait(PATIENCE) == 3)
+
+    def expect_no_finish(self):
+        for kind in KINDS:
+            answer = self.cluster.latchctl(kind, "upgrade", "--finish", code=1)
+            expect(f"the refusal names the level: {answer}", re.search(r"knows only level 1", answer))
+
+    def back_up(self, kind, name):
+        file = f"{self.cluster.folder}/{name}.latch"
+        self.cluster.latchctl(kind, "backup", file)
+        return file
+
+    def old_nodes(self):
+        self.add_holders("before")
+        self.use_verbs("before")
+        self.passed("old nodes serve the old and the new latchctl", level=1)
+
+    def mixed_nodes(self):
+        cluster = self.cluster
+        cluster.install("new", 3)
+        cluster.lead_by("old")
+        self.expect_no_finish()
+        self.passed("an old node leads a new one, and refuses to finish", level=1)
+        cluster.send_snapshot("old", to=3)
+        self.passed("a new node installs the snapshot of an old one", level=1)
+
+        cluster.install("new", 2)
+        cluster.lead_by("new")
+        self.expect_no_finish()
+        self.passed("a new node leads an old one, and refuses to finish", level=1)
+        cluster.send_snapshot("new", to=1)
+        self.passed("an old node installs the snapshot of a new one", level=1)
+
+    def way_back(self):
+        cluster = self.cluster
+        cluster.install("new", 1)
+        self.add_holders("level-1")
+        self.use_verbs("level-1")
+        expect("there is no lease at level 1", self.leases() == (0, 0))
+        cluster.latchd("old", "verify", self.back_up("new", "level-1"))
+        self.passed("new nodes at level 1 serve both latchctl, and the old latchd reads their backup", level=1)
+        cluster.install("old", 1, 2, 3)
+        self.passed("all nodes go back", level=1)
+
+    def finish(self):
+        cluster = self.cluster
+        cluster.install("new", 3, 2, 1)
+        cluster.latchctl("new", "upgrade", "--finish")
+        self.add_holders("level-2")
+        self.use_verbs("level-2")
+        expect("the new holders and waiters have leases", self.leases()[0] >= 4)
+        self.passed("upgrade --finish: leases are in use, beside the sessions of the old latchctl", level=2)
+        cluster.send_snapshot("new", to=2)
+        self.passed("a snapshot with leases is installed", level=2)
+
+    def no_way_back(self):
+        cluster = self.cluster
+        cluster.halt(3)
+        answer = cluster.latchd("old", "--config", f"{cluster.folder}/node3.yaml", code=65)
+        expect(f"the old latchd names the reason: {answer}", "written by a newer version" in answer)
+        # The same node with an empty disk.
+        file = Path(cluster.folder, "empty.yaml")
+        file.write_text(Path(cluster.folder, "node3.yaml").read_text().replace("/data3\n", "/empty\n"))
+        answer = cluster.latchd("old", "--config", str(file), "--join", code=67)
+        expect(f"the cluster names the reason: {answer}", "level" in answer)
+        cluster.resume(3)
+        answer = cluster.latchd("old", "verify", self.back_up("old", "level-2"), code=65)
+        self.passed("the old latchd refuses the data, the cluster and the backup of level 2", level=2)
+
+    def restore(self, backup, last_token):
+        cluster = self.cluster
+        for n in cluster.ids:
+            cluster.kill(n)
+        cluster.latchd("new", "restore", backup, "--config", f"{cluster.folder}/node1.yaml")
+        cluster.resume(1)
+        for kind, holder in zip(KINDS, self.holders):
+            terms = cluster.ask(kind, "history", holder.name)["terms"]
+            expect(f"the restore has ended the one term of {holder.name}: {terms}",
+                   [(int(term["fencing_token"]), term["ended"]["cause"]) for term in terms]
+                   == [(holder.token, "restored")])
+            token = cluster.latchctl(kind, "run", holder.name, "--", "sh", "-c", "echo $LATCHD_FENCING_TOKEN")
+            expect(f"token {token} is above all before the restore", int(token) > last_token)
+        self.tell("the new latchd restores a backup of the old one")
+
+    def play(self):
+        with self.turns:
+            self.old_nodes()
+            backup = self.back_up("old", "old")
+            self.mixed_nodes()
+            self.way_back()
+            self.finish()
+            self.no_way_back()
+            for holder in self.holders:
+                holder.pass_on()
+        turns = self.turns.check()
+        self.tell(f"{len(self.holders)} holders kept their latches to the end; {len(turns)} turns, and none overlapped")
+        self.restore(backup, last_token=turns[-1][0])
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    for kind in KINDS:
+        parser.add_argument(f"--{kind}", required=True, help=f"the folder of the {kind} latchd and latchctl")
+    folders = vars(parser.parse_args())
+    os.environ["SWIFT_BACKTRACE"] = "enable=no"
+    # It is for another cluster.
+    os.environ.pop("LATCHCTL_TLS", None)
+    with MixedCluster(folders) as cluster:
+        try:
+            Story(cluster).play()
+        except BaseException:
+            for n in cluster.ids:
+                print(f"--- node {n} ({cluster.kinds[n]})", *cluster.log(n).splitlines()[-20:], sep="\n", file=sys.stderr)
+            raise
+    print("The upgrade passed.")
+
+
+if __name__ == "__main__":
+    main()
