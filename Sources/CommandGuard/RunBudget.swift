@@ -32,7 +32,7 @@ package struct RunBudget: Hashable, Sendable {
 
     /// How long the session is certainly alive after a renewal was sent. Node and client each
     /// subtract a margin, because clocks run at different rates.
-    var life: Duration { Lease.certainLife(of: Lease.certainLife(of: ttl)) }
+    var life: Duration { Lifetime.certainLife(of: Lifetime.certainLife(of: ttl)) }
     /// The time from the last renewal to SIGKILL.
     var untilKill: Duration { life - margin }
     /// The time from the last renewal to SIGTERM.

@@ -154,17 +154,22 @@ package final class RunSession {
         let (cluster, held, output) = (cluster, held, output)
         let (name, namespace, participant) = (plan.name, plan.namespace, plan.participant)
         let (ttl, explain) = (plan.rules.budget.ttl, plan.explain)
+        let isOnlyIfFree = plan.rules.isOnlyIfFree
         func tell(_ input: RunCore.Input) { output.yield(Event(attempt: attempt, input: input)) }
         return Task {
             do {
                 let hold = try await cluster.hold(
-                    name, namespace: namespace, participant: participant, ttl: ttl)
+                    name, namespace: namespace, participant: participant, ttl: ttl,
+                    isOnlyIfFree: isOnlyIfFree)
                 held.set(hold)
+                if hold.isBusy {
+                    return tell(.queued(position: 2, holder: await hold.holderName()))
+                }
                 for await state in hold.states {
                     switch state {
                     case .idle: continue
                     case .queued(let position):
-                        tell(.queued(position: position, holder: await hold.readHolder()))
+                        tell(.queued(position: position, holder: await hold.holderName()))
                     case .holding(let grant), .jeopardy(let grant):
                         tell(.holding(RunGrant(grant)))
                     case .lost(let reason): tell(.lost(reason.description))

@@ -4,34 +4,41 @@ import Synchronization
 final class Alarm: Sendable {
     private struct State {
         var isRung = false
-        var sleep: Task<Void, Never>?
+        var sleeper: CheckedContinuation<Void, Never>?
     }
 
     private let state = Mutex(State())
 
     /// Ends the current wait. Without one, the next wait ends at once.
     func ring() {
-        state.withLock { state in
-            state.isRung = true
-            state.sleep?.cancel()
+        let sleeper = state.withLock { state in
+            state.isRung = state.sleeper == nil
+            return state.sleeper.take()
         }
+        sleeper?.resume()
     }
 
     /// Waits until `moment`, a ring, or the cancellation of the task. It may return too early, so
     /// look again what is due. Only one task may wait at a time.
     func wait(until moment: ContinuousClock.Instant? = nil) async {
-        let sleep = Task {
-            _ = try? await Task.sleep(until: moment ?? .now + .seconds(3_600), clock: .continuous)
+        let timer = moment.map { moment in
+            Task {
+                try await Task.sleep(until: moment, clock: .continuous)
+                self.ring()
+            }
         }
-        state.withLock { state in
-            if state.isRung { sleep.cancel() }
-            state.sleep = sleep
-        }
+        defer { timer?.cancel() }
         await withTaskCancellationHandler {
-            await sleep.value
+            await withCheckedContinuation { sleeper in
+                let wasRung = state.withLock { state in
+                    let wasRung = state.isRung
+                    state = State(sleeper: wasRung ? nil : sleeper)
+                    return wasRung
+                }
+                if wasRung { sleeper.resume() }
+            }
         } onCancel: {
-            sleep.cancel()
+            ring()
         }
-        state.withLock { $0 = State() }
     }
 }

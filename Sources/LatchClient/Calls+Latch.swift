@@ -24,14 +24,18 @@ extension LatchName {
     }
 }
 
-extension Lease.Answer {
+extension Lifetime.Answer {
     /// Reads a node's answer. Nil if this version does not understand it.
     init?(_ life: Latchd_V1_SessionLife) {
-        switch life.state {
+        self.init(life.state, validForMs: life.validForMs)
+    }
+
+    init?(_ state: Latchd_V1_SessionState, validForMs: UInt64) {
+        switch state {
         case .alive:
             // A session never lives longer than a day.
             let longest = milliseconds(KeepAliveSchedule.longest)
-            let validFor = min(life.validForMs, UInt64(clamping: longest))
+            let validFor = min(validForMs, UInt64(clamping: longest))
             self = .alive(validFor: .milliseconds(validFor))
         case .jeopardy: self = .jeopardy
         case .lost: self = .lost
@@ -57,6 +61,18 @@ extension ParticipantTracker.Place {
         // The messages count from 0, which is the holder.
         case .queued: self = .queued(position: Int(max(response.position, 1)) + 1)
         case .holding: self = .holding(token: response.fencingToken, term: response.term)
+        case .out: self = .out(LossReason(response.cause))
+        case .unspecified, .UNRECOGNIZED: return nil
+        }
+    }
+
+    /// Reads a node's message. Nil if this version does not understand it.
+    init?(_ response: Latchd_V1_AcquireResponse) {
+        switch response.state {
+        case .queued: self = .queued(position: Int(max(response.position, 1)) + 1)
+        case .holding: self = .holding(token: response.fencingToken, term: response.term)
+        // The participant itself has set the limit of its wait.
+        case .busy: self = .out(.resigned)
         case .out: self = .out(LossReason(response.cause))
         case .unspecified, .UNRECOGNIZED: return nil
         }

@@ -8,6 +8,7 @@ final class Calls: Sendable {
     struct Attempt: Sendable {
         let endpoint: Endpoint
         let connection: NodeConnection
+        let transport: NodeTransport
         let options: CallOptions
     }
 
@@ -57,8 +58,10 @@ final class Calls: Sendable {
         var options = CallOptions.defaults
         options.timeout = timeout
         options.waitForReady = false
+        let channel = try channels.channel(for: endpoint)
         return Attempt(
-            endpoint: endpoint, connection: try channels.client(for: endpoint), options: options)
+            endpoint: endpoint, connection: channel.client, transport: channel.transport,
+            options: options)
     }
 
     /// The time limits of a call, and the node to try first.

@@ -5,7 +5,7 @@ typealias NodeConnection = GRPCClient<NodeTransport>
 
 /// The gRPC clients of all nodes. Each is created when it is first needed.
 final class Channels: Sendable {
-    private struct Channel {
+    struct Channel {
         let client: NodeConnection
         let transport: NodeTransport
     }
@@ -31,17 +31,17 @@ final class Channels: Sendable {
 
     /// Returns the client for `endpoint` at once. The first call on it makes the connection.
     /// - Throws: ``LatchError`` after ``shutdown()``.
-    func client(for endpoint: Endpoint) throws(LatchError) -> NodeConnection {
+    func channel(for endpoint: Endpoint) throws(LatchError) -> Channel {
         try state.withLock { (state) throws(LatchError) in
             guard !state.isShutDown else { throw LatchError(.shutDown, "the client was shut down") }
-            if let channel = state.channels[endpoint] { return channel.client }
+            if let channel = state.channels[endpoint] { return channel }
             let transport = NodeTransport(endpoint: endpoint, settings: transportSettings)
             let client = GRPCClient(
                 transport: transport,
                 interceptors: [ClusterNaming(endpoint: endpoint, cluster: cluster)])
             let channel = Channel(client: client, transport: transport)
             state.channels[endpoint] = channel
-            return channel.client
+            return channel
         }
     }
 

@@ -14,11 +14,17 @@ struct ClusterNaming: ClientInterceptor {
         var request = request
         if let name = cluster.name { request.metadata.addString(name, forKey: KnownCluster.field) }
         let response = try await next(request, context)
-        if case .failure(let error) = response.accepted,
-            let other = error.metadata[stringValues: KnownCluster.field].first(where: { _ in true })
-        {
-            cluster.record(other, of: endpoint)
+        if case .failure(let error) = response.accepted {
+            cluster.record(refusal: error, of: endpoint)
         }
         return response
+    }
+}
+
+extension KnownCluster {
+    /// Notes the cluster of the node behind `endpoint`, if its refusal names one.
+    func record(refusal: RPCError, of endpoint: Endpoint) {
+        let name = refusal.metadata[stringValues: Self.field].first { _ in true }
+        if let name { record(name, of: endpoint) }
     }
 }

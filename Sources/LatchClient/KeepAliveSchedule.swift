@@ -18,7 +18,7 @@ package struct KeepAliveSchedule: Hashable, Sendable {
     package init(ttl: Duration, longestAttempt: Duration) {
         self.ttl = ttl
         period = ttl / 3
-        attemptTimeout = min(Lease.certainLife(of: ttl) / 5, longestAttempt)
+        attemptTimeout = min(Lifetime.certainLife(of: ttl) / 5, longestAttempt)
         backoff = Backoff(initial: ttl / 100, maximum: ttl / 10)
     }
 }

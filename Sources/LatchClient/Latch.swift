@@ -24,12 +24,12 @@ public final class Latch: Service {
         public var namespace: String = LatchCluster.defaultNamespace
         /// The participant's name in the queue. Nil: a random id.
         public var participant: String?
-        /// How long the session lives after its last keep-alive: 10 ms to 24 h.
+        /// How long the participant keeps its place after its last keep-alive: 10 ms to 24 h.
         public var ttl: Duration = .seconds(10)
         /// Whether and when to join again after a loss.
         public var rejoin: RejoinPolicy = .default
-        /// How long the work may take to end on shutdown. After that time the service sends no more
-        /// keep-alives, so the latch is free after the TTL even if the work never ends.
+        /// How long the work may take to end on shutdown. After that time the deadline of the grant
+        /// no longer moves, so the latch is free after the TTL even if the work never ends.
         public var shutdownPatience: Duration = .seconds(10)
 
         /// Creates the default settings.
@@ -41,7 +41,7 @@ public final class Latch: Service {
     /// The settings that this latch was created with.
     public let configuration: Configuration
 
-    private let request: Participation.Request
+    private let request: ParticipationRequest
     private let cluster: LatchCluster
     private let work: (@Sendable (Grant) async throws -> Void)?
     private let board = StateBoard()
@@ -61,7 +61,7 @@ public final class Latch: Service {
         _ name: String, on cluster: LatchCluster, configuration: Configuration = Configuration(),
         whileHolding work: (@Sendable (Grant) async throws -> Void)? = nil
     ) throws {
-        request = try Participation.Request(
+        request = try ParticipationRequest(
             name, namespace: configuration.namespace, participant: configuration.participant,
             ttl: configuration.ttl)
         self.name = name
@@ -171,7 +171,7 @@ public final class Latch: Service {
         }
         await work.waitForEnd()
         patience.cancel()
-        // If no node confirms this, the session ends after its TTL.
+        // If no node confirms this, the latch is free after the TTL.
         try? await hold.leave()
         return try result.get()
     }

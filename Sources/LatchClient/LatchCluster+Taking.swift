@@ -21,9 +21,11 @@ extension LatchCluster {
     ///   - name: The latch. It is created if it does not exist.
     ///   - namespace: The namespace of the latch.
     ///   - participant: The participant's name in the queue. Nil: a random id.
-    ///   - ttl: How long the session lives after its last keep-alive: 10 ms to 24 h, in whole
-    ///     milliseconds. If this process dies, the next participant waits that long.
-    ///   - wait: The longest time to wait for the latch. Nil: no limit.
+    ///   - ttl: How long the lease lives after its last keep-alive: 10 ms to 24 h, in whole
+    ///     milliseconds. If this process dies, the next participant waits at most that long. All
+    ///     participants of this client with the same TTL share one lease.
+    ///   - wait: The longest time to wait for the latch. Nil: no limit. Zero: only try. The first
+    ///     answer of the cluster may take up to ``LatchSettings/timeout`` in any case.
     ///   - body: The work that needs the latch.
     /// - Returns: The result of `body`, also if the grant was lost before `body` returned.
     /// - Throws: The error of `body`. ``LatchError``: `grantLost` if `body` stopped because the
@@ -34,21 +36,19 @@ extension LatchCluster {
         participant: String? = nil, ttl: Duration = .seconds(10), wait: Duration? = nil,
         _ body: @escaping @Sendable (Grant) async throws -> Result
     ) async throws -> Result {
-        let request = try Participation.Request(
+        var request = try ParticipationRequest(
             name, namespace: namespace, participant: participant, ttl: ttl)
-        let deadline = wait.map { ContinuousClock.now + $0 }
+        request.waitsUntil = wait.map { ContinuousClock.now + $0 }
+        request.needsPosition = false
         var schedule = RejoinSchedule(policy: .default)
+        var isRepeated = false
         while true {
-            let hold = try await LatchHold(request, on: self)
-            let result: Swift.Result<Result?, any Error>
-            do {
-                result = .success(try await hold.run(waitingUntil: deadline, body))
-            } catch {
-                result = .failure(error)
+            if let result = try await SingleGrant.run(request, on: self, body) { return result }
+            // Even a try is repeated once, because it may have met a lease that was over.
+            if isRepeated, let limit = request.waitsUntil, limit <= .now {
+                throw LatchError.waitedTooLong(for: request.name)
             }
-            // If no node confirms this, the session ends after its TTL.
-            try? await hold.leave()
-            if let result = try result.get() { return result }
+            isRepeated = true
             // The place was lost before the grant. Join again, at the end of the queue.
             let pause = schedule.pause(after: .sessionEnded, random: .random(in: 0..<1))
             try await Task.sleep(for: pause ?? .zero, clock: .continuous)
@@ -61,15 +61,31 @@ extension LatchCluster {
     ///   - name: The latch. It is created if it does not exist.
     ///   - namespace: The namespace of the latch.
     ///   - participant: The participant's name in the queue. Nil: a random id.
-    ///   - ttl: How long the session lives after its last keep-alive: 10 ms to 24 h, in whole
-    ///     milliseconds. If this process dies, the next participant waits that long.
+    ///   - ttl: How long the lease lives after its last keep-alive: 10 ms to 24 h, in whole
+    ///     milliseconds. If this process dies, the next participant waits at most that long. All
+    ///     participants of this client with the same TTL share one lease.
     /// - Throws: ``LatchError``.
     public func hold(
         _ name: String, namespace: String = LatchCluster.defaultNamespace,
         participant: String? = nil, ttl: Duration = .seconds(10)
     ) async throws -> LatchHold {
-        let request = try Participation.Request(
+        try await hold(
+            name, namespace: namespace, participant: participant, ttl: ttl, isOnlyIfFree: false)
+    }
+
+    /// - Parameter isOnlyIfFree: Whether to stay out of the queue if another participant holds the
+    ///   latch: see ``LatchHold/isBusy``. On a cluster without leases the caller must leave it.
+    package func hold(
+        _ name: String, namespace: String, participant: String?, ttl: Duration, isOnlyIfFree: Bool
+    ) async throws -> LatchHold {
+        var request = try ParticipationRequest(
             name, namespace: namespace, participant: participant, ttl: ttl)
-        return try await LatchHold(request, on: self).waitForPlace()
+        if isOnlyIfFree { request.waitsUntil = .now }
+        // The shared lease may have ended before this client has heard of it.
+        for _ in 0..<2 {
+            let hold = try await LatchHold(request, on: self).waitForPlace()
+            if hold.sessionID != 0 || hold.state != .lost(.sessionEnded) { return hold }
+        }
+        throw LatchError(.sessionLost, "the lease ended before the participant had its place")
     }
 }

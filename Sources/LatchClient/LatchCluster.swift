@@ -32,8 +32,9 @@ public final class LatchCluster: Sendable {
     public static let defaultNamespace = "default"
 
     let calls: Calls
-    /// Renews the sessions of all latches that this client takes part in.
+    /// Renews the leases and sessions of this client.
     let keeper: SessionKeeper
+    let leases: LeasePool
 
     /// Creates a client. It connects when the first call is made.
     /// - Parameters:
@@ -52,14 +53,17 @@ public final class LatchCluster: Sendable {
         guard !parsed.isEmpty else { throw LatchError(.invalidArgument, "no endpoint is given") }
         calls = Calls(endpoints: parsed, settings: settings)
         keeper = SessionKeeper(calls: calls)
+        leases = LeasePool(calls: calls, keeper: keeper)
     }
 
     /// The endpoints, without duplicates.
     public var endpoints: [Endpoint] { calls.endpoints }
 
-    /// Ends all observations and closes all connections. Leave the latches first: a session that is
-    /// still open keeps its latch until its TTL has passed.
+    /// Ends all observations and closes all connections. Leave the latches first: a latch that is
+    /// still held stays so until its TTL has passed. A lease without latches is revoked, if a node
+    /// answers within a quarter of a second.
     public func shutdown() async {
+        await leases.revokeIdle()
         await calls.channels.shutdown()
     }
 

@@ -2,7 +2,7 @@ import LatchAPI
 import SwiftProtobuf
 import Synchronization
 
-/// One participation in one latch: a session with its keep-alives, and a place in the queue.
+/// One participation in one latch: a place in the queue, which keep-alives preserve.
 ///
 /// ```swift
 /// let hold = try await cluster.hold("payments/primary")
@@ -15,36 +15,33 @@ import Synchronization
 /// ``LatchCluster/withLatch(_:namespace:participant:ttl:wait:_:)`` do.
 ///
 /// ``grant`` becomes nil at its deadline, even if no node can be reached. See ``Grant`` for how the
-/// deadline counts. A participant that waits keeps its place as long as its session lives on the
+/// deadline counts. A participant that waits keeps its place as long as its lease lives on the
 /// servers, even while they cannot be reached.
 public final class LatchHold: Sendable {
     /// The namespace of the latch.
-    public var namespace: String { participation.name.namespace }
+    public var namespace: String { participation.request.name.namespace }
     /// The name of the latch.
-    public var name: String { participation.name.name }
+    public var name: String { participation.request.name.name }
     /// The participant's name in the queue.
-    public var participant: String { participation.participant }
-    /// How long the session lives after its last keep-alive, in whole milliseconds.
-    public var ttl: Duration { participation.schedule.ttl }
+    public var participant: String { participation.request.participant }
+    /// How long the lease lives after its last keep-alive, in whole milliseconds.
+    public var ttl: Duration { participation.request.ttl }
 
-    let participation: Participation
+    let participation: any Participation
     private let board = StateBoard()
-    /// Joins, and keeps the session alive. Throws if it could not join.
+    /// Joins, and keeps the place. Throws if it could not join.
     private let running: Task<Void, any Error>
     /// The attempt to leave that runs or has succeeded. Nil after a failed one.
     private let leaving = Mutex<Task<Void, any Error>?>(nil)
 
-    /// Opens a session, and begins to join. The state is ``ParticipantState/idle`` until the
-    /// participant is in the queue.
+    /// Begins to join. The state is ``ParticipantState/idle`` until the participant has a place.
     /// - Parameter onState: Receives each state. It runs under a lock, so it must not use the hold.
     init(
-        _ request: Participation.Request, on cluster: LatchCluster,
+        _ request: ParticipationRequest, on cluster: LatchCluster,
         onState: @escaping @Sendable (ParticipantState) -> Void = { _ in }
     ) async throws {
         let board = board
-        let participation = try await Participation(
-            request, calls: cluster.calls, keeper: cluster.keeper
-        ) { change, tracker in
+        let participation = try await cluster.participate(request) { change, tracker in
             let state = board.current.next(after: change, of: tracker)
             board.show(state)
             onState(state)
@@ -57,7 +54,7 @@ public final class LatchHold: Sendable {
         }
     }
 
-    /// Sends no more keep-alives, so the session ends after its TTL. Prefer ``leave()``.
+    /// Stops the renewal, so the latch is free after the TTL. Prefer ``leave()``.
     deinit { stopRenewing() }
 
     func stopRenewing() { running.cancel() }
@@ -80,11 +77,15 @@ public final class LatchHold: Sendable {
         return participation.tracker.end ?? .removed
     }
 
-    /// The id of the session.
-    public var sessionID: UInt64 { participation.wire.id }
+    /// The id of this participant in ``LatchInfo/sessionIDs`` and in the ledger. Participants that
+    /// share a lease have different ids.
+    public var sessionID: UInt64 { participation.report.sessionID }
 
-    /// The moment until which the session is certainly alive.
-    public var deadline: ContinuousClock.Instant { participation.tracker.lease.deadline }
+    /// Whether the participant only tried, and another one held the latch. It is not in the queue.
+    package var isBusy: Bool { participation.report.isBusy }
+
+    /// The moment until which the place is certainly alive.
+    public var deadline: ContinuousClock.Instant { participation.tracker.lifetime.deadline }
 
     /// The current state.
     public var state: ParticipantState {
@@ -118,7 +119,10 @@ public final class LatchHold: Sendable {
         try LatchName.check(value, "the value")
         // This needs no request id: to publish the same value twice under one token is harmless.
         let message = Latchd_V1_PublishRequest.with {
-            $0.session = participation.wire
+            switch participation.owner {
+            case .session(let session): $0.session = session
+            case .lease(let id): ($0.leaseID, $0.latch) = (id, participation.request.name.wire)
+            }
             $0.fencingToken = token
             $0.value = value
         }
@@ -132,11 +136,11 @@ public final class LatchHold: Sendable {
     /// The call first checks that `participant` waits. Then ``grant`` is nil.
     /// - Throws: ``LatchError``: `grantLost` if this participant does not hold the latch,
     ///   `notFound` if no such participant waits. If the check fails, the latch stays held. After a
-    ///   later error the session is closed and the hold is over; `outcomeUnknown` means that the
+    ///   later error the participant leaves and the hold is over; `outcomeUnknown` means that the
     ///   latch may have been passed on.
     public func handOver(to participant: String) async throws {
         let token = try currentGrant().fencingToken
-        let (calls, name) = (participation.calls, participation.name)
+        let (calls, name) = (participation.calls, participation.request.name)
         let waiting = try await calls.readLatch(name).participants.dropFirst()
         // Compare the bytes, as the servers do: `==` also accepts equivalent spellings.
         guard waiting.contains(where: { $0.utf8.elementsEqual(participant.utf8) }) else {
@@ -146,7 +150,10 @@ public final class LatchHold: Sendable {
         participation.tracker.update { $0.endGrant(at: $1) }
         let message = Latchd_V1_HandOverRequest.with {
             $0.latch = name.wire
-            $0.session = participation.wire
+            switch participation.owner {
+            case .session(let session): $0.session = session
+            case .lease(let id): $0.leaseID = id
+            }
             $0.fencingToken = token
             $0.to = participant
         }
@@ -160,26 +167,21 @@ public final class LatchHold: Sendable {
             await participation.tryToLeave()
             throw error
         }
+        participation.tracker.update { $0.passOn(token, at: $1) }
     }
 
     /// Leaves the latch. The next participant holds it at once.
     ///
     /// ``grant`` is nil as soon as the call begins. The call continues when the calling task is
-    /// cancelled. Call it after a loss too: the servers may still keep the session in the queue.
-    /// - Throws: ``LatchError`` if no node confirms it in time. The session then ends after its
+    /// cancelled. Call it after a loss too: the servers may still keep it in the queue.
+    /// - Throws: ``LatchError`` if no node confirms it in time. The latch is then free after the
     ///   TTL. You may call this method again.
     public func leave() async throws {
         let task = leaving.withLock { leaving in
             if let leaving { return leaving }
             participation.endLocally(.resigned)
             running.cancel()
-            let task = Task { [participation] in
-                let remaining = participation.tracker.lease.deadline - .now
-                // After the deadline the servers end the session themselves, so an error would not
-                // matter.
-                guard remaining > .zero else { return await participation.tryToLeave() }
-                try await participation.leave(within: remaining)
-            }
+            let task = Task { [participation] in try await participation.leaveInTime() }
             leaving = task
             return task
         }
@@ -191,79 +193,33 @@ public final class LatchHold: Sendable {
         }
     }
 
-    /// Reads the name of the holder, for people. Nil if no node tells it within half a second, or
-    /// if this participant is the holder by now.
-    package func readHolder() async -> String? {
+    /// Returns the name of the holder that this participant waits for, for people. A node names it
+    /// with the place. Only an older node does not, and the latch is read: the result is then nil
+    /// after half a second, or as soon as this participant no longer waits.
+    package func holderName() async -> String? {
+        let report = participation.report
+        guard report.holder.isEmpty, !report.isBusy else {
+            return report.holder.isEmpty ? nil : report.holder
+        }
+        return await withTaskGroup(of: String?.self) { group in
+            group.addTask { await self.readHolder() }
+            group.addTask {
+                for await state in self.states {
+                    guard case .queued = state else { break }
+                }
+                return nil
+            }
+            defer { group.cancelAll() }
+            return await group.next() ?? nil
+        }
+    }
+
+    private func readHolder() async -> String? {
         let calls = participation.calls
         var plan = calls.plan
         plan.timeout = .milliseconds(500)
         plan.isOfSession = true
-        let latch = try? await calls.readLatch(participation.name, plan)
+        let latch = try? await calls.readLatch(participation.request.name, plan)
         return latch?.sessionIDs.first == sessionID ? nil : latch?.holder
-    }
-}
-
-// MARK: One grant
-
-extension LatchHold {
-    /// Waits for the latch, and runs `body` under the grant. Cancels `body` when the grant is lost.
-    /// - Returns: Nil if the place in the queue was lost before the grant.
-    func run<Value: Sendable>(
-        waitingUntil deadline: ContinuousClock.Instant?,
-        _ body: @escaping @Sendable (Grant) async throws -> Value
-    ) async throws -> Value? {
-        guard let grant = try await firstGrant(until: deadline) else { return nil }
-        let work = Task { try await body(grant) }
-        let watch = Task {
-            let reason = await loss(of: grant)
-            if reason != nil { work.cancel() }
-            return reason
-        }
-        let result = await withTaskCancellationHandler {
-            await work.result
-        } onCancel: {
-            work.cancel()
-        }
-        watch.cancel()
-        // A body that stopped because of the loss is told the reason. Every other result stays.
-        if case .failure(let error) = result, error is CancellationError, !Task.isCancelled,
-            let reason = await watch.value
-        {
-            throw LatchError(
-                .grantLost, "the grant with token \(grant.fencingToken) is over: \(reason)")
-        }
-        return try result.get()
-    }
-
-    /// Waits for the latch. Returns nil if the place in the queue is lost.
-    private func firstGrant(until deadline: ContinuousClock.Instant?) async throws -> Grant? {
-        let timer = deadline.map { deadline in
-            Task { [participation] in
-                try await Task.sleep(until: deadline, clock: .continuous)
-                participation.tracker.update { $0.held == nil ? $0.resign(.resigned, at: $1) : [] }
-            }
-        }
-        defer { timer?.cancel() }
-        for await state in states {
-            if let grant = state.grant { return grant }
-        }
-        try Task.checkCancellation()
-        // Only the timer resigns here.
-        guard participation.tracker.end != .resigned else {
-            throw LatchError(
-                .waitedTooLong, "the latch \"\(name)\" was not granted in the time given")
-        }
-        _ = try await waitForEnd()
-        return nil
-    }
-
-    /// Waits until `grant` is over. Returns nil if the task is cancelled before.
-    private func loss(of grant: Grant) async -> LossReason? {
-        for await state in states where state.grant != grant {
-            // Only after a hand-over a participant has another state than `lost`.
-            if case .lost(let reason) = state { return reason }
-            return .handedOver
-        }
-        return nil
     }
 }

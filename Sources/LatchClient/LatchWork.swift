@@ -32,7 +32,7 @@ final class LatchWork: Sendable {
     }
 
     /// Starts the work for `grant` after the work for the grant before has ended.
-    private func start(_ grant: Grant, of participation: Participation) {
+    private func start(_ grant: Grant, of participation: any Participation) {
         guard let body else { return }
         state.withLock { state in
             let before = state.task

@@ -39,11 +39,18 @@ final class NodeLink: Sendable {
 
     let channel: any Channel
     private let streams: NIOHTTP2Handler.AsyncStreamMultiplexer<Void>
+    private let directStreams: NIOHTTP2Handler.StreamMultiplexer
+    private let watch: NIOLoopBound<SilenceWatch>
     private let state = Mutex(State())
 
-    private init(_ channel: any Channel, _ streams: NIOHTTP2Handler.AsyncStreamMultiplexer<Void>) {
+    private init(
+        _ channel: any Channel, _ streams: NIOHTTP2Handler.AsyncStreamMultiplexer<Void>
+    ) throws {
         self.channel = channel
         self.streams = streams
+        directStreams = try channel.pipeline.syncOperations.handler(type: NIOHTTP2Handler.self)
+            .syncMultiplexer()
+        watch = NIOLoopBound(SilenceWatch(on: channel.eventLoop), eventLoop: channel.eventLoop)
     }
 
     /// An attempt to connect. It ends with a connection, or with ``NotConnected``.
@@ -112,11 +119,6 @@ final class NodeLink: Sendable {
     /// The largest number of open calls on one connection. NIO searches all of them for each frame.
     private static let maximumCalls = 50
 
-    /// Whether a new call can begin on this connection.
-    var takesCalls: Bool {
-        isOpen && state.withLock { !$0.isRetired && $0.openCalls < Self.maximumCalls }
-    }
-
     var isOpen: Bool { channel.isActive }
 
     var hasOpenCalls: Bool { state.withLock { $0.openCalls > 0 } }
@@ -167,6 +169,21 @@ final class NodeLink: Sendable {
             try Task.checkCancellation()
             throw NotConnected(error)
         }
+    }
+
+    /// Starts a call that ``callBegan()`` has counted. It counts until its stream is closed.
+    func start(_ call: DirectCall, authority: String, end: DirectCall.End) {
+        let opened = directStreams.createStreamChannel { channel in
+            channel.closeFuture.whenComplete { _ in self.callEnded() }
+            return channel.eventLoop.makeCompletedFuture {
+                // A stream on a closed connection would neither begin nor end.
+                guard self.isOpen else { throw ChannelError.ioOnClosedChannel }
+                try channel.pipeline.syncOperations.addHandlers(
+                    CallHandler(call.method, authority: authority),
+                    DirectCallHandler(call, end: end, channel: channel, watch: self.watch.value))
+            }
+        }
+        opened.whenFailure { end.fail(NotConnected($0).asRPCError) }
     }
 }
 

@@ -41,9 +41,12 @@ package final class NodeTransport: ClientTransport {
         var others: [NodeLink] = []
         /// The number of failed attempts to connect since the last success.
         var failures = 0
+        /// The calls that wait for a connection, oldest first. Some may have given up.
+        var waiting: ArraySlice<EventLoopPromise<NodeLink>> = []
     }
 
     private let endpoint: Endpoint
+    private let authority: String
     private let settings: Settings
     private let state = Mutex(State())
     /// Succeeds when the last connection is closed after ``beginGracefulShutdown()``.
@@ -52,6 +55,7 @@ package final class NodeTransport: ClientTransport {
 
     package init(endpoint: Endpoint, settings: Settings = Settings()) {
         self.endpoint = endpoint
+        authority = "\(endpoint)"
         self.settings = settings
         end = Self.group.next().makePromise()
     }
@@ -133,6 +137,21 @@ package final class NodeTransport: ClientTransport {
         }
     }
 
+    /// Makes a call, and waits for its end.
+    /// - Parameter onStart: Receives the means to drop the call, before the request is sent.
+    func perform(_ call: DirectCall, onStart: (DirectCall.End) -> Void) async throws {
+        let link: NodeLink
+        do {
+            link = try await self.link(within: call.timeout)
+        } catch let failure as NotConnected {
+            throw failure.asRPCError
+        }
+        let end = link.channel.eventLoop.makePromise(of: Void.self)
+        onStart(end)
+        link.start(call, authority: authority, end: end)
+        try await end.getOrFailOnCancel()
+    }
+
     /// - Parameter waits: Whether to try again while there is no connection.
     private func openStream(
         _ method: MethodDescriptor, waits: Bool
@@ -140,9 +159,8 @@ package final class NodeTransport: ClientTransport {
         while true {
             do {
                 let link = try await link()
-                guard link.callBegan() else { continue }
                 do {
-                    return (link, try await link.open(method, authority: "\(endpoint)"))
+                    return (link, try await link.open(method, authority: authority))
                 } catch {
                     link.callEnded()
                     throw error
@@ -154,54 +172,72 @@ package final class NodeTransport: ClientTransport {
         }
     }
 
+    /// Returns a connection that has counted one more call.
     /// - Throws: ``NotConnected``, `CancellationError`, or an `RPCError` after a shutdown.
-    private func link() async throws -> NodeLink {
-        let connecting = try state.withLock { state -> EventLoopFuture<NodeLink> in
-            switch state.phase {
-            case .connected(let link) where link.takesCalls:
-                return link.channel.eventLoop.makeSucceededFuture(link)
-            case .connecting(let attempt):
-                return attempt.link
-            case .shutDown:
-                throw RPCError(code: .failedPrecondition, message: "the client was shut down")
-            case .idle(let restsUntil, let failure?) where restsUntil > .now:
-                throw failure
-            case .idle, .connected:
-                if case .connected(let full) = state.phase { state.others.append(full) }
-                state.others.removeAll { !$0.isOpen }
-                if let free = state.others.firstIndex(where: \.takesCalls) {
-                    let link = state.others.remove(at: free)
-                    state.phase = .connected(link)
-                    return link.channel.eventLoop.makeSucceededFuture(link)
-                }
-                let attempt = startConnecting()
-                state.phase = .connecting(attempt)
-                return attempt.link
+    private func link(within timeout: Duration? = nil) async throws -> NodeLink {
+        if let link = try state.withLock({ try beginCall(&$0) }) { return link }
+        let turn = Self.group.next().makePromise(of: NodeLink.self)
+        state.withLock { state in
+            do {
+                // The attempt to connect may have ended in the meantime.
+                guard let link = try beginCall(&state) else { return state.waiting.append(turn) }
+                turn.succeed(link)
+            } catch {
+                turn.fail(error)
             }
         }
-        // The caller needs its own promise, because it may give up before the attempt ends.
-        let promise = connecting.eventLoop.makePromise(of: NodeLink.self)
-        connecting.cascade(to: promise)
-        return try await withTaskCancellationHandler {
-            try await promise.futureResult.get()
-        } onCancel: {
-            promise.fail(CancellationError())
+        // An attempt to connect has its own limit, so only a shorter one needs a timer.
+        if let timeout, timeout < settings.connectTimeout {
+            turn.futureResult.eventLoop.scheduleTask(in: TimeAmount(timeout)) {
+                turn.fail(NotConnected(ChannelError.connectTimeout(TimeAmount(timeout))))
+            }
+        }
+        return try await turn.getOrFailOnCancel()
+    }
+
+    /// Counts a call on a connection that has room. Nil: an attempt to connect is under way.
+    private func beginCall(_ state: inout State) throws -> NodeLink? {
+        switch state.phase {
+        case .connected(let link) where link.callBegan():
+            return link
+        case .connecting:
+            return nil
+        case .shutDown:
+            throw RPCError(code: .failedPrecondition, message: "the client was shut down")
+        case .idle(let restsUntil, let failure?) where restsUntil > .now:
+            throw failure
+        case .idle, .connected:
+            if case .connected(let full) = state.phase { state.others.append(full) }
+            if let free = state.others.lastIndex(where: { $0.callBegan() }) {
+                let link = state.others.remove(at: free)
+                state.phase = .connected(link)
+                return link
+            }
+            state.others.removeAll { !$0.isOpen }
+            state.phase = .connecting(startConnecting())
+            return nil
         }
     }
 
     private func startConnecting() -> NodeLink.Attempt {
         let attempt = NodeLink.connect(to: endpoint, settings)
-        attempt.link.whenComplete { [weak self] result in
-            guard let self else {
-                if case .success(let link) = result { link.close() }
-                return
+        // The caller has the lock, so the callback must not run at once.
+        attempt.link.eventLoop.execute { [weak self, made = attempt.link] in
+            made.whenComplete { [weak self] result in
+                guard let self else {
+                    if case .success(let link) = result { link.close() }
+                    return
+                }
+                connected(result)
             }
-            connected(result)
         }
         return attempt
     }
 
+    /// Notes the end of an attempt to connect. Wakes only as many calls as there is room for, and
+    /// connects again for the others.
     private func connected(_ result: Result<NodeLink, any Error>) {
+        var turns: [(EventLoopPromise<NodeLink>, Result<NodeLink, any Error>)] = []
         state.withLock { state in
             switch (state.phase, result) {
             case (.shutDown, .success(let link)): link.close()
@@ -217,6 +253,34 @@ package final class NodeTransport: ClientTransport {
                 state.phase = .idle(
                     restsUntil: .now + pause, lastFailure: NotConnected(error))
             }
+            do {
+                _ = try result.get()
+                while !state.waiting.isEmpty, let link = try beginCall(&state) {
+                    turns.append((state.waiting.removeFirst(), .success(link)))
+                }
+            } catch {
+                turns += state.waiting.map { ($0, .failure(error)) }
+                state.waiting = []
+            }
+            if state.waiting.isEmpty { state.waiting = [] }
+        }
+        for (turn, result) in turns {
+            turn.completeWith(result)
+            // A call that has given up does not use its room.
+            if case .success(let link) = result {
+                turn.futureResult.whenFailure { _ in link.callEnded() }
+            }
+        }
+    }
+}
+
+extension EventLoopPromise where Value: Sendable {
+    /// Waits for the result. The cancellation of the task fails the promise.
+    func getOrFailOnCancel() async throws -> Value {
+        try await withTaskCancellationHandler {
+            try await futureResult.get()
+        } onCancel: {
+            fail(CancellationError())
         }
     }
 }

@@ -1,7 +1,8 @@
-/// Decides whether a participant waits, holds the latch or has lost it. It combines the ``Lease``
-/// of the session with the places that nodes report. Pure: time is an argument.
+/// Decides whether a participant waits, holds the latch or has lost it. It combines the
+/// ``Lifetime`` of the lease or session with the places that nodes report. Pure: time is an
+/// argument.
 ///
-/// Each token begins once and ends once. A token never begins without a certain lease, and never
+/// Each token begins once and ends once. A token never begins without a certain lifetime, and never
 /// begins again after its end.
 package struct ParticipantTracker: Sendable {
     package typealias Instant = ContinuousClock.Instant
@@ -43,38 +44,47 @@ package struct ParticipantTracker: Sendable {
         case over(LossReason)
     }
 
-    package private(set) var lease: Lease
+    package private(set) var lifetime: Lifetime
     /// The current token. It stays here until its end is reported.
     package private(set) var held: UInt64?
     /// Whether the participant ever had a token. Its work may still run.
     package var hasHeld: Bool { held != nil || spent > 0 }
+    /// Whether a token has ever begun.
+    package private(set) var hasBegun = false
     /// The reason why the participation is over. Nil while it lasts.
     package private(set) var end: LossReason?
     /// Tokens up to this one never begin (again).
     private var spent: UInt64 = 0
+    /// Tokens up to this one were passed to another participant.
+    private var passedOn: UInt64 = 0
     /// The newest place that a node has reported, and its log index.
     private var place: Place?
     private var placeIndex: UInt64 = 0
-    /// The newest log index at which a beat showed that the session holds nothing.
+    /// The newest log index at which a beat showed that the session holds nothing, or up to which
+    /// losses are missing.
     private var emptyIndex: UInt64 = 0
+    /// The log index at which the right to the latch was last withdrawn.
+    package private(set) var withdrawalIndex: UInt64 = 0
+    /// Whether renewals no longer keep the current token, because that right is missing.
+    package private(set) var isWithdrawn = false
     private var toldPosition: Int?
     private var isInJeopardy = false
     /// The moment when the last token ended.
     private var endedAt: Instant?
 
     /// Creates the tracker for a session that was just opened.
-    package init(lease: Lease) {
-        self.lease = lease
+    package init(lifetime: Lifetime) {
+        self.lifetime = lifetime
     }
 
     /// Applies the answer to a beat that was sent at `sentAt`.
     /// - Parameter holding: The token that the answer shows. Nil if the node does not report it.
     package mutating func receive(
-        _ answer: Lease.Answer, _ holding: HeldToken? = nil, sentAt: Instant, at now: Instant
+        _ answer: Lifetime.Answer, _ holding: HeldToken? = nil, sentAt: Instant, at now: Instant
     ) -> [Change] {
         // Apply the passing of time first. A late answer must not undo a loss.
         var changes = advance(to: now)
-        lease.receive(answer, sentAt: sentAt)
+        if !isWithdrawn || answer == .lost { lifetime.receive(answer, sentAt: sentAt) }
         if let holding { changes += receive(holding, at: now) }
         return changes + advance(to: now)
     }
@@ -103,7 +113,9 @@ package struct ParticipantTracker: Sendable {
         let changes = advance(to: now)
         guard index >= placeIndex || isFinal(place) else { return changes }
         // A later beat showed that this grant is over. A queue position may still be right.
-        if case .holding = place, index <= emptyIndex { return changes }
+        if case .holding(let token, _) = place, index <= emptyIndex || token <= passedOn {
+            return changes
+        }
         placeIndex = max(placeIndex, index)
         self.place = place
         return changes + advance(to: now)
@@ -122,11 +134,66 @@ package struct ParticipantTracker: Sendable {
         return changes + endToken(.handedOver, at: now)
     }
 
+    /// Notes that the servers have passed `token` to another participant. This one waits again. The
+    /// report of that token may still be on its way.
+    package mutating func passOn(_ token: UInt64, at now: Instant) -> [Change] {
+        let changes = advance(to: now)
+        passedOn = max(passedOn, token)
+        guard end == nil, case .holding(let granted, _) = place, granted <= token else {
+            return changes
+        }
+        place = nil
+        return changes + endToken(.handedOver, at: now)
+    }
+
+    /// Notes that any grant up to the log index `index` may be over. If one has begun, the
+    /// participation ends. Otherwise a node must report the place again.
+    package mutating func distrustGrants(upTo index: UInt64, at now: Instant) -> [Change] {
+        let changes = advance(to: now)
+        emptyIndex = max(emptyIndex, index)
+        guard case .holding = place, placeIndex <= index else { return changes }
+        place = nil
+        guard held != nil else { return changes }
+        let reason = "operators ended more grants of the lease than the servers can list"
+        return changes + endParticipation(.failed(reason), at: now)
+    }
+
+    /// Notes that the right to the latch was withdrawn at the log index `index`. A token that has
+    /// begun is in jeopardy, and keeps its present deadline. Otherwise the participation ends.
+    package mutating func withdraw(index: UInt64, at now: Instant) -> [Change] {
+        let changes = advance(to: now)
+        guard index > withdrawalIndex else { return changes }
+        (withdrawalIndex, isWithdrawn) = (index, true)
+        return changes + advance(to: now)
+    }
+
+    /// Lets renewals keep the token again, unless the right was withdrawn once more.
+    /// - Parameters:
+    ///   - index: ``withdrawalIndex`` before the request that the servers have accepted.
+    ///   - lifetime: The lifetime of the lease now.
+    package mutating func mend(
+        withdrawal index: UInt64, lifetime: Lifetime, at now: Instant
+    ) -> [Change] {
+        let changes = advance(to: now)
+        guard end == nil, isWithdrawn, index == withdrawalIndex else { return changes }
+        isWithdrawn = false
+        self.lifetime = lifetime
+        return changes + advance(to: now)
+    }
+
+    /// Whether the participation lasts, and no node has reported a grant that still counts.
+    package var awaitsGrant: Bool {
+        if case .holding = place { false } else { end == nil }
+    }
+
     /// Applies the passing of time.
     package mutating func advance(to now: Instant) -> [Change] {
         guard end == nil else { return [] }
-        if lease.isOver { return endParticipation(.sessionEnded, at: now) }
-        if held != nil, !lease.isCertain(at: now) {
+        if lifetime.isOver { return endParticipation(.sessionEnded, at: now) }
+        if isWithdrawn, held.map({ !holds($0, at: now) || !isPlace(of: $0) }) ?? true {
+            return endParticipation(.failed("the right to hold the latch was withdrawn"), at: now)
+        }
+        if held != nil, !lifetime.isCertain(at: now) {
             return endParticipation(.deadlinePassed, at: now)
         }
         switch place {
@@ -146,30 +213,31 @@ package struct ParticipantTracker: Sendable {
     package var nextMoment: Instant? {
         guard end == nil else { return nil }
         guard held != nil else { return nil }
-        return isInJeopardy ? lease.deadline : min(lease.doubtAt, lease.deadline)
+        return isInJeopardy ? lifetime.deadline : min(lifetime.doubtAt, lifetime.deadline)
     }
 
     /// Whether the participant holds `token` at this moment.
     package func holds(_ token: UInt64, at now: Instant) -> Bool {
-        held == token && lease.isCertain(at: now)
+        held == token && lifetime.isCertain(at: now)
     }
 
     /// Returns the deadline of `token`. If the token has ended, returns a moment in the past.
     package func deadline(of token: UInt64) -> Instant {
-        held == token ? lease.deadline : endedAt ?? lease.confirmedAt
+        held == token ? lifetime.deadline : endedAt ?? lifetime.confirmedAt
     }
 
     private mutating func hold(token: UInt64, term: UInt64, _ now: Instant) -> [Change] {
         var changes: [Change] = []
         if held != token {
-            // Without a certain lease, the grant begins with the next confirmation.
-            guard token > spent, lease.isCertain(at: now) else { return [] }
+            // Without a certain lifetime, the grant begins with the next confirmation.
+            guard token > spent, lifetime.isCertain(at: now) else { return [] }
             changes += endToken(.handedOver, at: now)
             held = token
+            hasBegun = true
             toldPosition = nil
             changes.append(.began(token: token, term: term))
         }
-        let isInDoubt = lease.isInDoubt(at: now)
+        let isInDoubt = isWithdrawn || lifetime.isInDoubt(at: now)
         if isInDoubt != isInJeopardy {
             isInJeopardy = isInDoubt
             changes.append(isInDoubt ? .jeopardy : .confirmed)
@@ -181,7 +249,7 @@ package struct ParticipantTracker: Sendable {
         guard let token = held else { return [] }
         spent = max(spent, token)
         held = nil
-        endedAt = min(now, lease.deadline)
+        endedAt = min(now, lifetime.deadline)
         isInJeopardy = false
         return [.ended(reason)]
     }
@@ -191,6 +259,10 @@ package struct ParticipantTracker: Sendable {
         let ended = endToken(reason, at: now)
         end = reason
         return ended + [.over(reason)]
+    }
+
+    private func isPlace(of token: UInt64) -> Bool {
+        if case .holding(token, _) = place { true } else { false }
     }
 
     private func isFinal(_ place: Place) -> Bool {

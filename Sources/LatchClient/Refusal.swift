@@ -21,6 +21,8 @@ package enum RefusalReason: Hashable, Sendable {
     case denied
     /// Somebody else has changed the rules in the meantime.
     case rulesMoved
+    /// The call needs a higher level than the cluster has.
+    case upgradeNeeded
     /// The node gave no reason, or one that this version does not know.
     case other(String)
 
@@ -41,6 +43,7 @@ package enum RefusalReason: Hashable, Sendable {
             case "other-cluster": .otherCluster
             case "denied": .denied
             case "rules-moved": .rulesMoved
+            case "upgrade-needed": .upgradeNeeded
             default: .other(text)
             }
     }
@@ -49,7 +52,8 @@ package enum RefusalReason: Hashable, Sendable {
     /// ``spendsRequestID`` is true.
     package var isWorthRetrying: Bool {
         switch self {
-        case .noLeader, .overloaded, .limit, .outcomeUnknown, .otherCluster, .other: true
+        case .noLeader, .overloaded, .limit, .outcomeUnknown, .otherCluster, .upgradeNeeded, .other:
+            true
         case .unknownSession, .alreadyAcknowledged, .gap, .invalid, .tokenMoved,
             .noSuchParticipant, .noSuchLatch, .denied, .rulesMoved:
             false
@@ -65,7 +69,8 @@ package enum RefusalReason: Hashable, Sendable {
         switch self {
         case .outcomeUnknown, .other: true
         case .unknownSession, .noLeader, .overloaded, .limit, .alreadyAcknowledged, .gap, .invalid,
-            .tokenMoved, .noSuchParticipant, .noSuchLatch, .otherCluster, .denied, .rulesMoved:
+            .tokenMoved, .noSuchParticipant, .noSuchLatch, .otherCluster, .denied, .rulesMoved,
+            .upgradeNeeded:
             false
         }
     }
@@ -85,7 +90,8 @@ package enum RefusalReason: Hashable, Sendable {
         case .tokenMoved: .tokenMoved
         case .noSuchParticipant, .noSuchLatch: .notFound
         case .denied: .denied
-        case .alreadyAcknowledged, .gap, .otherCluster, .rulesMoved, .other: .refused
+        case .alreadyAcknowledged, .gap, .otherCluster, .rulesMoved, .upgradeNeeded, .other:
+            .refused
         }
     }
 }

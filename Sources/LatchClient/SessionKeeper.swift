@@ -3,12 +3,18 @@ import LatchAPI
 import SwiftProtobuf
 import Synchronization
 
-/// Renews all sessions of a client over one stream to one node. If the node fails, it goes to
-/// another one.
+/// Renews all leases and sessions of a client over one stream to one node. If the node fails, it
+/// goes to another one.
 final class SessionKeeper: Sendable {
+    /// A lease or a session. The keeper treats both alike, and calls both sessions.
+    enum Renewed: Sendable {
+        case lease(SharedLease)
+        case session(JoinedSession)
+    }
+
     private struct State {
         var book = BeatBook()
-        var sessions: [UInt64: Participation] = [:]
+        var sessions: [UInt64: Renewed] = [:]
         var lastKey: UInt64 = 0
         var running: Task<Void, Never>?
         var endpoint: Endpoint?
@@ -30,11 +36,15 @@ final class SessionKeeper: Sendable {
     var endpoint: Endpoint? { state.withLock { $0.endpoint } }
 
     /// Renews a session until ``remove(_:)`` is called with the returned key.
-    func add(_ session: Participation) -> UInt64 {
-        let confirmedAt = session.tracker.lease.confirmedAt
+    func add(_ session: Renewed) -> UInt64 {
+        let (schedule, confirmedAt) =
+            switch session {
+            case .lease(let lease): (lease.schedule, lease.lifetime.confirmedAt)
+            case .session(let session): (session.schedule, session.tracker.lifetime.confirmedAt)
+            }
         let key = state.withLock { state in
             state.lastKey += 1
-            state.book.add(state.lastKey, schedule: session.schedule, confirmedAt: confirmedAt)
+            state.book.add(state.lastKey, schedule: schedule, confirmedAt: confirmedAt)
             state.sessions[state.lastKey] = session
             if state.running == nil { state.running = Task { await self.run() } }
             return state.lastKey
@@ -79,8 +89,13 @@ final class SessionKeeper: Sendable {
             case .hopeless(let error): abandonAll(error)
             case .failed:
                 calls.recordOutcome(of: endpoint, failed: true)
-                // The Join streams to this node may be dead too.
-                for session in sessions { session.stream.leave(endpoint) }
+                // The other streams to this node may be dead too.
+                for session in sessions {
+                    switch session {
+                    case .lease(let lease): lease.leave(endpoint)
+                    case .session(let session): session.stream.leave(endpoint)
+                    }
+                }
                 failures = wasUseful ? 1 : failures + 1
                 await pause(after: failures)
             }
@@ -104,7 +119,12 @@ final class SessionKeeper: Sendable {
             }
             return Array(state.sessions.values)
         }
-        for session in sessions { session.endLocally(.failed(error.description)) }
+        for session in sessions {
+            switch session {
+            case .lease(let lease): lease.endLocally(.failed(error.description))
+            case .session(let session): session.endLocally(.failed(error.description))
+            }
+        }
     }
 
     private enum End: Sendable {
@@ -171,34 +191,53 @@ final class SessionKeeper: Sendable {
     private func request(_ beat: BeatBook.Beat, in state: State) -> Latchd_V1_KeepAliveRequest {
         .with {
             $0.sequence = beat.sequence
-            $0.sessions = beat.sessions.compactMap { state.sessions[$0]?.wire }
+            for key in beat.sessions {
+                switch state.sessions[key] {
+                case .lease(let lease): $0.leases.append(lease.renewal)
+                case .session(let session): $0.sessions.append(session.wire)
+                case nil: break
+                }
+            }
         }
     }
 
-    /// Passes the answers on to the sessions.
+    /// Passes the answers on to the leases and sessions.
     private func receive(_ response: Latchd_V1_KeepAliveResponse) {
-        var answers: [(Participation, Lease.Answer, ParticipantTracker.HeldToken?)] = []
-        let sentAt = state.withLock { state -> ContinuousClock.Instant? in
-            guard let beat = state.book.takeAnswered(response.sequence) else { return nil }
-            for (key, life) in zip(beat.sessions, response.sessions) {
-                // The answer also contains sessions that were removed since the request.
-                guard let session = state.sessions[key], session.wire.id == life.sessionID,
-                    let answer = Lease.Answer(life)
-                else { continue }
+        // The answer also contains those that were removed since the request.
+        let lives = Dictionary(response.sessions.map { ($0.sessionID, $0) }) { $1 }
+        let leases = Dictionary(response.leases.map { ($0.leaseID, $0) }) { $1 }
+        var deliveries: [() -> Void] = []
+        state.withLock { state in
+            guard let beat = state.book.takeAnswered(response.sequence) else { return }
+            for key in beat.sessions {
+                let answer: Lifetime.Answer
+                switch state.sessions[key] {
+                case .lease(let lease):
+                    guard let news = leases[lease.id],
+                        let known = Lifetime.Answer(news.state, validForMs: news.validForMs)
+                    else { continue }
+                    answer = known
+                    deliveries.append { lease.receive(known, news, sentAt: beat.sentAt) }
+                case .session(let session):
+                    guard let life = lives[session.wire.id], let known = Lifetime.Answer(life)
+                    else { continue }
+                    answer = known
+                    deliveries.append {
+                        session.tracker.update {
+                            $0.receive(known, .init(life), sentAt: beat.sentAt, at: $1)
+                        }
+                    }
+                case nil: continue
+                }
                 if answer == .jeopardy {
                     state.isWeak = true
                     state.book.retrySoon(key, at: .now)
                 } else {
                     state.wasUseful = true
                 }
-                answers.append((session, answer, ParticipantTracker.HeldToken(life)))
             }
-            return beat.sentAt
         }
-        guard let sentAt else { return }
-        for (session, answer, holding) in answers {
-            session.tracker.update { $0.receive(answer, holding, sentAt: sentAt, at: $1) }
-        }
+        for deliver in deliveries { deliver() }
         alarm.ring()
     }
 }

@@ -9,7 +9,7 @@ final class SharedTracker: Sendable {
 
     private let tracker: Mutex<ParticipantTracker>
     private let listener: Listener
-    /// Rings when the next moment may have changed.
+    /// Rings after each change, and when the participant begins or ceases to await a grant.
     let alarm = Alarm()
 
     init(_ tracker: ParticipantTracker, listener: @escaping Listener) {
@@ -22,9 +22,10 @@ final class SharedTracker: Sendable {
         _ body: (inout ParticipantTracker, ContinuousClock.Instant) -> [ParticipantTracker.Change]
     ) {
         let isChanged = tracker.withLock { tracker in
+            let didAwaitGrant = tracker.awaitsGrant
             let changes = body(&tracker, .now)
             for change in changes { listener(change, self) }
-            return !changes.isEmpty
+            return !changes.isEmpty || tracker.awaitsGrant != didAwaitGrant
         }
         if isChanged { alarm.ring() }
     }
@@ -36,8 +37,8 @@ final class SharedTracker: Sendable {
 
     /// A copy of the tracker.
     var current: ParticipantTracker { tracker.withLock { $0 } }
-    var end: LossReason? { current.end }
-    var lease: Lease { current.lease }
+    var end: LossReason? { tracker.withLock { $0.end } }
+    var lifetime: Lifetime { current.lifetime }
 
     func holds(_ token: UInt64) -> Bool {
         tracker.withLock { $0.holds(token, at: .now) }

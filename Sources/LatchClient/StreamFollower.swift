@@ -11,11 +11,11 @@ final class StreamFollower: Sendable {
     }
 
     private let calls: Calls
-    /// The time limit for each message after the first one.
-    private let patience: Duration
+    /// The time limit for each message after the first one. Nil: the reader has its own limits.
+    private let patience: Duration?
     private let state = Mutex(State())
 
-    init(_ calls: Calls, patience: Duration) {
+    init(_ calls: Calls, patience: Duration?) {
         self.calls = calls
         self.patience = patience
     }
@@ -24,7 +24,7 @@ final class StreamFollower: Sendable {
     func noteHeard() {
         calls.refreshKnowledge()
         state.withLock { state in
-            state.quietUntil = .now + patience
+            state.quietUntil = .now + (patience ?? .zero)
             state.wasHeard = true
         }
     }
@@ -73,6 +73,15 @@ final class StreamFollower: Sendable {
     private func readOnce(
         _ endpoint: Endpoint, _ read: @escaping @Sendable (Endpoint) async throws -> Void
     ) async throws {
+        guard patience != nil else {
+            // A stream that has outlasted its limit for the first message was heard.
+            let began = ContinuousClock.now
+            defer {
+                let wasHeard = .now - began > calls.settings.attemptTimeout * 2
+                state.withLock { $0.wasHeard = wasHeard }
+            }
+            return try await read(endpoint)
+        }
         let reading = Task { try await read(endpoint) }
         let firstLimit = ContinuousClock.now + calls.settings.attemptTimeout
         state.withLock {

@@ -28,7 +28,7 @@ struct Hold: AsyncParsableCommand {
 
     @Option(
         help: ArgumentHelp(
-            "The time that the session lives after its last keep-alive, 10ms to 24h. Default: 10s.",
+            "The time that the lease lives after its last keep-alive, 10ms to 24h. Default: 10s.",
             valueName: "duration"),
         transform: TimeSpan.parse)
     var ttl: TimeSpan = TimeSpan(.seconds(10))
@@ -79,7 +79,7 @@ struct Hold: AsyncParsableCommand {
             for await state in hold.states {
                 switch state {
                 case .queued(let position):
-                    let holder = await hold.readHolder()
+                    let holder = await hold.holderName()
                     telling.say(
                         waitingText(position: position, holder: holder),
                         ["event": "waiting", "position": position, "holder": holder])

@@ -9,7 +9,7 @@ struct Run: AsyncParsableCommand {
         abstract: "Runs a command while it holds a latch, and never longer.",
         discussion: """
             latchctl waits for the latch, and then runs the command without a shell, in its own process group. It \
-            renews the session while the command runs, and leaves the latch at the end. If the latch is lost, all \
+            renews its lease while the command runs, and leaves the latch at the end. If the latch is lost, all \
             processes of the command get SIGTERM and then SIGKILL. They end before another participant can hold the \
             latch. A second process, the guard, does this too, even if latchctl is stopped \
             or killed.
@@ -48,7 +48,7 @@ struct Run: AsyncParsableCommand {
 
     @Option(
         help: ArgumentHelp(
-            "The time that the session lives after its last renewal, 200ms to 24h. Default: 10s.",
+            "The time that the lease lives after its last renewal, 200ms to 24h. Default: 10s.",
             valueName: "duration"),
         transform: TimeSpan.parse)
     var ttl: TimeSpan = TimeSpan(.seconds(10))

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Shows latchd at work: three real nodes, three participants, and two processes that are killed with kill -9.
+# Shows latchd at work: three real nodes, three participants with leases, and two processes that are killed with kill -9.
 #
 #   Tests/Demo/demo.sh .build/debug          the folder with latchd and latchctl
 #
@@ -85,6 +85,15 @@ look() {
     token=$(sed -nE 's/^ *"fencing_token" ?: ?"([0-9]+)".*/\1/p' <<<"$text")
 }
 
+# Succeeds if the metrics of node $1 count exactly $2 leases. Sets `leases` to their count.
+has_leases() {
+    leases=$(
+        exec 3<>"/dev/tcp/127.0.0.1/${status_port[$1]}"
+        printf 'GET /metrics HTTP/1.1\r\nHost: 127.0.0.1:%s\r\nConnection: close\r\n\r\n' "${status_port[$1]}" >&3
+        sed -nE 's/^latchd_leases(\{[^}]*\})? ([0-9]+).*/\2/p' <&3
+    ) && [ "$leases" = "$2" ]
+}
+
 kill_hard() {
     local pid=${process[$1]}
     unset "process[$1]"
@@ -127,6 +136,8 @@ done
 look || fail "the latch cannot be read"
 [ "$holder" = alice ] || fail "alice came first, but the holder is \"$holder\""
 first_token=$token
+within 10 has_leases "$first_leader" 3 || fail "three participants have ${leases:-no} leases"
+tell "Each has a lease, and has called Acquire under it: node $first_leader counts $leases leases (latchd_leases)."
 tell "${bold}$holder holds the latch with token $token.${plain}"
 
 title "kill -9 of the Raft leader, node $first_leader (pid ${process[node$first_leader]})"
@@ -140,6 +151,8 @@ tell "node $new_leader leads, seen after $(($(milliseconds) - begin)) ms (latchc
 within 10 look || fail "the latch cannot be read"
 [ "$holder" = alice ] && [ "$token" = "$first_token" ] \
     || fail "the latch changed hands: $holder with token $token, was alice with $first_token"
+within 10 has_leases "$new_leader" 3 || fail "node $new_leader counts ${leases:-no} leases, not three"
+tell "All $leases leases live on at node $new_leader."
 tell "${bold}$holder still holds the latch with token $token: a server's death changes no holder.${plain}"
 
 title "kill -9 of the holder, $holder (pid ${process[alice]})"
@@ -150,6 +163,8 @@ within 30 has_new_holder || fail "nobody took over after 30 seconds"
 took=$(($(milliseconds) - begin))
 [ "$holder" = bob ] || fail "bob waited longest, but the holder is \"$holder\""
 [ "$token" -gt "$first_token" ] || fail "the token went from $first_token to $token"
+within 10 has_leases "$new_leader" 2 || fail "node $new_leader counts ${leases:-no} leases, not two"
+tell "The lease of alice has expired, and $leases leases are left."
 tell "${bold}$holder holds the latch with token $token, seen after $took ms (the TTL is $ttl).${plain}"
 tell "Whoever still acts for alice presents $first_token, and a guarded store refuses it: $first_token < $token."
 

@@ -9,11 +9,11 @@ private func at(_ milliseconds: Int) -> ContinuousClock.Instant {
     start + .milliseconds(milliseconds)
 }
 
-private let alive = Lease.Answer.alive(validFor: .milliseconds(1_000))
+private let alive = Lifetime.Answer.alive(validFor: .milliseconds(1_000))
 
 /// A tracker for a session that was opened at 0 with a TTL of 1 s. It is certain until 999.
 private func makeBelief() -> ParticipantTracker {
-    ParticipantTracker(lease: Lease(validFor: .milliseconds(1_000), sentAt: at(0)))
+    ParticipantTracker(lifetime: Lifetime(validFor: .milliseconds(1_000), sentAt: at(0)))
 }
 
 @Suite("The certain knowledge of a client")
@@ -41,16 +41,16 @@ struct ParticipantTrackerTests {
         var tracker = makeBelief()
         _ = tracker.receive(.holding(token: 7, term: 1), index: 7, at: at(10))
         #expect(tracker.receive(alive, sentAt: at(300), at: at(900)) == [.jeopardy])
-        #expect(tracker.lease.deadline == at(1_299))
+        #expect(tracker.lifetime.deadline == at(1_299))
     }
 
     @Test("the answer of a stalled beat does not move a later deadline")
     func stalledBeat() {
-        var lease = Lease(validFor: .milliseconds(1_000), sentAt: at(0))
-        lease.receive(alive, sentAt: at(600))
-        lease.receive(alive, sentAt: at(300))
-        #expect(lease.deadline == at(1_599))
-        #expect(lease.confirmedAt == at(600))
+        var lifetime = Lifetime(validFor: .milliseconds(1_000), sentAt: at(0))
+        lifetime.receive(alive, sentAt: at(600))
+        lifetime.receive(alive, sentAt: at(300))
+        #expect(lifetime.deadline == at(1_599))
+        #expect(lifetime.confirmedAt == at(600))
     }
 
     @Test("jeopardy does not shorten a grant, and ends with the next confirmation")
@@ -252,7 +252,7 @@ struct BeatBookTests {
         book.add(1, schedule: schedule(3_000), confirmedAt: at(0))
         let taken = book.takeDue(at: at(1_000))
         let beat = try #require(taken)
-        #expect(book.stallsAt == at(1_000) + Lease.certainLife(of: .seconds(3)) / 5)
+        #expect(book.stallsAt == at(1_000) + Lifetime.certainLife(of: .seconds(3)) / 5)
         book.streamEnded(at: at(1_700))
         #expect(book.stallsAt == nil)
         #expect(book.nextDue == at(1_700))

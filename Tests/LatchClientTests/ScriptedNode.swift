@@ -8,7 +8,8 @@ import Synchronization
 @testable import LatchClient
 
 /// A node that gives the answers that a test wants, even wrong ones. It is a real server on a free
-/// port. Its sessions live for ever.
+/// port. Its sessions live for ever. Without ``ScriptedLeases`` it is a node of a release without
+/// leases.
 final class ScriptedNode: Sendable {
     /// The node's answer to a Join.
     enum JoinAnswer: Sendable {
@@ -39,9 +40,11 @@ final class ScriptedNode: Sendable {
 
     private let state = Mutex(State())
     private let script: @Sendable (Int) -> JoinAnswer
+    private let leases: ScriptedLeases?
 
     /// - Parameter script: Returns the answer to a Join. Joins count from 1.
-    init(_ script: @escaping @Sendable (Int) -> JoinAnswer) {
+    init(leases: ScriptedLeases? = nil, _ script: @escaping @Sendable (Int) -> JoinAnswer) {
+        self.leases = leases
         self.script = script
     }
 
@@ -75,10 +78,10 @@ final class ScriptedNode: Sendable {
     /// Runs `body` with a node and a client of it. - Parameter script: Returns the answer to a
     /// Join. Joins count from 1.
     static func with(
-        _ script: @escaping @Sendable (Int) -> JoinAnswer,
+        leases: ScriptedLeases? = nil, _ script: @escaping @Sendable (Int) -> JoinAnswer,
         _ body: (ScriptedNode, LatchCluster) async throws -> Void
     ) async throws {
-        let node = ScriptedNode(script)
+        let node = ScriptedNode(leases: leases, script)
         try await node.start()
         let client = try client(of: [node])
         let result: Result<Void, any Error>
@@ -140,7 +143,7 @@ final class ScriptedNode: Sendable {
                 Self.send(response, on: call)
             },
             Method("/latchd.v1.Cluster/Status", kind: .unary) { call, _ in self.status(call) },
-        ]
+        ] + (leases?.methods ?? [])
     }
 
     private func status(_ call: Call) {
@@ -182,6 +185,7 @@ final class ScriptedNode: Sendable {
             }
             let response = Latchd_V1_KeepAliveResponse.with {
                 $0.sequence = beat.sequence
+                $0.leases = beat.leases.compactMap { self.leases?.renew($0) }
                 $0.sessions = beat.sessions.map { session in
                     var life = life
                     life.sessionID = session.id
@@ -234,14 +238,14 @@ final class ScriptedNode: Sendable {
         }
     }
 
-    private static func send(_ message: some SwiftProtobuf.Message, on call: Call) {
+    static func send(_ message: some SwiftProtobuf.Message, on call: Call) {
         guard let bytes: [UInt8] = try? message.serializedBytes() else {
             return call.finish(GRPCStatus(.internalError))
         }
         call.send(FramedMessage(prefixing: bytes))
     }
 
-    private static func refuse(_ call: Call, _ code: GRPCStatusCode, _ reason: String?) {
+    static func refuse(_ call: Call, _ code: GRPCStatusCode, _ reason: String?) {
         call.finish(
             GRPCStatus(code, "as the test wants it"),
             trailers: reason.map { [("latchd-reason", $0)] } ?? [])

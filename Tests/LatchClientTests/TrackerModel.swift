@@ -22,7 +22,7 @@ struct TrackerModel: Sendable {
     enum Payload: Sendable {
         case beat(client: Int, life: Int, session: UInt64, sentAt: Time)
         case answer(
-            client: Int, life: Int, Lease.Answer, ParticipantTracker.HeldToken?, sentAt: Time)
+            client: Int, life: Int, Lifetime.Answer, ParticipantTracker.HeldToken?, sentAt: Time)
         case news(client: Int, life: Int, ParticipantTracker.Place, index: UInt64)
         case handOver(session: UInt64, token: UInt64)
         case leave(session: UInt64)
@@ -64,11 +64,11 @@ struct TrackerModel: Sendable {
         random = SplitMix(seed: seed)
         self.mutant = mutant
         for number in 0..<3 {
-            // The difference to the servers' clocks. The margin of a lease covers it.
+            // The difference to the servers' clocks. The margin of a deadline covers it.
             let drift = Int64(random.next(below: 1_800)) - 900
-            let lease = Lease(validFor: .zero, sentAt: Self.epoch)
+            let lifetime = Lifetime(validFor: .zero, sentAt: Self.epoch)
             clients.append(
-                Client(tracker: ParticipantTracker(lease: lease), session: 0, drift: drift))
+                Client(tracker: ParticipantTracker(lifetime: lifetime), session: 0, drift: drift))
             open(number)
             send(.act(client: number), after: 1_000)
         }
@@ -179,7 +179,7 @@ struct TrackerModel: Sendable {
         return false
     }
 
-    private mutating func renew(_ session: UInt64) -> Lease.Answer {
+    private mutating func renew(_ session: UInt64) -> Lifetime.Answer {
         guard expiry[session] != nil else { return .lost }
         guard now >= outageUntil else { return .jeopardy }
         expiry[session] = now + Self.ttl
@@ -244,8 +244,8 @@ struct TrackerModel: Sendable {
         expiry[index] = now + Self.ttl
         queue.append(index)
         if queue.count == 1 { token = index }
-        let lease = Lease(validFor: .microseconds(Self.ttl), sentAt: local(number))
-        clients[number].tracker = ParticipantTracker(lease: lease)
+        let lifetime = Lifetime(validFor: .microseconds(Self.ttl), sentAt: local(number))
+        clients[number].tracker = ParticipantTracker(lifetime: lifetime)
         tell(number)
     }
 

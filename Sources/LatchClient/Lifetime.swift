@@ -1,9 +1,9 @@
-/// The client's certain knowledge of the life of one session. Pure: time is an argument.
+/// The client's certain knowledge of the life of one session or lease. Pure: time is an argument.
 ///
 /// A confirmation counts from the moment when its request was *sent*. The servers count from a
 /// later moment, so they never end the session earlier. A deadline that is certain stays certain,
 /// whatever the later answers are.
-package struct Lease: Hashable, Sendable {
+package struct Lifetime: Hashable, Sendable {
     package typealias Instant = ContinuousClock.Instant
 
     /// The session is certainly alive until this moment.
@@ -17,7 +17,7 @@ package struct Lease: Hashable, Sendable {
     /// Whether the servers have said that the session is over. This is final.
     package private(set) var isOver = false
 
-    /// Creates the lease of a session that was just opened.
+    /// Creates the lifetime of a session or lease that has just begun.
     /// - Parameters:
     ///   - validFor: The time that the answer promised.
     ///   - sentAt: The moment when the request was sent.

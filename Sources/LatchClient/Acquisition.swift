@@ -1,0 +1,284 @@
+import GRPCCore
+import LatchAPI
+import NIOCore
+import SwiftProtobuf
+import Synchronization
+
+/// A participation under a ``SharedLease``: one Acquire and one Release. It has a stream only while
+/// it waits. The lease tells it of renewals, losses and the passing of time.
+final class Acquisition: Participation {
+    private struct State {
+        var requestID: UInt64
+        var report = ParticipationReport()
+        /// Whether the servers may have this participant, now or later.
+        var needsRelease = false
+        /// Whether a node has reported a place for this request id.
+        var isPlaced = false
+        /// Whether the participant sends no further Acquire.
+        var isGivenUp = false
+        var call: (end: DirectCall.End, endpoint: Endpoint)?
+        var waitLimit: Task<Void, any Error>?
+    }
+
+    /// The servers end a wait themselves. The client does it this much later, if they are silent.
+    private static let waitDelay: Duration = .milliseconds(100)
+
+    let request: ParticipationRequest
+    let tracker: SharedTracker
+    private let lease: SharedLease
+    private let state: Mutex<State>
+
+    init(
+        _ request: ParticipationRequest, under lease: SharedLease, requestID: UInt64,
+        tracker: SharedTracker
+    ) {
+        self.request = request
+        self.lease = lease
+        self.tracker = tracker
+        state = Mutex(State(requestID: requestID))
+    }
+
+    var calls: Calls { lease.calls }
+    var owner: ParticipationOwner { .lease(lease.id) }
+    var report: ParticipationReport { state.withLock { $0.report } }
+
+    // MARK: Taking part
+
+    func run() async throws {
+        defer { abandon() }
+        try await follow { _ in false }
+    }
+
+    func waitForGrant() async throws {
+        try await follow(until: \.hasBegun)
+    }
+
+    /// Takes the place, and asks for it again whenever a stream breaks or a hand-over moves it.
+    private func follow(until isDone: (ParticipantTracker) -> Bool) async throws {
+        defer { state.withLock { $0.waitLimit.take() }?.cancel() }
+        try await takePlace()
+        while case let last = tracker.current, last.end == nil, !isDone(last), !Task.isCancelled {
+            if last.awaitsGrant { await askAgain() } else { await tracker.alarm.wait() }
+        }
+    }
+
+    /// Repeats the Acquire until a node reports a place, and reads that stream to its end.
+    private func takePlace() async throws {
+        let broken: Endpoint?
+        do {
+            broken = try await calls.perform(calls.plan) { attempt -> Endpoint? in
+                do {
+                    try await self.acquire(in: attempt)
+                    return nil
+                } catch  where self.state.withLock({ $0.isPlaced }) {
+                    // The time limit of a call does not apply to a participant that waits.
+                    return attempt.endpoint
+                }
+            }
+        } catch  where tracker.end != nil && !Task.isCancelled {
+            return
+        }
+        if let broken, tracker.end == nil, !Task.isCancelled {
+            calls.recordOutcome(of: broken, failed: true)
+        }
+    }
+
+    /// Repeats the Acquire of a participant that has a place, until it holds or is out.
+    private func askAgain() async {
+        // Each call has its own limits for silence.
+        let stream = StreamFollower(calls, patience: nil)
+        try? await stream.run(preferring: { lease.keeper.endpoint }) { endpoint in
+            do {
+                let attempt = try await self.calls.attempt(
+                    at: endpoint, timeout: nil, isOfSession: true)
+                try await self.acquire(in: attempt)
+            } catch  where self.tracker.end != nil {
+                return
+            }
+            if self.tracker.current.awaitsGrant { throw RPCError.endOfStream }
+        } onBreak: { error, _, _ in
+            // Any other status may come from a proxy, and another node may do better.
+            guard case .fail(let failure) = CallVerdict(error),
+                failure.code == .shutDown || failure.code == .denied
+            else { return }
+            endLocally(.failed(failure.description))
+            throw failure
+        }
+    }
+
+    /// Makes one Acquire. Returns after its last response.
+    private func acquire(in attempt: Calls.Attempt) async throws {
+        let (requestID, didNeedRelease) = try state.withLock { state in
+            guard !state.isGivenUp else { throw CancellationError() }
+            defer { state.needsRelease = true }
+            return (state.requestID, state.needsRelease)
+        }
+        let isAnswered = Atomic(false)
+        defer { state.withLock { $0.call = nil } }
+        do {
+            try await calls.call(
+                Latchd_V1_LatchService.Method.Acquire.descriptor, message(requestID), in: attempt
+            ) { end in
+                let isGivenUp = state.withLock { state in
+                    state.call = (end, attempt.endpoint)
+                    return state.isGivenUp
+                }
+                if isGivenUp { end.fail(CancellationError()) }
+            } onResponse: {
+                let isLast = try self.receive(Latchd_V1_AcquireResponse(serializedBytes: $0))
+                isAnswered.store(isLast, ordering: .releasing)
+                return isLast
+            }
+            guard isAnswered.load(ordering: .acquiring) else { throw RPCError.endOfStream }
+        } catch {
+            judge(error, didNeedRelease: didNeedRelease)
+            throw error
+        }
+    }
+
+    private func message(_ requestID: UInt64) -> Latchd_V1_AcquireRequest {
+        .with {
+            $0.leaseID = lease.id
+            $0.requestID = requestID
+            $0.latch = request.name.wire
+            $0.participant = request.participant
+            $0.reportPosition = request.needsPosition
+            if let limit = request.waitsUntil {
+                $0.waitMs = UInt64(clamping: milliseconds(limit - .now + .microseconds(999)))
+            }
+        }
+    }
+
+    /// Notes what the error of an Acquire says about the lease and the request id.
+    private func judge(_ error: any Error, didNeedRelease: Bool) {
+        let refusal =
+            error as? Refusal ?? (error as? RPCError).flatMap { Refusal(trailers: $0.metadata) }
+        if refusal?.reason == .unknownSession { return lease.noteEnd() }
+        state.withLock { state in
+            guard !state.isPlaced, !state.isGivenUp else { return }
+            if refusal?.reason.spendsRequestID == true {
+                state.requestID = lease.renumber(state.requestID)
+                state.needsRelease = false
+            } else if !mayBeDone(after: error) {
+                state.needsRelease = didNeedRelease
+            }
+        }
+    }
+
+    /// Applies a response. Returns whether it is the last one of its stream.
+    private func receive(_ response: Latchd_V1_AcquireResponse) throws -> Bool {
+        guard !response.heartbeat, let place = ParticipantTracker.Place(response) else {
+            return false
+        }
+        try state.withLock { state in
+            // An earlier attempt has used up the request id, and its answer was lost.
+            if response.state == .out, !state.isPlaced {
+                throw Refusal(.limit, "the request was refused or over before an answer came")
+            }
+            if !state.isPlaced, response.state == .queued, !state.isGivenUp {
+                state.waitLimit = limitWait(delay: Self.waitDelay)
+            }
+            state.isPlaced = true
+            if response.sessionID != 0 { state.report.sessionID = response.sessionID }
+            if response.state != .holding { state.report.holder = response.holder }
+            state.report.isBusy = response.state == .busy
+            if case .out = place { state.needsRelease = false }
+        }
+        tracker.update { $0.receive(place, index: response.index, at: $1) }
+        return response.state != .queued
+    }
+
+    // MARK: News from the lease
+
+    /// Applies the loss of a grant. It may arrive before the response with that grant.
+    func receive(_ loss: Latchd_V1_Loss) {
+        switch loss.cause {
+        case .handedOver: update { $0.passOn(loss.fencingToken, at: $1) }
+        case .expired:
+            var isNew = false
+            update { tracker, now in
+                isNew = loss.index > tracker.withdrawalIndex
+                return tracker.withdraw(index: loss.index, at: now)
+            }
+            if isNew { Task { await self.outlast(withdrawal: loss.index) } }
+        case .evicted, .deleted:
+            state.withLock { $0.needsRelease = false }
+            endLocally(LossReason(loss.cause))
+        case .unspecified, .joined, .resigned, .closed, .restored, .UNRECOGNIZED:
+            endLocally(LossReason(loss.cause))
+        }
+    }
+
+    /// Repeats the Acquire of a holder whose right was withdrawn, until the grant's deadline. If an
+    /// administrator gives the right back in that time, the grant goes on.
+    private func outlast(withdrawal index: UInt64) async {
+        // This deadline is earlier than that of the lease, so it needs its own timer.
+        let timer = Task {
+            try await Task.sleep(until: tracker.lifetime.deadline, clock: .continuous)
+            update { $0.advance(to: $1) }
+        }
+        defer { timer.cancel() }
+        var plan = calls.plan
+        plan.isOfSession = true
+        while case let last = tracker.current, last.end == nil, last.withdrawalIndex == index {
+            if (try? await calls.perform(plan) { try await self.acquire(in: $0) }) != nil {
+                return update { $0.mend(withdrawal: index, lifetime: lease.lifetime, at: $1) }
+            }
+            try? await Task.sleep(for: lease.schedule.backoff.maximum, clock: .continuous)
+        }
+    }
+
+    /// Changes the tracker, and gives up if the participation is over.
+    func update(
+        _ body: (inout ParticipantTracker, ContinuousClock.Instant) -> [ParticipantTracker.Change]
+    ) {
+        tracker.update(body)
+        if tracker.end != nil { abandon() }
+    }
+
+    /// Leaves the node at `endpoint`, because it is suspected.
+    func leave(_ endpoint: Endpoint) {
+        guard let call = state.withLock({ $0.call }), call.endpoint == endpoint else { return }
+        call.end.fail(RPCError(code: .unavailable, message: "the node does not answer keep-alives"))
+    }
+
+    // MARK: The end
+
+    func endLocally(_ reason: LossReason) {
+        update { $0.resign(reason, at: $1) }
+    }
+
+    /// Sends no further Acquire, and stops waiting for the open one.
+    private func giveUp() -> (requestID: UInt64, needsRelease: Bool) {
+        let last = state.withLock { state in
+            state.isGivenUp = true
+            return state
+        }
+        last.call?.end.fail(CancellationError())
+        return (last.requestID, last.needsRelease)
+    }
+
+    /// Takes no more renewals, and lets the lease release the latch. The work of a holder may still
+    /// run, so that happens when a session without keep-alives would expire.
+    private func abandon() {
+        let (requestID, needsRelease) = giveUp()
+        guard needsRelease else { return lease.forget(requestID) }
+        let last = tracker.current
+        // A participant that has resigned sends its own Release now.
+        let isDue = last.end != nil && last.end != .resigned && !last.hasHeld
+        lease.abandon(requestID, isDue: isDue)
+    }
+
+    func leave(within timeout: Duration) async throws {
+        tracker.update { $0.resign(.resigned, at: $1) }
+        let (requestID, needsRelease) = giveUp()
+        do {
+            if needsRelease { try await lease.release(requestID, within: timeout) }
+        } catch {
+            lease.releaseSoon(requestID)
+            throw error
+        }
+        state.withLock { $0.needsRelease = false }
+        lease.forget(requestID)
+    }
+}

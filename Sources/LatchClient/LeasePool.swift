@@ -1,0 +1,130 @@
+import GRPCCore
+import LatchAPI
+import NIOCore
+import NIOPosix
+import SwiftProtobuf
+import Synchronization
+
+/// The leases of one client. Participations with the same TTL share one.
+final class LeasePool: Sendable {
+    private struct State {
+        var leases: [Duration: [SharedLease]] = [:]
+        /// The GrantLease calls that run, by TTL. Concurrent callers share one.
+        var granting: [Duration: EventLoopFuture<SharedLease?>] = [:]
+        /// The pool asks for no lease before this moment, because the cluster has refused one.
+        var refusedUntil: ContinuousClock.Instant = .now
+    }
+
+    /// The time after which a cluster without leases is asked again: its upgrade may be finished.
+    private static let refusalTime: Duration = .seconds(5)
+    /// The longest delay of a shutdown by a cluster that does not answer.
+    private static let shutdownTime: Duration = .milliseconds(250)
+
+    private let calls: Calls
+    private let keeper: SessionKeeper
+    private let state = Mutex(State())
+
+    init(calls: Calls, keeper: SessionKeeper) {
+        self.calls = calls
+        self.keeper = keeper
+    }
+
+    /// Returns a new acquisition under a lease with the TTL of the request. Nil if the cluster has
+    /// no leases, or grants none to this caller: the refusal of a session then names the latch.
+    /// - Throws: ``LatchError``, `CancellationError`.
+    func admit(
+        _ request: ParticipationRequest, listener: @escaping SharedTracker.Listener
+    ) async throws -> Acquisition? {
+        let start = ContinuousClock.now
+        while true {
+            for lease in state.withLock({ $0.leases[request.ttl] ?? [] }) {
+                if let member = lease.admit(request, isNew: false, listener: listener) {
+                    return member
+                }
+            }
+            try Task.checkCancellation()
+            guard let (granting, isOwn) = grant(ttl: request.ttl) else { return nil }
+            do {
+                guard let lease = try await granting.getUnlessCancelled() else { return nil }
+                if let member = lease.admit(request, isNew: true, listener: listener) {
+                    return member
+                }
+            } catch let error as LatchError {
+                // The call of another task may have used up most of its time before this one came.
+                guard !isOwn, error.mayPass, .now - start < calls.settings.timeout / 2 else {
+                    throw error
+                }
+            }
+        }
+    }
+
+    /// Returns the GrantLease that runs for `ttl`, and starts one if there is none.
+    private func grant(ttl: Duration) -> (EventLoopFuture<SharedLease?>, isOwn: Bool)? {
+        state.withLock { state in
+            guard state.refusedUntil <= .now else { return nil }
+            if let granting = state.granting[ttl] { return (granting, false) }
+            let granting = MultiThreadedEventLoopGroup.singleton.next().makeFutureWithTask {
+                defer { self.state.withLock { $0.granting[ttl] = nil } }
+                let lease = try await self.askForLease(ttl: ttl)
+                lease?.start()
+                self.keep(lease, ttl: ttl)
+                return lease
+            }
+            state.granting[ttl] = granting
+            return (granting, true)
+        }
+    }
+
+    private func keep(_ lease: SharedLease?, ttl: Duration) {
+        state.withLock { state in
+            guard let lease else { return state.refusedUntil = .now + Self.refusalTime }
+            state.leases = state.leases.mapValues { $0.filter { !$0.isClosed } }
+                .filter { !$0.value.isEmpty }
+            state.leases[ttl, default: []].append(lease)
+        }
+    }
+
+    /// If an answer is lost, that lease holds nothing, and it expires.
+    private func askForLease(ttl: Duration) async throws -> SharedLease? {
+        let message = Latchd_V1_GrantLeaseRequest.with {
+            $0.ttlMs = UInt64(clamping: milliseconds(ttl))
+        }
+        return try await calls.perform(calls.plan) { attempt -> SharedLease? in
+            let sentAt = ContinuousClock.now
+            let response: Latchd_V1_GrantLeaseResponse
+            do {
+                response = try await attempt.latches.grantLease(message, options: attempt.options)
+            } catch let error as RPCError {
+                let reason = Refusal(trailers: error.metadata)?.reason
+                guard error.code == .unimplemented || reason == .upgradeNeeded || reason == .denied
+                else { throw error }
+                return nil
+            }
+            guard response.leaseID != 0 else {
+                throw Refusal(.other(""), "the node answered without a lease")
+            }
+            let validFor = min(.milliseconds(response.validForMs), KeepAliveSchedule.longest)
+            return SharedLease(
+                id: response.leaseID, ttl: ttl,
+                lifetime: Lifetime(validFor: validFor, sentAt: sentAt), calls: self.calls,
+                keeper: self.keeper)
+        }
+    }
+
+    /// Revokes the idle leases, if a node answers soon. Works in a cancelled task too.
+    func revokeIdle() async {
+        let revocations = state.withLock { Array($0.leases.values.joined()) }.map { lease in
+            Task { await lease.revokeIfIdle(since: .now, within: Self.shutdownTime) }
+        }
+        for revocation in revocations { await revocation.value }
+    }
+}
+
+extension EventLoopFuture where Value: Sendable {
+    /// Waits for a result that other tasks may wait for too.
+    fileprivate func getUnlessCancelled() async throws -> Value {
+        let own = eventLoop.makePromise(of: Value.self)
+        cascade(to: own)
+        return try await own.getOrFailOnCancel()
+    }
+}

@@ -1,0 +1,371 @@
+import GRPCEdge
+import LatchAPI
+import Synchronization
+import Testing
+
+@testable import LatchClient
+
+/// No renewal comes during a test with this TTL.
+private let long = Duration.seconds(3_600)
+
+@Suite("Acquisitions share a lease", .timeLimit(.minutes(2)))
+struct SharedLeaseTests {
+    @Test(
+        "concurrent callers share one lease for each TTL, and each makes one Acquire and one Release"
+    )
+    func sharing() async throws {
+        try await ScriptedLeases.with { leases, node, client in
+            // More calls than one connection takes.
+            try await withThrowingDiscardingTaskGroup { group in
+                for _ in 0..<120 {
+                    group.addTask { try await client.withLatch("a", ttl: long) { _ in } }
+                }
+            }
+            #expect(leases.seen.grantCalls == 1 && node.seen.sessions == 0)
+            #expect(leases.seen.acquires.map(\.requestID).sorted() == Array(1...120))
+            #expect(leases.seen.released.sorted() == Array(1...120))
+            #expect(leases.seen.acquires.allSatisfy { !$0.reportPosition && !$0.hasWaitMs })
+            let hold = try await client.hold("a", ttl: long * 2)
+            #expect(leases.seen.ttls == [3_600_000, 7_200_000] && hold.sessionID == 77)
+            // The lease that still holds a latch is left to its TTL.
+            await client.shutdown()
+            try await eventually("the idle lease is revoked") { leases.seen.revoked == [1] }
+            try await eventually("the hold ends") { hold.grant == nil }
+        }
+    }
+
+    @Test("an idle lease is revoked, and the next caller gets another")
+    func idle() async throws {
+        try await ScriptedLeases.with { leases, _, client in
+            try await client.withLatch("a", ttl: .milliseconds(600)) { _ in }
+            try await eventually("it is revoked") { leases.seen.revoked.contains(1) }
+            try await client.withLatch("a", ttl: .milliseconds(600)) { _ in }
+            #expect(leases.seen.acquires.last.map { $0.leaseID > 1 } == true)
+        }
+    }
+
+    @Test("a lease whose renewal is late takes no new acquisition")
+    func late() async throws {
+        try await ScriptedLeases.with { leases, _, client in
+            leases.change { $0.undecided = [1] }
+            let first = try await client.hold("a", ttl: .seconds(3))
+            try await eventually("it is late") { first.deadline - .now < .milliseconds(1_500) }
+            let second = try await client.hold("b", ttl: .seconds(3))
+            #expect(leases.seen.acquires.map(\.leaseID) == [1, 2])
+            #expect(second.deadline > first.deadline + .seconds(1))
+        }
+    }
+
+    @Test("a caller that meets a lease that is over gets a new one")
+    func deadLease() async throws {
+        try await ScriptedLeases.with { number in
+            number == 2 || number == 4
+                ? .refused(.failedPrecondition, reason: "unknown-session") : .holding(token: 10)
+        } _: { leases, _, client in
+            let first = try await client.hold("a", ttl: long)
+            let second = try await client.hold("b", ttl: long)
+            #expect(first.state == .lost(.sessionEnded) && second.grant != nil)
+            try await client.withLatch("c", ttl: long, wait: .zero) { _ in }
+            #expect(leases.seen.acquires.map(\.leaseID) == [1, 1, 2, 2, 3])
+        }
+    }
+
+    @Test("only an answer that uses up the request id leads to the next one")
+    func requestIDs() async throws {
+        try await ScriptedLeases.with { number in
+            switch number {
+            case 1: .refused(.resourceExhausted, reason: "limit")
+            case 2: .refused(.resourceExhausted, reason: "overloaded")
+            case 3: .refused(.unavailable, reason: "outcome-unknown")
+            case 4: .out
+            case 5: .queued(position: 1, index: 5)
+            case 6: .refused(.resourceExhausted, reason: "limit")
+            default: .holding(token: 10)
+            }
+        } _: { leases, _, client in
+            let hold = try await client.hold("a", ttl: long)
+            #expect(hold.state == .queued(position: 2))
+            #expect(await hold.holderName() == "other")
+            leases.answerOpen(.refused(.unavailable, reason: nil))
+            try await eventually("it holds") { hold.grant != nil }
+            #expect(leases.seen.acquires.map(\.requestID) == [1, 2, 2, 2, 3, 3, 3])
+            // The lease finds the participant under its last id.
+            leases.lose(3, token: 10, .evicted)
+            try await leases.tellWatches()
+            try await eventually("it is told") { hold.state == .lost(.evicted) }
+        }
+    }
+
+    @Test("a try that fails is one call, and a wait ends even if the node is silent")
+    func waits() async throws {
+        try await ScriptedLeases.with {
+            $0 == 1 ? .busy : .queued(position: 1, index: 5)
+        } _: {
+            leases, _, client in
+            for wait in [Duration.zero, .milliseconds(300)] {
+                let error = await #expect(throws: LatchError.self) {
+                    try await client.withLatch("a", ttl: long, wait: wait) { _ in }
+                }
+                #expect(error?.code == .waitedTooLong)
+            }
+            let acquires = leases.seen.acquires
+            #expect(acquires.map(\.hasWaitMs) == [true, true])
+            #expect(acquires[0].waitMs == 0 && acquires[1].waitMs <= 300)
+            #expect(leases.seen.released == [2])
+        }
+    }
+
+    @Test("an Acquire without an answer is repeated under its request id")
+    func silence() async throws {
+        let leases = ScriptedLeases { $0 == 1 ? .silent : .holding(token: 10) }
+        try await ScriptedNode.with(leases: leases) { _ in
+            .holding(token: 5)
+        } _: { node, _ in
+            var settings = LatchSettings()
+            settings.attemptTimeout = .milliseconds(500)
+            let client = try LatchCluster(endpoints: [node.endpoint], settings: settings)
+            #expect(try await client.withLatch("a", ttl: long) { $0.fencingToken } == 10)
+            #expect(leases.seen.acquires.count > 1)
+            #expect(leases.seen.acquires.allSatisfy { $0.requestID == 1 })
+            await client.shutdown()
+        }
+    }
+
+    @Test(
+        "a cluster that grants no lease is used with sessions, and is not asked at every call",
+        arguments: [
+            (GRPCStatusCode.unimplemented, nil), (.failedPrecondition, "upgrade-needed"),
+            (.permissionDenied, "denied"),
+        ] as [(GRPCStatusCode, String?)])
+    func fallback(code: GRPCStatusCode, reason: String?) async throws {
+        try await ScriptedLeases.with { leases, node, client in
+            leases.change { $0.grantRefusal = (code, reason) }
+            for _ in 0..<3 { #expect(try await client.withLatch("a") { $0.fencingToken } == 5) }
+            #expect(leases.seen.grantCalls == 1 && node.seen.closes == 3)
+            leases.change { $0.grantRefusal = nil }
+            try await eventually("the finished upgrade is noticed") {
+                try await Task.sleep(for: .milliseconds(200))
+                return try await client.withLatch("a") { $0.fencingToken } == 10
+            }
+        }
+    }
+}
+
+@Suite("The losses of a lease", .timeLimit(.minutes(2)))
+struct LeaseLossTests {
+    @Test("a loss in a renewal concerns its own grant only, and that deadline does not move")
+    func inRenewal() async throws {
+        try await ScriptedLeases.with {
+            $0 <= 2
+                ? .holding(token: UInt64($0) * 10) : .refused(.permissionDenied, reason: "denied")
+        } _: { leases, _, client in
+            let lost = try await client.hold("a", ttl: .seconds(3))
+            let kept = try await client.hold("b", ttl: .seconds(3))
+            let (grant, deadline) = (try #require(lost.grant), lost.deadline)
+            try await eventually("a watch is open") { !leases.seen.watches.isEmpty }
+            leases.lose(1, token: 10, .expired)
+            try await eventually("it is in jeopardy") { lost.state == .jeopardy(grant) }
+            try await eventually("the loss is known") {
+                leases.seen.renewals.last?.knownLosses == 1
+            }
+            #expect(lost.deadline == deadline && kept.deadline > deadline)
+            try await eventually("it is released") { leases.seen.released == [1] }
+            #expect(lost.state == .lost(.failed("the right to hold the latch was withdrawn")))
+            #expect(leases.seen.releases[0].at > deadline && kept.grant != nil)
+        }
+    }
+
+    @Test("a right that returns in time keeps the grant, unless it was withdrawn again meanwhile")
+    func mended() async throws {
+        try await ScriptedLeases.with {
+            $0 == 1 ? .holding(token: 10) : .silent
+        } _: {
+            leases, _, client in
+            let hold = try await client.hold("a", ttl: long)
+            let grant = try #require(hold.grant)
+            leases.lose(1, token: 10, .expired)
+            try await leases.tellWatches()
+            try await eventually("it asks again") { !leases.seen.openAcquires.isEmpty }
+            var tracker = hold.participation.tracker.current
+            #expect(hold.state == .jeopardy(grant))
+            leases.answerOpen(.holding(token: 10))
+            try await eventually("it holds for sure") { hold.state == .holding(grant) }
+
+            #expect(tracker.withdraw(index: 15, at: .now) == [])
+            #expect(tracker.mend(withdrawal: 11, lifetime: tracker.lifetime, at: .now) == [])
+            #expect(tracker.isWithdrawn)
+        }
+    }
+
+    @Test(
+        "a grant never begins if its loss has overtaken it",
+        arguments: [Latchd_V1_Cause.evicted, .expired, .handedOver, .unspecified])
+    func overtaken(cause: Latchd_V1_Cause) async throws {
+        try await ScriptedLeases.with { number in
+            switch number {
+            case 1: .holding(token: 5)
+            case 2: .silent
+            default: .holding(token: 30)
+            }
+        } _: { leases, _, client in
+            let witness = try await client.hold("witness", ttl: long)
+            let task = Task { try await client.withLatch("a", ttl: long) { $0.fencingToken } }
+            try await eventually("it has asked") { !leases.seen.openAcquires.isEmpty }
+            leases.lose(2, token: 20, cause)
+            // Without a cause, the node has forgotten this loss.
+            if cause == .unspecified { leases.change { $0.forgotten = 1 } }
+            leases.lose(1, token: 5, .deleted)
+            try await leases.tellWatches()
+            try await eventually("the losses are applied") { witness.state == .lost(.deleted) }
+            leases.answerOpen(.holding(token: 20))
+            #expect(try await task.value == 30)
+            #expect(
+                leases.seen.acquires.last?.requestID
+                    == ([.evicted, .expired].contains(cause) ? 3 : 2))
+        }
+    }
+
+    @Test("missing losses end the grants up to their index, unless the other stream has told them")
+    func reset() async throws {
+        try await ScriptedLeases.with { leases, _, client in
+            let old = try await client.hold("a", ttl: long)
+            let told = try await client.hold("b", ttl: long)
+            let new = try await client.hold("c", ttl: long)
+            let last = try await client.hold("d", ttl: long)
+            leases.lose(2, token: 20, .evicted)
+            try await leases.tellWatches()
+            try await eventually("it is told") { told.state == .lost(.evicted) }
+            leases.change { $0.forgotten = 1 }
+            leases.lose(4, token: 40, .evicted)
+            try await leases.tellWatches()
+            try await eventually("it is told") { last.state == .lost(.evicted) }
+            #expect(old.grant != nil && new.grant != nil)
+
+            leases.lose(9, token: 9, .evicted)
+            leases.change { ($0.forgotten, $0.index) = (3, 25) }
+            try await leases.tellWatches(after: 2)
+            try await eventually("the old grant ends") { old.grant == nil }
+            #expect(new.grant != nil && leases.seen.released == [])
+        }
+    }
+
+    @Test("after a hand-over the participant follows its place, and an old loss ends no new grant")
+    func handedOver() async throws {
+        try await ScriptedLeases.with {
+            $0 == 1 ? .holding(token: 10) : .queued(position: 2, index: 12)
+        } _: { leases, _, client in
+            let hold = try await client.hold("a", ttl: long)
+            let first = try #require(hold.grant)
+            leases.lose(1, token: 10, .handedOver)
+            try await leases.tellWatches()
+            try await eventually("it waits") { hold.state == .queued(position: 3) }
+            #expect(!first.isValid)
+            leases.answerOpen(.holding(token: 20))
+            try await eventually("it holds again") { hold.grant?.fencingToken == 20 }
+            #expect(leases.seen.acquires.map(\.requestID) == [1, 1])
+            var tracker = hold.participation.tracker.current
+            #expect(tracker.passOn(10, at: .now) == [] && tracker.held == 20)
+        }
+    }
+
+    @Test("without renewals the body is cancelled at the deadline, and the latch is released later")
+    func deadline() async throws {
+        try await ScriptedLeases.with { leases, _, client in
+            leases.change { $0.undecided = [1] }
+            let error = await #expect(throws: LatchError.self) {
+                try await client.withLatch("a", ttl: .seconds(2)) { grant in
+                    try? await Task.sleep(for: .seconds(60))
+                    #expect(!grant.isValid)
+                    // This body goes on, and the lease lives again.
+                    leases.change { $0.undecided = [] }
+                    try await Task {
+                        try await eventually("it is released") { leases.seen.released == [1] }
+                    }.value
+                    #expect(leases.seen.releases[0].at > grant.deadline)
+                    throw CancellationError()
+                }
+            }
+            #expect(error?.code == .grantLost)
+        }
+    }
+}
+
+@Suite("No latch stays held under a lease that others keep alive", .timeLimit(.minutes(2)))
+struct AbandonedAcquisitionTests {
+    @Test("a dropped hold is released after the last deadline of its grant")
+    func dropped() async throws {
+        try await ScriptedLeases.with { leases, _, client in
+            let kept = try await client.hold("kept", ttl: .seconds(3))
+            let grant = try #require(try await client.hold("dropped", ttl: .seconds(3)).grant)
+            try await eventually("it is released") { leases.seen.released == [2] }
+            #expect(leases.seen.releases[0].at > grant.deadline && !grant.isValid)
+            #expect(kept.grant != nil && leases.seen.grantCalls == 1)
+        }
+    }
+
+    @Test("work that outlasts the patience of a shutdown loses its latch after the deadline")
+    func stubbornWork() async throws {
+        try await ScriptedLeases.with { leases, _, client in
+            var configuration = Latch.Configuration()
+            (configuration.ttl, configuration.shutdownPatience) = (.seconds(3), .milliseconds(50))
+            let (mayEnd, endWork) = AsyncStream<Void>.makeStream()
+            defer { endWork.finish() }
+            let isWorking = Atomic(false)
+            let latch = try Latch("a", on: client, configuration: configuration) { _ in
+                isWorking.store(true, ordering: .relaxed)
+                await Task { for await _ in mayEnd {} }.value
+            }
+            let running = Task { try await latch.run() }
+            try await eventually("it works") { isWorking.load(ordering: .relaxed) }
+            let grant = try #require(latch.grant)
+            running.cancel()
+            try await eventually("it is released") { leases.seen.released == [1] }
+            #expect(leases.seen.releases[0].at > grant.deadline && !grant.isValid)
+            endWork.finish()
+            try await running.value
+        }
+    }
+
+    @Test("a Release that has failed is repeated in the background")
+    func failedLeave() async throws {
+        try await ScriptedLeases.with { leases, _, client in
+            let hold = try await client.hold("a", ttl: long)
+            leases.change { $0.isReleaseRefused = true }
+            await #expect(throws: LatchError.self) { try await hold.leave() }
+            let refused = leases.seen.refusedReleases
+            try await eventually("it goes on") { leases.seen.refusedReleases > refused + 1 }
+            leases.change { $0.isReleaseRefused = false }
+            try await eventually("it is released") { leases.seen.released == [1] }
+        }
+    }
+
+    @Test("an Acquire whose outcome is unknown is released, and one that was denied is not")
+    func unknownOutcome() async throws {
+        try await ScriptedLeases.with {
+            $0 == 1
+                ? .refused(.permissionDenied, reason: "denied")
+                : .refused(.unavailable, reason: "outcome-unknown")
+        } _: { leases, _, client in
+            for code in [LatchError.Code.denied, .outcomeUnknown] {
+                let error = await #expect(throws: LatchError.self) {
+                    _ = try await client.hold("a", ttl: long)
+                }
+                #expect(error?.code == code)
+            }
+            #expect(leases.seen.released == [2])
+        }
+    }
+
+    @Test("a caller that is cancelled before the answer releases its request")
+    func cancelled() async throws {
+        try await ScriptedLeases.with { _ in
+            .silent
+        } _: { leases, _, client in
+            let task = Task { try await client.withLatch("a", ttl: long) { _ in } }
+            try await eventually("it has asked") { !leases.seen.openAcquires.isEmpty }
+            task.cancel()
+            await #expect(throws: CancellationError.self) { try await task.value }
+            #expect(leases.seen.released == [1])
+        }
+    }
+}

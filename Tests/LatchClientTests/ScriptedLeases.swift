@@ -1,0 +1,207 @@
+import GRPCEdge
+import LatchAPI
+import NIOCore
+import SwiftProtobuf
+import Synchronization
+
+@testable import LatchClient
+
+/// The calls for leases of a ``ScriptedNode``. Leases count from 1, and live for ever.
+final class ScriptedLeases: Sendable {
+    /// The node's answer to an Acquire.
+    enum Answer: Sendable {
+        /// The token is also the index.
+        case holding(token: UInt64)
+        case queued(position: UInt32, index: UInt64)
+        case busy
+        case out
+        /// The stream stays open without a response.
+        case silent
+        case refused(GRPCStatusCode, reason: String?)
+    }
+
+    struct State {
+        var grantRefusal: (code: GRPCStatusCode, reason: String?)?
+        var grantCalls = 0
+        var ttls: [UInt64] = []
+        var acquires: [Latchd_V1_AcquireRequest] = []
+        var openAcquires: [Call] = []
+        var isReleaseRefused = false
+        var refusedReleases = 0
+        var releases: [(requestID: UInt64, at: ContinuousClock.Instant)] = []
+        var revoked: [UInt64] = []
+        var watches: [Call] = []
+        var renewals: [Latchd_V1_LeaseRenewal] = []
+        /// The leases whose renewals get the answer that the cluster cannot decide.
+        var undecided: Set<UInt64> = []
+        /// The losses of every lease, and how many of the oldest the node has forgotten.
+        var losses: [Latchd_V1_Loss] = []
+        var forgotten = 0
+        var index: UInt64 = 0
+
+        var released: [UInt64] { releases.map(\.requestID) }
+    }
+
+    private let state = Mutex(State())
+    private let script: @Sendable (Int) -> Answer
+
+    /// - Parameter script: Returns the answer to an Acquire. They count from 1.
+    init(_ script: @escaping @Sendable (Int) -> Answer) {
+        self.script = script
+    }
+
+    /// Runs `body` with a node that has leases, and a client of it.
+    static func with(
+        _ script: @escaping @Sendable (Int) -> Answer = { .holding(token: UInt64($0) * 10) },
+        _ body: (ScriptedLeases, ScriptedNode, LatchCluster) async throws -> Void
+    ) async throws {
+        let leases = ScriptedLeases(script)
+        try await ScriptedNode.with(leases: leases) { _ in
+            .holding(token: 5)
+        } _: { node, client in
+            try await body(leases, node, client)
+        }
+    }
+
+    var seen: State { state.withLock { $0 } }
+
+    func change(_ change: @Sendable (inout State) -> Void) {
+        state.withLock { change(&$0) }
+    }
+
+    /// Records a loss. The next renewal reports it.
+    func lose(_ requestID: UInt64, token: UInt64, _ cause: Latchd_V1_Cause) {
+        change { state in
+            state.index = max(state.index, token + 1)
+            state.losses.append(
+                .with {
+                    ($0.requestID, $0.fencingToken) = (requestID, token)
+                    ($0.cause, $0.index) = (cause, token + 1)
+                })
+        }
+    }
+
+    /// Reports the losses after `known` on every WatchLease stream, and waits for one to exist.
+    func tellWatches(after known: UInt64 = 0) async throws {
+        try await eventually("a watch is open") { !seen.watches.isEmpty }
+        let news = seen.news(of: 1, after: known)
+        for call in seen.watches { call.loop.execute { ScriptedNode.send(news, on: call) } }
+    }
+
+    /// Gives every open Acquire a further answer.
+    func answerOpen(_ answer: Answer) {
+        let calls = state.withLock { state in
+            defer { state.openAcquires = [] }
+            return state.openAcquires
+        }
+        for call in calls { call.loop.execute { self.give(answer, on: call) } }
+    }
+
+    func renew(_ renewal: Latchd_V1_LeaseRenewal) -> Latchd_V1_LeaseState {
+        state.withLock { state in
+            state.renewals.append(renewal)
+            var news = state.news(of: renewal.leaseID, after: renewal.knownLosses)
+            news.validForMs = state.ttls[Int(renewal.leaseID) - 1]
+            if state.undecided.contains(renewal.leaseID) { news.state = .jeopardy }
+            return news
+        }
+    }
+
+    // MARK: Methods
+
+    var methods: [Method] {
+        [
+            method("GrantLease", .unary, grant), method("Acquire", .serverStreaming, acquire),
+            method("Release", .unary, release),
+            method("RevokeLease", .unary) { (call, request: Latchd_V1_RevokeLeaseRequest) in
+                self.change { $0.revoked.append(request.leaseID) }
+                ScriptedNode.send(Latchd_V1_RevokeLeaseResponse(), on: call)
+                call.finish()
+            },
+            method("WatchLease", .serverStreaming) { (call, request: Latchd_V1_WatchLeaseRequest) in
+                let news = self.state.withLock { state in
+                    state.watches.append(call)
+                    return state.news(of: request.leaseID, after: request.knownLosses)
+                }
+                ScriptedNode.send(news, on: call)
+            },
+        ]
+    }
+
+    private func method<Request: SwiftProtobuf.Message>(
+        _ name: String, _ kind: Method.Kind, _ body: @escaping @Sendable (Call, Request) -> Void
+    ) -> Method {
+        Method("/latchd.v1.LatchService/" + name, kind: kind) { call, bytes in
+            guard let request = try? Request(serializedBytes: Array(bytes)) else {
+                return call.finish(GRPCStatus(.invalidArgument))
+            }
+            body(call, request)
+        }
+    }
+
+    private func grant(_ call: Call, _ request: Latchd_V1_GrantLeaseRequest) {
+        let (refusal, id) = state.withLock { state in
+            state.grantCalls += 1
+            if state.grantRefusal == nil { state.ttls.append(request.ttlMs) }
+            return (state.grantRefusal, UInt64(state.ttls.count))
+        }
+        if let refusal { return ScriptedNode.refuse(call, refusal.code, refusal.reason) }
+        let response = Latchd_V1_GrantLeaseResponse.with {
+            ($0.leaseID, $0.validForMs) = (id, request.ttlMs)
+        }
+        ScriptedNode.send(response, on: call)
+        call.finish()
+    }
+
+    private func acquire(_ call: Call, _ request: Latchd_V1_AcquireRequest) {
+        let number = state.withLock { state in
+            state.acquires.append(request)
+            return state.acquires.count
+        }
+        give(script(number), on: call)
+    }
+
+    private func give(_ answer: Answer, on call: Call) {
+        var response = Latchd_V1_AcquireResponse()
+        switch answer {
+        case .holding(let token):
+            (response.state, response.sessionID, response.term) = (.holding, 77, 1)
+            (response.fencingToken, response.index) = (token, token)
+        case .queued(let position, let index):
+            (response.state, response.sessionID, response.holder) = (.queued, 77, "other")
+            (response.position, response.index) = (position, index)
+        case .busy: (response.state, response.holder) = (.busy, "other")
+        case .out: response.state = .out
+        case .silent: return change { $0.openAcquires.append(call) }
+        case .refused(let code, let reason): return ScriptedNode.refuse(call, code, reason)
+        }
+        if response.state == .queued { change { $0.openAcquires.append(call) } }
+        ScriptedNode.send(response, on: call)
+        if response.state != .queued { call.finish() }
+    }
+
+    private func release(_ call: Call, _ request: Latchd_V1_ReleaseRequest) {
+        let isRefused = state.withLock { state in
+            if state.isReleaseRefused {
+                state.refusedReleases += 1
+            } else {
+                state.releases.append((request.requestID, .now))
+            }
+            return state.isReleaseRefused
+        }
+        if isRefused { return ScriptedNode.refuse(call, .unavailable, "no-leader") }
+        ScriptedNode.send(Latchd_V1_ReleaseResponse(), on: call)
+        call.finish()
+    }
+}
+
+extension ScriptedLeases.State {
+    fileprivate func news(of leaseID: UInt64, after known: UInt64) -> Latchd_V1_LeaseState {
+        .with {
+            ($0.leaseID, $0.state, $0.index) = (leaseID, .alive, index)
+            $0.lossCount = UInt64(losses.count)
+            $0.losses = Array(losses.dropFirst(max(Int(known), forgotten)))
+            $0.reset = forgotten > known
+        }
+    }
+}
