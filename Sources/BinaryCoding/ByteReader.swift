@@ -5,6 +5,8 @@
 package struct ByteReader {
     private var buffer: UnsafeRawBufferPointer
     private var offset = 0
+    /// See ``ByteWriter/isCompact``.
+    package var isCompact = false
 
     /// Creates a reader. The memory must outlive it.
     package init(_ buffer: UnsafeRawBufferPointer) {
@@ -66,12 +68,31 @@ package struct ByteReader {
     /// Reads 4 bytes, the most significant first.
     package mutating func read(
         _: UInt32.Type, _ field: StaticString
-    ) throws(DecodingFailure) -> UInt32 { try load(field) }
+    ) throws(DecodingFailure) -> UInt32 {
+        isCompact ? UInt32(try loadCompact(field, limit: UInt64(UInt32.max))) : try load(field)
+    }
 
     /// Reads 8 bytes, the most significant first.
     package mutating func read(
         _: UInt64.Type, _ field: StaticString
-    ) throws(DecodingFailure) -> UInt64 { try load(field) }
+    ) throws(DecodingFailure) -> UInt64 {
+        isCompact ? try loadCompact(field, limit: .max) : try load(field)
+    }
+
+    /// Accepts only the shortest form, so that every number has exactly one encoding.
+    private mutating func loadCompact(
+        _ field: StaticString, limit: UInt64
+    ) throws(DecodingFailure) -> UInt64 {
+        var value: UInt64 = 0
+        for shift in stride(from: 0 as UInt64, to: 64, by: 7) {
+            let byte: UInt8 = try load(field)
+            value |= UInt64(byte & 0x7F) << shift
+            guard byte < 0x80 else { continue }
+            if value <= limit, value >> shift == byte, byte > 0 || shift == 0 { return value }
+            break
+        }
+        throw .invalid(field: "\(field)", reason: "the number is too large, or padded")
+    }
 
     private mutating func load<Value: FixedWidthInteger>(
         _ field: StaticString
@@ -144,7 +165,9 @@ package struct ByteReader {
         guard count <= limit else {
             throw .tooLong(field: "\(field)", length: UInt64(count), limit: limit)
         }
-        let (needed, overflow) = count.multipliedReportingOverflow(by: minimumBytesEach)
+        // A compact number takes at least an eighth of its full size.
+        let each = isCompact ? (minimumBytesEach + 7) / 8 : minimumBytesEach
+        let (needed, overflow) = count.multipliedReportingOverflow(by: each)
         guard !overflow, needed <= remaining else {
             throw .truncated(field: "\(field)", needed: needed, available: remaining)
         }

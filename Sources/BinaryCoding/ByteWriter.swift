@@ -4,6 +4,9 @@
 package struct ByteWriter: Sendable {
     /// Everything written so far.
     package private(set) var bytes: [UInt8]
+    /// Whether integers of 4 and 8 bytes, and so all counts, take only the bytes that they need:
+    /// seven bits a byte, the lowest first, with the high bit set in all but the last (LEB128).
+    package var isCompact = false
 
     package init(reservingCapacity capacity: Int = 0) {
         bytes = []
@@ -20,10 +23,23 @@ package struct ByteWriter: Sendable {
     package mutating func write(_ value: UInt16) { append(value) }
 
     /// Writes 4 bytes, the most significant first.
-    package mutating func write(_ value: UInt32) { append(value) }
+    package mutating func write(_ value: UInt32) {
+        if isCompact { appendCompact(UInt64(value)) } else { append(value) }
+    }
 
     /// Writes 8 bytes, the most significant first.
-    package mutating func write(_ value: UInt64) { append(value) }
+    package mutating func write(_ value: UInt64) {
+        if isCompact { appendCompact(value) } else { append(value) }
+    }
+
+    private mutating func appendCompact(_ value: UInt64) {
+        var rest = value
+        while rest >= 0x80 {
+            bytes.append(UInt8(truncatingIfNeeded: rest) | 0x80)
+            rest >>= 7
+        }
+        bytes.append(UInt8(truncatingIfNeeded: rest))
+    }
 
     private mutating func append(_ value: some FixedWidthInteger) {
         withUnsafeBytes(of: value.bigEndian) { bytes.append(contentsOf: $0) }

@@ -16,6 +16,11 @@ private enum CommandCode: UInt8 {
     case restore = 11
     case changeRules = 12
     case by = 13
+    case brief = 14
+    case grantLease = 15
+    case acquire = 16
+    case release = 17
+    case withdraw = 18
 }
 
 /// Receives the fields of a command in their order: for its bytes, or for a digest.
@@ -73,13 +78,7 @@ extension Command {
             sink.write(evenIfHeld)
         case .sequenced(let name, let session, let requestID, let command):
             sink.write(CommandCode.sequenced.rawValue)
-            sink.write(name)
-            sink.write(session)
-            sink.write(requestID)
-            let parts = command.parts
-            sink.write(parts.code)
-            sink.write(parts.number)
-            sink.write(parts.text)
+            sink.write(name, session, requestID, command)
         case .closeGap(let session, let requestID):
             sink.write(CommandCode.closeGap.rawValue)
             sink.write(session)
@@ -114,6 +113,27 @@ extension Command {
             sink.write(CommandCode.by.rawValue)
             sink.write(caller)
             command.write(to: &sink)
+        case .brief(let name, let session, let requestID, let command):
+            sink.write(CommandCode.brief.rawValue)
+            sink.write(name, session, requestID, command)
+        case .grantLease(let timeout):
+            sink.write(CommandCode.grantLease.rawValue)
+            sink.write(timeout)
+        case .acquire(let request):
+            sink.write(CommandCode.acquire.rawValue)
+            sink.write(request.latch)
+            sink.write(request.key)
+            sink.write(request.participant)
+            sink.write(request.value)
+            sink.write(request.waitMilliseconds)
+        case .release(let key):
+            sink.write(CommandCode.release.rawValue)
+            sink.write(key)
+        case .withdraw(let lease, let requestIDs):
+            sink.write(CommandCode.withdraw.rawValue)
+            sink.write(lease)
+            sink.write(UInt32(requestIDs.count))
+            for requestID in requestIDs { sink.write(requestID) }
         }
     }
 
@@ -142,14 +162,15 @@ extension Command {
             self = .delete(
                 try reader.readArray("names", minimumBytesEach: 8, PrimitiveName.init(from:)),
                 evenIfHeld: try reader.readBool("even if held"))
-        case .sequenced:
-            self = .sequenced(
+        case .sequenced, .brief:
+            let command = Command.sequenced(
                 try PrimitiveName(from: &reader), try reader.read(UInt64.self, "session"),
                 requestID: try reader.read(UInt64.self, "request id"),
                 try SessionCommand(
                     code: try reader.read(UInt8.self, "session command"),
                     number: try reader.read(UInt64.self, "number"),
                     text: try reader.readName("text")))
+            self = code == .brief ? command.briefly : command
         case .closeGap:
             self = .closeGap(
                 try reader.read(UInt64.self, "session"),
@@ -177,6 +198,24 @@ extension Command {
             let caller = try reader.readName("caller")
             let command = try Command(from: &reader, isInside: true)
             self = .by(caller, command)
+        case .grantLease:
+            self = .grantLease(timeoutMilliseconds: try reader.read(UInt64.self, "timeout"))
+        case .acquire:
+            self = .acquire(
+                Acquisition(
+                    try PrimitiveName(from: &reader), lease: try reader.read(UInt64.self, "lease"),
+                    requestID: try reader.read(UInt64.self, "request id"),
+                    participant: try reader.readName("participant"),
+                    value: try reader.readName("value"),
+                    waitMilliseconds: try reader.read(UInt64.self, "wait")))
+        case .release:
+            self = .release(try ParticipantKey(from: &reader))
+        case .withdraw:
+            self = .withdraw(
+                try reader.read(UInt64.self, "lease"),
+                requestIDs: try reader.readArray("request ids", minimumBytesEach: 8) {
+                    reader throws(DecodingFailure) in try reader.read(UInt64.self, "request id")
+                })
         }
     }
 }
@@ -215,6 +254,23 @@ extension FieldSink {
         write(name.name)
     }
 
+    mutating func write(_ key: ParticipantKey) {
+        write(key.owner)
+        write(key.requestID)
+    }
+
+    fileprivate mutating func write(
+        _ name: PrimitiveName, _ session: SessionID, _ requestID: UInt64, _ command: SessionCommand
+    ) {
+        write(name)
+        write(session)
+        write(requestID)
+        let parts = command.parts
+        write(parts.code)
+        write(parts.number)
+        write(parts.text)
+    }
+
     fileprivate mutating func write(_ renewal: Renewal) {
         write(renewal.primitive)
         write(renewal.session)
@@ -237,6 +293,14 @@ extension ByteReader {
 extension PrimitiveName {
     init(from reader: inout ByteReader) throws(DecodingFailure) {
         self.init(namespace: try reader.readName("namespace"), name: try reader.readName("name"))
+    }
+}
+
+extension ParticipantKey {
+    init(from reader: inout ByteReader) throws(DecodingFailure) {
+        self.init(
+            lease: try reader.read(UInt64.self, "lease"),
+            requestID: try reader.read(UInt64.self, "request id"))
     }
 }
 

@@ -19,7 +19,8 @@ package enum Command: Hashable, Sendable {
     /// void. Does nothing if `requestID` was decided in the meantime.
     case closeGap(SessionID, requestID: UInt64)
     /// Ends sessions whose deadline had passed when the leader looked. The machine checks each one
-    /// again. Then it forgets latches that were unused for a long time.
+    /// again. Then it ends acquisitions whose time is over, and forgets latches that were unused
+    /// for a long time.
     case expire([Expiry])
     /// Like ``SessionCommand/handOver(token:to:)``, for an operator.
     case handOverByOperator(PrimitiveName, fencingToken: UInt64, to: String)
@@ -35,6 +36,43 @@ package enum Command: Hashable, Sendable {
     /// A command with the name of its caller. Only commands that need it have it: those that open a
     /// session, those of operators, and those for a session that the accepting node did not know.
     indirect case by(String, Command)
+
+    /// Like `sequenced`, but the answer has only its index, so the session keeps no copy of the
+    /// queue. A lease may publish and hand over in the place of a session, with request id 0.
+    case brief(PrimitiveName, SessionID, requestID: UInt64, SessionCommand)
+    /// Opens a session without a latch, which acquires any number of latches. It is renewed and
+    /// closed under the name ``PrimitiveName/lease``.
+    case grantLease(timeoutMilliseconds: UInt64)
+    /// Takes a latch or a place in its queue. A repetition or a late copy changes nothing.
+    case acquire(Acquisition)
+    /// Ends an acquisition, also one that has not come yet.
+    case release(ParticipantKey)
+    /// Ends acquisitions whose owner has lost the right to their latches.
+    case withdraw(LeaseID, requestIDs: [UInt64])
+
+    /// The level that brought the command. A cluster below it must not get the command, because its
+    /// older nodes could not apply it.
+    package var level: UInt8 {
+        switch self {
+        case .leaderElected, .openSession, .renew, .closeSession, .delete, .closeGap, .expire,
+            .handOverByOperator, .evict, .restore, .changeRules:
+            1
+        case .sequenced(_, _, _, let command): command.level
+        case .brief(_, _, _, let command): max(2, command.level)
+        case .grantLease, .acquire, .release, .withdraw: 2
+        case .by(_, let command): command.level
+        }
+    }
+
+    /// The same command with a brief answer, if it has such a form.
+    package var briefly: Command {
+        guard case .sequenced(let name, let session, let requestID, let command) = self else {
+            return self
+        }
+        return .brief(name, session, requestID: requestID, command)
+    }
+
+    package static func revokeLease(_ lease: LeaseID) -> Command { .closeSession(.lease, lease) }
 
     /// A command that only uses up a request id. Its request was refused before it became a
     /// command, and the next id must not wait for it (AQ11). The machine refuses it as a
@@ -96,6 +134,13 @@ package enum SessionCommand: Hashable, Sendable {
     /// the highest one that the client has seen.
     case openStream(index: UInt64)
 
+    /// See ``Command/level``.
+    var level: UInt8 {
+        switch self {
+        case .join, .leave, .handOver, .publish, .openStream: 1
+        }
+    }
+
     /// Whether a retry under the same request id is the same command. The index of an Events call
     /// does not count, because it may grow between two tries.
     func isSameCommand(as other: SessionCommand) -> Bool {
@@ -122,6 +167,10 @@ package struct Renewal: Hashable, Sendable {
         self.session = session
         self.acknowledgedRequestID = acknowledgedRequestID
         self.streams = streams
+    }
+
+    package init(lease: LeaseID) {
+        self.init(primitive: .lease, session: lease, acknowledgedRequestID: 0, streams: [])
     }
 }
 

@@ -22,6 +22,11 @@ extension String {
         return withBytes { mine in other.withBytes { theirs in equal(mine, theirs) } }
     }
 
+    /// Negative if this text's bytes come before those of `other`, 0 if they are the same.
+    func compareBytes(with other: String) -> Int {
+        withBytes { mine in other.withBytes { theirs in compare(mine, theirs) } }
+    }
+
     /// Feeds the bytes and their count into `hasher`.
     func hashBytes(into hasher: inout Hasher) {
         withBytes { hasher.combine(bytes: $0) }
@@ -61,4 +66,17 @@ func equal(_ left: UnsafeRawBufferPointer, _ right: UnsafeRawBufferPointer) -> B
     case 4...: return areEqual(at: 0, UInt32.self) && areEqual(at: count - 4, UInt32.self)
     default: return (0..<count).allSatisfy { left[$0] == right[$0] }
     }
+}
+
+/// Compares two regions in the order of a dictionary. Skips equal bytes eight at a time.
+@inline(__always)
+private func compare(_ left: UnsafeRawBufferPointer, _ right: UnsafeRawBufferPointer) -> Int {
+    let count = min(left.count, right.count)
+    var offset = 0
+    while offset + 8 <= count,
+        left.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
+            == right.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
+    { offset += 8 }
+    while offset < count, left[offset] == right[offset] { offset += 1 }
+    return offset < count ? Int(left[offset]) - Int(right[offset]) : left.count - right.count
 }

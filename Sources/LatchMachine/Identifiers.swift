@@ -23,10 +23,8 @@ package struct PrimitiveName: Hashable, Comparable, Sendable, CustomStringConver
 
     /// Compares the UTF-8 bytes, namespace first. The order is the same in every locale.
     package static func < (left: Self, right: Self) -> Bool {
-        if left.namespace.utf8.elementsEqual(right.namespace.utf8) {
-            return left.name.utf8.lexicographicallyPrecedes(right.name.utf8)
-        }
-        return left.namespace.utf8.lexicographicallyPrecedes(right.namespace.utf8)
+        let order = left.namespace.compareBytes(with: right.namespace)
+        return (order == 0 ? left.name.compareBytes(with: right.name) : order) < 0
     }
 
     package var description: String { "\(namespace)/\(name)" }
@@ -79,12 +77,20 @@ package struct LatchState: Hashable, Sendable {
 }
 
 /// The limits of the replicated state. They change the result of `apply`, so they must be equal on
-/// every node.
+/// every node. A change of one needs new commands, and so a new level.
 package struct Limits: Hashable, Sendable {
+    /// Sessions and leases together.
     package var sessions = 1_000_000
     /// Latches that exist, used or unused. If there is no room, a new latch replaces an unused one.
     package var primitives = 1_000_000
+    /// The length of a queue that a command with a full answer no longer joins.
     package var participantsPerLatch = 1_024
+    /// The same for acquisitions and brief commands.
+    package var contendersPerLatch = 16_384
+    /// The acquisitions of all leases, holding or waiting.
+    package var acquisitions = 2_000_000
+    /// One entry ends them all, so this bounds the time of that entry.
+    package var acquisitionsPerLease = 200_000
     package var streamsPerSession = 64
     /// Commands that one session holds while earlier request ids are missing (AQ3).
     package var earlyCommandsPerSession = 64
@@ -96,7 +102,7 @@ package struct Limits: Hashable, Sendable {
     package var ringNamesPerLatch = 16_384
     /// The terms in the ledgers of all latches, roughly. This keeps memory and snapshots bounded.
     package var termsInAllLedgers = 1_000_000
-    /// Sessions that one expiry entry ends, at most, and latches that it forgets, at most.
+    /// The most that one expiry entry ends of each: sessions, overdue acquisitions, unused latches.
     package var sessionsPerExpiry = 256
     /// The log time without a session after which a latch is forgotten. Eight days let the operator
     /// of a weekly job still see its last run.
@@ -104,6 +110,11 @@ package struct Limits: Hashable, Sendable {
 
     package static let standard = Limits()
     package init() {}
+
+    /// The largest number of participants that the commands up to this level can put into a latch.
+    func longestQueue(at level: UInt8) -> Int {
+        level == 1 ? participantsPerLatch : max(participantsPerLatch, contendersPerLatch)
+    }
 
     /// The number of terms that a ledger keeps when a term begins among `latches` latches. At least
     /// two: the chain of a term continues from the term before.

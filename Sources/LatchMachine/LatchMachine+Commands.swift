@@ -6,17 +6,23 @@ extension LatchMachine {
     /// answer if its request id is 0 (AQ4).
     mutating func sequence(
         _ command: SessionCommand, _ requestID: UInt64, of id: SessionID, _ name: PrimitiveName,
-        _ step: inout Step
+        isBrief: Bool, _ step: inout Step
     ) -> Answer {
-        guard let session = state.session(id, of: name) else { return .refused(.unknownSession) }
-        if requestID == 0 { return change(name, command, of: id, &step).answer }
+        if isBrief, requestID == 0, command.isOfHolder, state.leases[id] != nil {
+            return change(name, command, of: id, isBrief: true, &step).answer
+        }
+        guard let session = state.session(id, of: name), !session.isLease else {
+            return .refused(.unknownSession)
+        }
+        if requestID == 0 { return change(name, command, of: id, isBrief: isBrief, &step).answer }
+        let numbered = EarlyCommand(requestID: requestID, command: command, isBrief: isBrief)
         switch session.sequence(requestID, command, limits: limits) {
         case .answered(let answer):
             return answer
         case .refuse(let rejection):
             return .refused(rejection)
         case .hold(let isNew):
-            if isNew { state.sessions[id]?.hold(requestID, command) }
+            if isNew { state.sessions[id]?.hold(numbered) }
             return .early
         case .reopen:
             let stream = StreamKey(session: id, stream: requestID)
@@ -27,7 +33,7 @@ extension LatchMachine {
             if case .openStream = command {
                 step.unansweredStream = StreamKey(session: id, stream: requestID)
             }
-            let answer = perform(command, requestID, of: id, name, &step)
+            let answer = perform(numbered, of: id, name, &step)
             applyEarly(of: id, name, &step)
             if case .streamOpened(let stream, _) = answer { return replay(stream, of: name) }
             return answer
@@ -49,7 +55,7 @@ extension LatchMachine {
         of id: SessionID, _ name: PrimitiveName, _ step: inout Step
     ) {
         while let early = state.sessions[id]?.takeNextEarly() {
-            let answer = perform(early.command, early.requestID, of: id, name, &step)
+            let answer = perform(early, of: id, name, &step)
             step.outcomes.append(.earlyAnswer(id, requestID: early.requestID, answer))
         }
     }
@@ -57,9 +63,9 @@ extension LatchMachine {
     /// Applies the session's next command and keeps its answer, even a refusal. Otherwise a late
     /// copy of a refused command could join the latch without the client's knowledge.
     private mutating func perform(
-        _ command: SessionCommand, _ requestID: UInt64, of id: SessionID, _ name: PrimitiveName,
-        _ step: inout Step
+        _ numbered: EarlyCommand, of id: SessionID, _ name: PrimitiveName, _ step: inout Step
     ) -> Answer {
+        let (command, requestID) = (numbered.command, numbered.requestID)
         let result: CommandResult
         if case .openStream(let seen) = command {
             state.sessions[id]?.lastRequestID = requestID
@@ -69,7 +75,7 @@ extension LatchMachine {
             }
             result = .refused(rejection)
         } else {
-            result = change(name, command, of: id, &step)
+            result = change(name, command, of: id, isBrief: numbered.isBrief, &step)
         }
         let answer = StoredAnswer(requestID: requestID, command: command, result: result)
         state.sessions[id]?.store(answer, limits: limits)
@@ -81,7 +87,18 @@ extension CommandResult {
     var answer: Answer {
         switch self {
         case .latched(let state, let index): .latched(state, index: index)
+        case .applied(let index): .applied(index: index)
         case .refused(let rejection): .refused(rejection)
+        }
+    }
+}
+
+extension SessionCommand {
+    /// Whether the command names a grant by its token.
+    fileprivate var isOfHolder: Bool {
+        switch self {
+        case .handOver, .publish: true
+        case .join, .leave, .openStream: false
         }
     }
 }

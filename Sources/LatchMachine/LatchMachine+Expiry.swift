@@ -11,7 +11,7 @@ extension LatchMachine {
     }
 
     /// The sessions whose deadline and grace have passed, ascending, at most
-    /// `limits.sessionsPerExpiry`.
+    /// `limits.sessionsPerExpiry`. A lease counts with its acquisitions.
     ///
     /// They stay in the queue until an entry ends them, because the leader's proposal may be lost.
     /// One call looks at a limited number of sessions. If more remain, ``nextExpiryMilliseconds``
@@ -19,8 +19,9 @@ extension LatchMachine {
     package mutating func expiredSessions(at logTimeMilliseconds: UInt64) -> [Expiry] {
         var expired: [Expiry] = []
         var due: [Expiry] = []
+        var weight = 0
         for _ in 0..<limits.sessionsPerExpiry * 8 {
-            guard expired.count < limits.sessionsPerExpiry, let first = deadlines.first,
+            guard weight < limits.sessionsPerExpiry, let first = deadlines.first,
                 first.deadlineMilliseconds < logTimeMilliseconds
             else { break }
             deadlines.remove(first)
@@ -28,6 +29,7 @@ extension LatchMachine {
             let deadline = state.time.effectiveDeadline(of: session)
             if deadline < logTimeMilliseconds {
                 due.append(first)
+                weight += max(1, state.leases[first.session]?.latches.count ?? 0)
                 expired.append(
                     Expiry(
                         session: first.session,

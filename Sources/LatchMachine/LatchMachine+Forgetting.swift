@@ -7,20 +7,34 @@ import HashTreeCollections
 /// index of its entry (I14). Its terms could, and Atomix clients use terms as tokens. So the
 /// machine keeps the highest forgotten term, one number for all latches.
 extension LatchMachine {
-    /// Notes that a session was opened on the latch.
-    mutating func markUsed(_ name: PrimitiveName) {
-        guard let since = state.primitives[name]?.unusedSinceMilliseconds else { return }
-        state.unused.remove(UnusedLatch(sinceMilliseconds: since, name: name))
-        state.primitives[name]?.beginUse()
+    /// Notes that a session or an acquisition comes, and creates the latch if it is new. Returns the
+    /// reason if it cannot.
+    mutating func use(_ name: PrimitiveName, _ step: inout Step) -> Rejection? {
+        if let unusedSince = state.change(name, { $0.beginUse() }) {
+            if let unusedSince {
+                state.unused.remove(UnusedLatch(sinceMilliseconds: unusedSince, name: name))
+            }
+            return nil
+        }
+        guard primitiveCount < limits.primitives || forgetLongestUnused(&step) else {
+            return .limit(
+                "latches: \(limits.primitives) have an open session, which is the limit; "
+                    + "close the sessions of latches that nobody needs")
+        }
+        state.primitives.insert(Boxed(Primitive(term: state.highestForgottenTerm)), for: name)
+        step.latchChanged(name)
+        return nil
     }
 
-    /// Notes that a session of the latch has ended.
+    /// Notes that a participant of the latch has gone.
     mutating func markUnused(_ name: PrimitiveName) {
-        guard let primitive = state.primitives[name], primitive.sessions.isEmpty else { return }
-        precondition(primitive.participantSessions.isEmpty, "I13: a participant's session is live")
         let now = state.time.nowMilliseconds
-        state.primitives[name]?.endUse(at: now)
-        state.unused.insert(UnusedLatch(sinceMilliseconds: now, name: name))
+        if state.change(name, { $0.endUseIfEmpty(at: now) }) == true { listUnused(name) }
+    }
+
+    /// Lists a latch whose use has ended with this entry.
+    mutating func listUnused(_ name: PrimitiveName) {
+        state.unused.insert(UnusedLatch(sinceMilliseconds: state.time.nowMilliseconds, name: name))
     }
 
     /// Forgets latches that were unused for long enough, up to the limit for one entry.
@@ -39,15 +53,14 @@ extension LatchMachine {
         guard let name = state.unused.first?.name, let latch = remove(name, &step) else {
             return false
         }
-        state.highestForgottenTerm = max(state.highestForgottenTerm, latch.latch.term)
+        state.highestForgottenTerm = max(state.highestForgottenTerm, latch.term)
         state.digest.write(name)
         return true
     }
 
     /// Removes a latch from the state, but not its sessions.
     mutating func remove(_ name: PrimitiveName, _ step: inout Step) -> Primitive? {
-        guard let primitive = state.primitives.removeValue(forKey: name) else { return nil }
-        state.names.remove(name)
+        guard let primitive = state.primitives.remove(name)?.value else { return nil }
         if let since = primitive.unusedSinceMilliseconds {
             state.unused.remove(UnusedLatch(sinceMilliseconds: since, name: name))
         }
@@ -62,21 +75,24 @@ extension LatchMachine {
         }
     }
 
-    /// Whether an expiry entry would forget a latch at this log time.
-    package func hasLatchToForget(at logTimeMilliseconds: UInt64) -> Bool {
-        nextForgettingMilliseconds.map { $0 < logTimeMilliseconds } ?? false
+    /// Whether an expiry entry without sessions would have work at this log time: a latch to
+    /// forget, or an acquisition whose time is over.
+    package func hasOverdueWork(at logTimeMilliseconds: UInt64) -> Bool {
+        min(nextForgettingMilliseconds ?? .max, state.limited.first?.milliseconds ?? .max)
+            < logTimeMilliseconds
     }
 
     /// The log time after which an expiry entry may have work. It can be too early, never too late.
     /// Nil if there is neither a session nor an unused latch. Always less than `UInt64.max`.
     package var nextExpiryMilliseconds: UInt64? {
         let next = min(
-            deadlines.first?.deadlineMilliseconds ?? .max, nextForgettingMilliseconds ?? .max)
+            deadlines.first?.deadlineMilliseconds ?? .max, nextForgettingMilliseconds ?? .max,
+            state.limited.first?.milliseconds ?? .max)
         return deadlines.isEmpty && state.unused.isEmpty ? nil : min(next, .max - 1)
     }
 }
 
-/// A latch without a session. The longest unused one comes first.
+/// A latch without a session or participant. The longest unused one comes first.
 struct UnusedLatch: Comparable, Sendable {
     let sinceMilliseconds: UInt64
     let name: PrimitiveName

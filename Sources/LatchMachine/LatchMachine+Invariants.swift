@@ -8,27 +8,26 @@ extension LatchMachine {
     package func brokenInvariants() -> [String] {
         var broken: [String] = []
         var sessions = 0
-        for name in state.names {
-            guard let primitive = state.primitives[name] else {
-                broken.append("\(name) is indexed but not there")
-                continue
-            }
+        for (name, box) in state.primitives {
+            let primitive = box.value
             sessions += primitive.sessions.count
             checkLatch(primitive, name, &broken)
             for id in primitive.sessions { checkSession(id, primitive, name, &broken) }
         }
-        if state.names.count != primitiveCount { broken.append("a primitive is not indexed") }
-        if sessions != sessionCount { broken.append("a session belongs to no primitive") }
-        if deadlines.count != sessionCount { broken.append("a session has no deadline") }
-        let unused = state.names.compactMap { name in
-            state.primitives[name].flatMap { primitive in
-                primitive.unusedSinceMilliseconds.map {
-                    UnusedLatch(sinceMilliseconds: $0, name: name)
-                }
-            }
+        if sessions + leaseCount != state.sessions.count {
+            broken.append("a session belongs to no primitive")
+        }
+        if deadlines.count != state.sessions.count { broken.append("a session has no deadline") }
+        do throws(DecodingFailure) {
+            try state.checkLeases(limits)
+        } catch {
+            broken.append("\(error) (I13)")
+        }
+        let unused = state.primitives.compactMap { name, box in
+            box.value.unusedSinceMilliseconds.map { UnusedLatch(sinceMilliseconds: $0, name: name) }
         }
         if unused.sorted() != Array(state.unused) { broken.append("the unused latches are others") }
-        if sessionCount > limits.sessions || primitiveCount > limits.primitives {
+        if state.sessions.count > limits.sessions || primitiveCount > limits.primitives {
             broken.append("a bound is exceeded (I19)")
         }
         return broken
@@ -41,23 +40,23 @@ extension LatchMachine {
         if latch.holder != latch.participants.first {
             broken.append("\(name): the holder is not the oldest participant")
         }
-        if latch.participants.count != primitive.participantSessions.count {
-            broken.append("\(name): participants and their sessions differ in number")
+        let isEmpty = primitive.sessions.isEmpty && latch.holder == nil
+        if isEmpty != (primitive.unusedSinceMilliseconds != nil) {
+            broken.append("\(name): it is unused and has sessions or participants, or neither")
         }
-        if primitive.sessions.isEmpty != (primitive.unusedSinceMilliseconds != nil) {
-            broken.append("\(name): it is unused and has sessions, or neither")
-        }
-        for session in primitive.participantSessions where !isOpen(session: session, of: name) {
-            broken.append("\(name): a participant's session \(session) is not live (I13)")
+        for key in primitive.queue.map(\.key)
+        where !key.isOfLease && !isOpen(session: key.owner, of: name) {
+            broken.append("\(name): a participant's session \(key.owner) is not live (I13)")
         }
         do throws(DecodingFailure) {
             try primitive.ring.check(against: latch, upTo: state)
             try primitive.ledger.check(
-                against: latch, heldBy: primitive.participantSessions.first, upTo: state)
+                primitive.terms, against: latch, heldBy: primitive.queue.holder?.session,
+                upTo: state)
         } catch {
             broken.append("\(name): \(error) (I14, I17)")
         }
-        if primitive.participantSessions.count > limits.participantsPerLatch
+        if primitive.queue.count > limits.longestQueue(at: state.level)
             || primitive.ring.events.count > limits.eventsPerLatch
         {
             broken.append("\(name): a bound is exceeded (I19)")

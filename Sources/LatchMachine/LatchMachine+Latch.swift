@@ -2,39 +2,45 @@ import HashTreeCollections
 
 /// The effects of commands on a latch, from sessions and from operators.
 extension LatchMachine {
-    /// Applies a session's command to its latch, and informs the latch's streams.
+    /// Applies the command of a session or lease to its latch, and informs the latch's streams.
+    ///
+    /// - Parameter isBrief: Whether the result leaves out the state of the latch.
     mutating func change(
-        _ name: PrimitiveName, _ command: SessionCommand, of session: SessionID, _ step: inout Step
+        _ name: PrimitiveName, _ command: SessionCommand, of session: SessionID, isBrief: Bool,
+        _ step: inout Step
     ) -> CommandResult {
         let moment = moment(of: step)
+        let key = ParticipantKey(session: session)
         let end: TermEnd
         let effect: Primitive.Effect?
         switch command {
         case .join(let participant) where participant.text.isEmpty:
             effect = .refused(.invalid)
         case .join(let participant):
-            effect = state.primitives[name]?.join(
-                participant.text, of: session, at: moment, limits: limits)
+            let joining = Participant(key: key, session: session, name: participant.text)
+            // Each full answer keeps the whole queue, so it must stay short.
+            let limit = isBrief ? limits.contendersPerLatch : limits.participantsPerLatch
+            effect = state.change(name) { $0.join(joining, at: moment, limit: limit) }
         case .leave(let participant):
             end = TermEnd(cause: .resigned, idleSinceMilliseconds: state.time.nowMilliseconds)
-            effect =
-                remove(participant.text, of: session, from: name, end, at: moment)
-                ?? .unchanged
+            let ticket = state.primitives[name]?.value.queue.ticket(
+                of: key, named: participant.text)
+            effect = ticket.flatMap { remove($0, from: name, end, &step) } ?? .unchanged
         case .handOver(let token, let to):
             end = TermEnd(cause: .handedOver, idleSinceMilliseconds: state.time.nowMilliseconds)
             effect =
                 holds(name, session, token)
-                ? handOver(name, to: to.text, end, at: moment) : .refused(.tokenMoved)
+                ? handOver(name, to: to.text, end, &step) : .refused(.tokenMoved)
         case .publish(let token, let value):
             effect =
                 holds(name, session, token)
-                ? state.primitives[name]?.publish(value.text) : .refused(.tokenMoved)
+                ? state.change(name) { $0.publish(value.text) } : .refused(.tokenMoved)
         // The request id is the stream's name, and this command has none.
         case .openStream:
             effect = .refused(.limit("request id: a stream needs one, counted from 1"))
         }
         // A live session always has its latch. `brokenInvariants` checks this.
-        return result(of: effect ?? .refused(.unknownSession), name, &step)
+        return result(of: effect ?? .refused(.unknownSession), name, isBrief: isBrief, &step)
     }
 
     /// Takes a participant out for an operator.
@@ -42,71 +48,93 @@ extension LatchMachine {
         _ participant: String, of session: SessionID, from name: PrimitiveName, token: UInt64,
         _ step: inout Step
     ) -> CommandResult {
-        guard let primitive = state.primitives[name] else { return .refused(.noSuchPrimitive) }
+        guard let primitive = state.primitives[name]?.value else {
+            return .refused(.noSuchPrimitive)
+        }
         guard token == 0 || primitive.isCurrent(token: token) else { return .refused(.tokenMoved) }
+        func matches(_ other: Participant) -> Bool {
+            (session == 0 || session == other.session) && other.name.hasSameBytes(as: participant)
+        }
+        let holder = primitive.queue.holder.flatMap { matches($0) ? $0 : nil }
+        let ticket =
+            holder == nil ? primitive.queue.firstWaiter(where: matches) : Queue.holderTicket
         let end = throwingOut(primitive, .evicted, by: step.caller)
-        let effect = remove(
-            participant, of: session == 0 ? nil : session, from: name, end, at: moment(of: step))
-        return result(of: effect ?? .refused(.noSuchParticipant), name, &step)
+        let effect = ticket.flatMap { remove($0, from: name, end, &step) }
+        if let holder, case .changed = effect {
+            noteLoss(of: holder.key, token: primitive.fencingToken, .evicted, &step)
+        }
+        defer { markUnused(name) }
+        return result(of: effect ?? .refused(.noSuchParticipant), name, isBrief: false, &step)
     }
 
     /// Hands the latch over for an operator, without the holder's consent.
     mutating func handOver(
         _ name: PrimitiveName, token: UInt64, to participant: String, _ step: inout Step
     ) -> CommandResult {
-        guard let primitive = state.primitives[name] else { return .refused(.noSuchPrimitive) }
+        guard let primitive = state.primitives[name]?.value else {
+            return .refused(.noSuchPrimitive)
+        }
         guard primitive.isCurrent(token: token) else { return .refused(.tokenMoved) }
         let end = throwingOut(primitive, .handedOver, by: step.caller)
-        return result(of: handOver(name, to: participant, end, at: moment(of: step)), name, &step)
+        let effect = handOver(name, to: participant, end, &step)
+        if let holder = primitive.queue.holder, case .changed = effect {
+            noteLoss(of: holder.key, token: token, .handedOver, &step)
+        }
+        return result(of: effect, name, isBrief: false, &step)
     }
 
     /// The end of a term that the holder learns of only afterwards.
     private func throwingOut(
         _ primitive: Primitive, _ cause: Cause, by author: String
     ) -> TermEnd {
-        let session = primitive.participantSessions.first.flatMap { state.sessions[$0] }
+        let session = primitive.queue.holder.flatMap { state.sessions[$0.key.owner] }
         return TermEnd(
             cause: cause, idleSinceMilliseconds: state.time.nowMilliseconds,
             believedUntilMilliseconds: session.map { state.time.effectiveDeadline(of: $0) } ?? 0,
             by: author)
     }
 
-    /// Whether the session holds the latch under this token.
+    /// Whether the session or lease holds the latch under this token.
     private func holds(_ name: PrimitiveName, _ session: SessionID, _ token: UInt64) -> Bool {
-        guard let primitive = state.primitives[name] else { return false }
-        return primitive.isCurrent(token: token) && primitive.participantSessions.first == session
+        guard let primitive = state.primitives[name]?.value else { return false }
+        return primitive.isCurrent(token: token) && primitive.queue.holder?.key.owner == session
     }
 
-    /// Removes a participant. Returns nil if there is none of this name and session.
     private mutating func remove(
-        _ participant: String, of session: SessionID?, from name: PrimitiveName, _ end: TermEnd,
-        at moment: Moment
+        _ ticket: Queue.Ticket, from name: PrimitiveName, _ end: TermEnd, _ step: inout Step
     ) -> Primitive.Effect? {
-        guard
-            let position = state.primitives[name]?.position(of: participant, session: session)
-        else { return nil }
-        return state.primitives[name]?.remove(at: position, end, at: moment)
+        let moment = moment(of: step)
+        let removal = state.change(name) {
+            ($0.queue[ticket]?.key, $0.remove(ticket, end, at: moment))
+        }
+        if case (let key?, .changed)? = removal { noteDeparture(of: key, .out(end.cause), &step) }
+        return removal?.1
     }
 
     private mutating func handOver(
-        _ name: PrimitiveName, to participant: String, _ end: TermEnd, at moment: Moment
+        _ name: PrimitiveName, to participant: String, _ end: TermEnd, _ step: inout Step
     ) -> Primitive.Effect {
-        guard let position = state.primitives[name]?.position(of: participant, from: 1) else {
-            return .refused(.noSuchParticipant)
+        let moment = moment(of: step)
+        let passing = state.change(name) { latch -> (ParticipantKey?, Primitive.Effect) in
+            let ticket = latch.queue.firstWaiter { $0.name.hasSameBytes(as: participant) }
+            guard let ticket else { return (nil, .refused(.noSuchParticipant)) }
+            return (latch.queue.holder?.key, latch.handOver(to: ticket, end, at: moment))
         }
-        return state.primitives[name]?.handOver(to: position, end, at: moment)
-            ?? .refused(.noSuchParticipant)
+        if case (let key?, .changed)? = passing { noteDeparture(of: key, .handedOver, &step) }
+        return passing?.1 ?? .refused(.noSuchParticipant)
     }
 
     /// Shows the effect of a command to the latch's streams, and returns the command's result.
     private mutating func result(
-        of effect: Primitive.Effect, _ name: PrimitiveName, _ step: inout Step
+        of effect: Primitive.Effect, _ name: PrimitiveName, isBrief: Bool, _ step: inout Step
     ) -> CommandResult {
         switch effect {
-        case .changed: publishChange(of: name, &step)
+        case .changed:
+            state.change(name) { [limits] in $0.publishChange(of: name, &step, limits: limits) }
         case .unchanged: break
         case .refused(let rejection): return .refused(rejection)
         }
-        return .latched(state.primitives[name]?.latch ?? LatchState(), index: step.index)
+        guard !isBrief else { return .applied(index: step.index) }
+        return .latched(latchState(name) ?? LatchState(), index: step.index)
     }
 }

@@ -20,18 +20,18 @@ extension LatchMachine {
         return found.lastRequestID < requestID ? .notYet : .found(latch)
     }
 
-    /// The latch, without a session; nil if it does not exist.
+    /// The latch, without a session; nil if it does not exist. Takes time in proportion to its queue.
     package func latchState(_ primitive: PrimitiveName) -> LatchState? {
-        state.primitives[primitive]?.latch
+        state.primitives[primitive]?.value.latch
     }
 
     /// The latch with its ledger; nil if it does not exist. Takes constant time.
     package func view(_ name: PrimitiveName) -> LatchView? {
-        guard let primitive = state.primitives[name] else { return nil }
-        return LatchView(
-            name: name, state: primitive.latch, participantSessions: primitive.participantSessions,
-            ledger: primitive.ledger.records, index: lastApplied,
-            logTimeMilliseconds: logTimeMilliseconds, sessions: primitive.sessions)
+        state.primitives[name].map {
+            LatchView(
+                name: name, index: lastApplied, logTimeMilliseconds: logTimeMilliseconds,
+                primitive: $0)
+        }
     }
 
     /// How long a live session lasts after its last renewal, in log time.
@@ -58,21 +58,21 @@ extension LatchMachine {
         var found: [PrimitiveName] = []
         var start = PrimitiveName(namespace: namespace ?? "", name: "")
         if let after { start = max(start, after.successor) }
-        var names = state.names.from(start)
-        while found.count < limit, let name = names.next() {
+        var names = state.primitives.from(start)
+        while found.count < limit, let name = names.next()?.key {
             if let namespace, !name.namespace.hasSameBytes(as: namespace) { break }
             if let look = sight?.look(at: name), !look.isSeen {
                 guard let next = look.next else { break }
-                names = state.names.from(next)
+                names = state.primitives.from(next)
                 continue
             }
             if name.name.utf8.starts(with: prefix.utf8) {
                 found.append(name)
             } else if name.name.utf8.lexicographicallyPrecedes(prefix.utf8) {
-                names = state.names.from(
+                names = state.primitives.from(
                     PrimitiveName(namespace: name.namespace, name: prefix))
             } else {
-                names = state.names.from(
+                names = state.primitives.from(
                     PrimitiveName(namespace: name.namespace + "\0", name: ""))
             }
         }
@@ -83,9 +83,9 @@ extension LatchMachine {
     package func latches(
         namespace: String?, prefix: String, after: PrimitiveName?, limit: Int,
         in sight: Sight? = nil
-    ) -> [(PrimitiveName, LatchState)] {
+    ) -> [LatchView] {
         primitives(namespace: namespace, prefix: prefix, after: after, limit: limit, in: sight)
-            .compactMap { name in latchState(name).map { (name, $0) } }
+            .compactMap(view)
     }
 }
 

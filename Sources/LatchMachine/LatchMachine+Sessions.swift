@@ -6,25 +6,24 @@ extension LatchMachine {
     mutating func openSession(
         _ name: PrimitiveName, timeoutMilliseconds: UInt64, _ step: inout Step
     ) -> Answer {
-        guard sessionCount < limits.sessions else {
-            return .refused(
-                .limit(
-                    "sessions: \(limits.sessions) are open, which is the limit; close those that "
-                        + "nobody needs, or wait until those of dead programs expire"))
-        }
-        if state.primitives[name] == nil {
-            guard primitiveCount < limits.primitives || forgetLongestUnused(&step) else {
-                return .refused(
-                    .limit(
-                        "latches: \(limits.primitives) have an open session, which is the limit; "
-                            + "close the sessions of latches that nobody needs"))
-            }
-            state.primitives[name] = Primitive(
-                latch: LatchState(term: state.highestForgottenTerm))
-            state.names.insert(name)
-            step.latchChanged(name)
-        }
-        markUsed(name)
+        if let rejection = sessionLimit ?? use(name, &step) { return .refused(rejection) }
+        let id = addSession(on: name, timeoutMilliseconds: timeoutMilliseconds, step)
+        state.change(name) { $0.changeAudience { $0.sessions.insert(id) } }
+        return .sessionOpened(id)
+    }
+
+    /// The refusal of one more session or lease; nil if there is room.
+    var sessionLimit: Rejection? {
+        guard state.sessions.count >= limits.sessions else { return nil }
+        return .limit(
+            "sessions: \(limits.sessions) are open, which is the limit; close those that "
+                + "nobody needs, or wait until those of dead programs expire")
+    }
+
+    /// Adds the session of a latch, or without a name that of a lease.
+    mutating func addSession(
+        on name: PrimitiveName?, timeoutMilliseconds: UInt64, _ step: Step
+    ) -> SessionID {
         let timeout = min(
             max(timeoutMilliseconds, Limits.minimumTimeoutMilliseconds),
             Limits.maximumTimeoutMilliseconds)
@@ -33,9 +32,8 @@ extension LatchMachine {
         state.sessions[id] = Session(
             primitive: name, owner: step.caller, timeoutMilliseconds: timeout,
             deadlineMilliseconds: deadline)
-        state.primitives[name]?.sessions.insert(id)
         deadlines.insert(Expiry(session: id, deadlineMilliseconds: deadline))
-        return .sessionOpened(id)
+        return id
     }
 
     /// Applies one keep-alive. Returns false if the session is unknown.
@@ -56,7 +54,7 @@ extension LatchMachine {
         return true
     }
 
-    /// Ends sessions, and skips unknown ones. `ids` must ascend.
+    /// Ends sessions and leases, and skips unknown ones. `ids` must ascend.
     ///
     /// All sessions are removed first. Then each latch that lost participants passes on once
     /// (AS12). Order of outcomes (AS8): each session's CLOSE frames and its end, then CHANGED
@@ -65,28 +63,39 @@ extension LatchMachine {
         var ended: [Ended] = []
         for id in ids {
             guard let session = remove(id, &step) else { continue }
-            let name = session.primitive
-            state.primitives[name]?.sessions.remove(id)
-            for stream in session.streams {
-                let key = StreamKey(session: id, stream: stream.id)
-                state.primitives[name]?.cursors.remove(
-                    StreamCursor(key: key, offset: stream.offset))
-            }
             let lastSign = session.deadlineMilliseconds.subtractingToZero(
                 session.timeoutMilliseconds)
-            ended.append(Ended(name: name, session: id, lastSignMilliseconds: lastSign))
+            guard !session.isLease else {
+                for (requestID, name) in removeLease(id, session) {
+                    let key = ParticipantKey(lease: id, requestID: requestID)
+                    ended.append(Ended(name: name, key: key, lastSignMilliseconds: lastSign))
+                    step.outcomes.append(.departed(key, .out(cause)))
+                }
+                continue
+            }
+            state.change(session.primitive) {
+                $0.changeAudience { audience in
+                    audience.sessions.remove(id)
+                    for stream in session.streams {
+                        let key = StreamKey(session: id, stream: stream.id)
+                        audience.cursors.remove(StreamCursor(key: key, offset: stream.offset))
+                    }
+                }
+            }
+            ended.append(
+                Ended(
+                    name: session.primitive, key: ParticipantKey(session: id),
+                    lastSignMilliseconds: lastSign))
         }
-        if ended.count > 1 {
-            ended.sort { $0.name == $1.name ? $0.session < $1.session : $0.name < $1.name }
-        }
+        ended.sort { $0.name < $1.name }
         removeParticipants(of: ended, cause, &step)
     }
 
-    /// A session that was removed.
+    /// A session or an acquisition that was removed.
     private struct Ended {
         let name: PrimitiveName
-        let session: SessionID
-        /// The log time at which the session was opened or last renewed.
+        let key: ParticipantKey
+        /// The log time at which the session or lease was opened or last renewed.
         let lastSignMilliseconds: UInt64
     }
 
@@ -94,34 +103,29 @@ extension LatchMachine {
     private mutating func removeParticipants(
         of ended: [Ended], _ cause: Cause, _ step: inout Step
     ) {
-        let moment = moment(of: step)
-        var start = 0
-        while start < ended.count {
-            let name = ended[start].name
-            let holder = state.primitives[name]?.participantSessions.first
-            var gone: [SessionID] = []
-            var idleSince = moment.logTimeMilliseconds
-            while start < ended.count, ended[start].name == name {
-                gone.append(ended[start].session)
-                if cause == .expired, ended[start].session == holder {
-                    idleSince = ended[start].lastSignMilliseconds
+        let (moment, limits) = (moment(of: step), limits)
+        var rest = ended[...]
+        while let name = rest.first?.name {
+            let gone = rest.prefix { $0.name == name }
+            rest = rest.dropFirst(gone.count)
+            let isUnused = state.change(name) { latch in
+                let holder =
+                    cause == .expired ? gone.first { $0.key == latch.queue.holder?.key } : nil
+                let idleSince = holder?.lastSignMilliseconds ?? moment.logTimeMilliseconds
+                let end = TermEnd(cause: cause, idleSinceMilliseconds: idleSince)
+                if latch.removeParticipants(of: gone.lazy.map { $0.key }, end, at: moment) {
+                    latch.publishChange(of: name, &step, limits: limits)
                 }
-                start += 1
+                return latch.endUseIfEmpty(at: moment.logTimeMilliseconds)
             }
-            let changed = state.primitives[name]?.removeParticipants(
-                of: gone, TermEnd(cause: cause, idleSinceMilliseconds: idleSince), at: moment)
-            if changed == true { publishChange(of: name, &step) }
-            markUnused(name)
+            if isUnused == true { listUnused(name) }
         }
     }
 
-    /// Ends all sessions. The incarnation rises, or stays if it is as high already.
+    /// Ends all sessions and leases. The incarnation rises, or stays if it is as high already.
     mutating func restore(_ incarnation: UInt16, _ step: inout Step) {
         state.incarnation = max(state.incarnation, incarnation)
-        let all = state.names.flatMap { name in
-            state.primitives[name].map { Array($0.sessions) } ?? []
-        }
-        endSessions(all.sorted(), .restored, &step)
+        endSessions(state.sessions.keys.sorted(), .restored, &step)
     }
 
     /// Removes a latch and ends its sessions; any client may ask (AS10). A later latch of this name
@@ -129,9 +133,15 @@ extension LatchMachine {
     mutating func delete(
         _ name: PrimitiveName, evenIfHeld: Bool, _ step: inout Step
     ) -> Deletion {
-        guard evenIfHeld || state.primitives[name]?.latch.holder == nil else { return .spared }
-        guard let sessions = state.primitives[name]?.sessions else { return .missing }
-        for id in sessions { _ = remove(id, &step) }
+        guard let latch = state.primitives[name]?.value else { return .missing }
+        guard evenIfHeld || latch.queue.holder == nil else { return .spared }
+        if let holder = latch.queue.holder {
+            noteLoss(of: holder.key, token: latch.fencingToken, .deleted, &step)
+        }
+        for key in latch.queue.map(\.key) where key.isOfLease {
+            noteDeparture(of: key, .out(.deleted), &step)
+        }
+        for id in latch.sessions { _ = remove(id, &step) }
         _ = remove(name, &step)
         if !step.caller.isEmpty { state.deletions.note(name, by: step.caller) }
         return .deleted
@@ -146,7 +156,7 @@ extension LatchMachine {
         for stream in session.streams {
             close(stream, StreamKey(session: id, stream: stream.id), of: session.primitive, &step)
         }
-        step.outcomes.append(.sessionEnded(id))
+        step.outcomes.append(session.isLease ? .leaseChanged(id) : .sessionEnded(id))
         return session
     }
 }

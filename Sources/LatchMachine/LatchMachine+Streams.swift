@@ -6,22 +6,29 @@ extension LatchMachine {
     mutating func openStream(
         _ key: StreamKey, of name: PrimitiveName, seenIndex: UInt64, _ step: inout Step
     ) -> Rejection? {
-        guard let session = state.sessions[key.session], let primitive = state.primitives[name]
-        else { return .unknownSession }
+        guard let session = state.sessions[key.session] else { return .unknownSession }
         guard session.streams.count < limits.streamsPerSession else {
             return .limit(
                 "streams: the session has \(limits.streamsPerSession), which is the limit; "
                     + "close one, or open another session")
         }
-        // AE9: a client that opens its stream after the answer to its Latch learns of a
-        // promotion in between. A client that saw the latest state does not get it twice.
-        let changedSince = primitive.ring.newest.map { $0.index > seenIndex } ?? false
-        let stream = EventStream(
-            id: key.stream, openIndex: step.index, baseEvent: primitive.ring.newestNumber,
-            hasInitial: changedSince || primitive.participantSessions.first == key.session)
+        let stream = state.change(name) { [limits] latch in
+            // The ring may be empty without streams. A stream begins with the newest event.
+            if latch.changedAt > 0, latch.ring.newest == nil { latch.recordEvent(limits: limits) }
+            // AE9: a client that opens its stream after the answer to its Latch learns of a
+            // promotion in between. A client that saw the latest state does not get it twice.
+            let stream = EventStream(
+                id: key.stream, openIndex: step.index, baseEvent: latch.ring.newestNumber,
+                hasInitial: latch.changedAt > seenIndex
+                    || latch.queue.holder?.session == key.session)
+            latch.changeAudience {
+                $0.cursors.insert(StreamCursor(key: key, offset: stream.offset))
+            }
+            return stream
+        }
+        guard let stream else { return .unknownSession }
         // Ids ascend, because the session's newest command opens its newest stream.
         state.sessions[key.session]?.streams.append(stream)
-        state.primitives[name]?.cursors.insert(StreamCursor(key: key, offset: stream.offset))
         step.outcomes.append(.streamTaken(key))
         return nil
     }
@@ -58,7 +65,7 @@ extension LatchMachine {
     private func find(_ key: StreamKey) -> (EventStream, EventRing)? {
         guard let session = state.sessions[key.session],
             let position = session.streamPosition(of: key.stream),
-            let ring = state.primitives[session.primitive]?.ring
+            let ring = state.primitives[session.primitive]?.value.ring
         else { return nil }
         return (session.streams[position], ring)
     }
@@ -68,7 +75,7 @@ extension LatchMachine {
     mutating func acknowledge(
         _ listed: StreamAcknowledgement, in id: SessionID, of name: PrimitiveName
     ) {
-        guard let session = state.sessions[id], let ring = state.primitives[name]?.ring,
+        guard let session = state.sessions[id], let ring = state.primitives[name]?.value.ring,
             let position = session.streamPosition(of: listed.stream)
         else { return }
         let stream = session.streams[position]
@@ -89,7 +96,7 @@ extension LatchMachine {
     func close(
         _ stream: EventStream, _ key: StreamKey, of name: PrimitiveName, _ step: inout Step
     ) {
-        let newestEvent = state.primitives[name]?.ring.newestNumber ?? 0
+        let newestEvent = state.primitives[name]?.value.ring.newestNumber ?? 0
         let last = stream.lastResponseID(newestEvent: newestEvent)
         let frame = Frame(responseID: last &+ 1, index: step.index, content: .close)
         step.outcomes.append(.frame(key, frame))
@@ -102,20 +109,24 @@ extension LatchMachine {
         guard let position = state.sessions[key.session]?.streamPosition(of: key.stream),
             let stream = state.sessions[key.session]?.streams.remove(at: position)
         else { return nil }
-        state.primitives[name]?.cursors.remove(StreamCursor(key: key, offset: stream.offset))
+        let cursor = StreamCursor(key: key, offset: stream.offset)
+        state.change(name) { $0.changeAudience { $0.cursors.remove(cursor) } }
         return stream
     }
+}
 
+extension Primitive {
     /// Records the latch's state as one event, and sends it on every stream in ascending order.
-    mutating func publishChange(of name: PrimitiveName, _ step: inout Step) {
-        state.primitives[name]?.recordChange(at: step.index, limits: limits)
+    mutating func publishChange(
+        of name: PrimitiveName, _ step: inout LatchMachine.Step, limits: Limits
+    ) {
+        recordChange(at: step.index, keepsAllEvents: step.level == 1, limits: limits)
         step.latchChanged(name)
-        guard let primitive = state.primitives[name], !primitive.cursors.isEmpty else { return }
-        let newest = primitive.ring.newestNumber
-        for cursor in primitive.cursors where cursor.key != step.unansweredStream {
+        guard let audience = audience?.value, let event = audience.ring.newest else { return }
+        for cursor in audience.cursors where cursor.key != step.unansweredStream {
             let frame = Frame(
-                responseID: newest &+ cursor.offset, index: step.index,
-                content: .changed(primitive.latch))
+                responseID: audience.ring.newestNumber &+ cursor.offset, index: step.index,
+                content: .changed(event.state))
             step.outcomes.append(.frame(cursor.key, frame))
         }
     }

@@ -34,8 +34,8 @@ package struct LatchMachine: Sendable {
     /// A rolling digest of the index, content and outcomes of every applied entry. It leaves out
     /// no-ops and entries without a record.
     package var digest: UInt64 { state.digest.value }
-    /// The number of open sessions.
-    package var sessionCount: Int { state.sessions.count }
+    /// The number of open sessions. Clients see each acquisition as a session, and a lease as none.
+    package var sessionCount: Int { state.sessions.count - leaseCount + state.acquisitions }
     /// The number of latches, used or unused.
     package var primitiveCount: Int { state.primitives.count }
 
@@ -57,9 +57,11 @@ package struct LatchMachine: Sendable {
         state.time.advance(to: record.logTimeMilliseconds)
         state.digest.write(index)
         state.digest.write(record)
+        state.level = max(state.level, record.command.level)
 
         var step = Step(
-            index: index, raftTerm: raftTerm, wallTimeMilliseconds: record.wallTimeMilliseconds)
+            index: index, raftTerm: raftTerm, wallTimeMilliseconds: record.wallTimeMilliseconds,
+            level: state.level)
         swap(&step.outcomes, &outcomes)
         let first = step.outcomes.count
         let answer = perform(record.command, &step)
@@ -77,6 +79,8 @@ package struct LatchMachine: Sendable {
         let index: UInt64
         let raftTerm: UInt64
         let wallTimeMilliseconds: UInt64
+        /// See ``ReplicatedState/level``.
+        let level: UInt8
         var outcomes: [Outcome] = []
         /// The latches whose view this entry has changed.
         var changed: [PrimitiveName] = []
@@ -86,7 +90,7 @@ package struct LatchMachine: Sendable {
         /// its frames, so none is sent before.
         var unansweredStream: StreamKey?
 
-        /// Notes a change once. One entry changes its latches one after the other.
+        /// Notes a change. One entry mostly changes its latches one after the other.
         mutating func latchChanged(_ name: PrimitiveName) {
             if changed.last != name { changed.append(name) }
         }
@@ -110,12 +114,24 @@ package struct LatchMachine: Sendable {
         case .delete(let names, let evenIfHeld):
             return .deleted(names.map { delete($0, evenIfHeld: evenIfHeld, &step) })
         case .sequenced(let name, let session, let requestID, let command):
-            return sequence(command, requestID, of: session, name, &step)
+            return sequence(command, requestID, of: session, name, isBrief: false, &step)
+        case .brief(let name, let session, let requestID, let command):
+            return sequence(command, requestID, of: session, name, isBrief: true, &step)
+        case .grantLease(let timeout):
+            return grantLease(timeoutMilliseconds: timeout, &step)
+        case .acquire(let request):
+            return acquire(request, &step)
+        case .release(let key):
+            return release(key, &step)
+        case .withdraw(let lease, let requestIDs):
+            withdraw(requestIDs, of: lease, &step)
+            return .done
         case .closeGap(let session, let requestID):
             closeGap(session, upTo: requestID, &step)
             return .done
         case .expire(let expiries):
             endSessions(expiries.filter(isDue).map(\.session).sorted(), .expired, &step)
+            endOverdueAcquisitions(&step)
             forgetUnused(&step)
             return .done
         case .handOverByOperator(let name, let token, let participant):

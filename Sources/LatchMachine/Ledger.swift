@@ -1,52 +1,100 @@
 /// The newest terms of one latch: the holders, with the beginning and the end of their terms.
 ///
-/// Invariant: terms follow each other without a gap, and only the last record may be open.
+/// Invariant: terms follow each other without a gap. The open term follows the last closed one.
 struct Ledger: Sendable {
     /// The largest number of records kept for each latch.
     static let kept = 64
 
-    private(set) var records: [TermRecord] = []
+    /// The terms that have ended, oldest first.
+    private(set) var closed: [TermRecord] = []
+    /// Nil while the latch has no holder.
+    private var open: OpenTerm?
     /// The log time from which the next term's gap counts: the end of the newest term, or the last
     /// sign of life of a holder that expired.
     private(set) var idleSinceMilliseconds: UInt64 = 0
     /// The log time until which a holder that was thrown out may still believe that it holds.
     private(set) var believedUntilMilliseconds: UInt64 = 0
 
+    /// The part of the open term's record that the latch does not have itself. Most latches of a
+    /// crowd have no other term, so they need no array.
+    private struct OpenTerm {
+        let raftTerm: UInt64
+        let logTimeMilliseconds: UInt64
+        let wallTimeMilliseconds: UInt64
+        let gapMilliseconds: UInt64
+        let overlapBoundMilliseconds: UInt64
+        let cause: Cause
+
+        init(_ began: TermEdge, gap: UInt64, overlapBound: UInt64) {
+            raftTerm = began.raftTerm
+            logTimeMilliseconds = began.logTimeMilliseconds
+            wallTimeMilliseconds = began.wallTimeMilliseconds
+            gapMilliseconds = gap
+            overlapBoundMilliseconds = overlapBound
+            cause = began.cause
+        }
+    }
+
+    init() {}
+
+    /// Restores a ledger from records that are checked. The last one may be open.
+    init(records: [TermRecord], idleSince: UInt64, believedUntil: UInt64) {
+        closed = records.filter { $0.ended != nil }
+        if let last = records.last, last.ended == nil {
+            open = OpenTerm(
+                last.began, gap: last.gapMilliseconds, overlapBound: last.overlapBoundMilliseconds)
+        }
+        idleSinceMilliseconds = idleSince
+        believedUntilMilliseconds = believedUntil
+    }
+
     /// Begins a term. The term before has ended.
-    mutating func begin(
-        _ latch: LatchState, holder: String, session: SessionID, _ cause: Cause, at moment: Moment
-    ) {
+    mutating func begin(_ cause: Cause, at moment: Moment) {
         let now = moment.logTimeMilliseconds
-        let isFirst = records.isEmpty
-        append(
-            TermRecord(
-                holder: holder, term: latch.term, fencingToken: latch.fencingToken,
-                session: session, began: moment.edge(cause),
-                gapMilliseconds: isFirst ? 0 : now.subtractingToZero(idleSinceMilliseconds),
-                overlapBoundMilliseconds: believedUntilMilliseconds.subtractingToZero(now)),
-            keeping: moment.keptTerms)
+        open = OpenTerm(
+            moment.edge(cause),
+            gap: closed.isEmpty ? 0 : now.subtractingToZero(idleSinceMilliseconds),
+            overlapBound: believedUntilMilliseconds.subtractingToZero(now))
+        let excess = closed.count + 1 - moment.keptTerms
+        if excess > 0 { closed.removeFirst(excess) }
     }
 
     /// Ends the open term.
-    mutating func end(_ end: TermEnd, at moment: Moment) {
-        guard let last = records.indices.last else { return }
-        records[last].ended = moment.edge(end.cause)
-        records[last].endedBy = end.by
-        records[last].chain = records[last].chained(after: chain(before: last))
+    mutating func end(
+        of holder: Participant, term: UInt64, token: UInt64, _ end: TermEnd, at moment: Moment
+    ) {
+        let ended = moment.edge(end.cause)
+        guard let record = record(of: holder, term: term, token: token, ended: ended, by: end.by)
+        else { return }
+        closed.append(record)
+        open = nil
         idleSinceMilliseconds = end.idleSinceMilliseconds
         believedUntilMilliseconds = end.believedUntilMilliseconds
     }
 
-    private mutating func append(_ record: TermRecord, keeping kept: Int) {
-        var record = record
-        record.chain = record.chained(after: chain(before: records.endIndex))
-        if records.count >= kept { records.removeFirst(records.count - kept + 1) }
-        records.append(record)
+    /// The record of the open term; nil if there is none.
+    func record(
+        of holder: Participant, term: UInt64, token: UInt64, ended: TermEdge? = nil,
+        by author: String = ""
+    ) -> TermRecord? {
+        guard let open else { return nil }
+        let began = TermEdge(
+            cause: open.cause, index: ReplicatedState.index(ofEntryNumber: token),
+            raftTerm: open.raftTerm, logTimeMilliseconds: open.logTimeMilliseconds,
+            wallTimeMilliseconds: open.wallTimeMilliseconds)
+        var record = TermRecord(
+            holder: holder.name, term: term, fencingToken: token, session: holder.session,
+            began: began, ended: ended, endedBy: author, gapMilliseconds: open.gapMilliseconds,
+            overlapBoundMilliseconds: open.overlapBoundMilliseconds)
+        record.chain = record.chained(after: closed.chain(before: closed.endIndex))
+        return record
     }
+}
 
+extension [TermRecord] {
     /// The chain value that the record at `position` continues.
     func chain(before position: Int) -> UInt64 {
-        position > 0 ? records[position - 1].chain : RollingDigest().value
+        position > 0 ? self[position - 1].chain : RollingDigest().value
     }
 }
 

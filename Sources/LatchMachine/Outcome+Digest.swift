@@ -21,8 +21,16 @@ extension RollingDigest {
         case .sessionEnded(let session):
             write(5)
             write(session)
-        // It follows from the entry itself.
-        case .changed: break
+        case .departed(let key, _):
+            // Level 1 has no such outcome for sessions, and its digests never change.
+            guard key.isOfLease else { break }
+            write(6)
+            write(key)
+        case .leaseChanged(let lease):
+            write(7)
+            write(lease)
+        // They follow from the entry itself.
+        case .changed, .acquisitionBegan: break
         }
     }
 
@@ -47,11 +55,36 @@ extension RollingDigest {
             write(15)
             write(key)
             for frame in replay { write(frame) }
+        case .applied(let index):
+            write(19)
+            write(index)
+        case .leaseGranted(let lease):
+            write(20)
+            write(lease)
+        case .placed(let place):
+            write(21)
+            write(place)
         case .early: write(16)
         case .refused(let rejection):
             write(17)
             // The text is left out, because another version of this program may use other words.
             write(rejection.parts.code)
+        }
+    }
+
+    private mutating func write(_ place: Place) {
+        write(place.session)
+        write(place.participants)
+        switch place.standing {
+        case .holding(let token, let term):
+            write(40)
+            write(token)
+            write(term)
+        case .queued(let position):
+            write(41)
+            write(position)
+        case .busy: write(42)
+        case .out: write(43)
         }
     }
 

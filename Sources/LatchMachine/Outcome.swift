@@ -12,33 +12,54 @@ package enum Outcome: Hashable, Sendable {
     case streamTaken(StreamKey)
     /// This session has ended. Its waiting calls are answered with `unknownSession`.
     case sessionEnded(SessionID)
-    /// The latch was created or removed, or its ``LatchMachine/view(_:)`` has changed. Comes once
-    /// for each latch and entry, right before the answer. In no digest.
+    /// The latch was created or removed, or its ``LatchMachine/view(_:)`` has changed. Comes right
+    /// before the answer. In no digest.
     case changed(PrimitiveName)
+    /// A participant has lost its place. The end of a session, which has its own outcome, has none
+    /// of these. Only those of acquisitions are in the digest.
+    case departed(ParticipantKey, Departure)
+    /// An acquisition has entered a latch. In no digest.
+    case acquisitionBegan
+    /// The lease has a new loss, or has ended.
+    case leaseChanged(LeaseID)
 }
 
 /// The answer to one command.
 package enum Answer: Hashable, Sendable {
-    /// For entries without a waiting call: leaderElected, closeGap, expire,
-    /// restore.
+    /// For entries without a waiting call: leaderElected, closeGap, expire, restore,
+    /// withdraw.
     case done
     /// openSession: the id of the new session.
     case sessionOpened(SessionID)
     /// renew: one result for each renewal, in order. False means an unknown session.
     case renewed([Bool])
-    /// closeSession: always succeeds.
+    /// closeSession, release: always succeeds.
     case closed
     /// delete: the result for each latch, in order.
     case deleted([Deletion])
     /// join, leave, handOver, publish, evict: the state right after the command, and the index at
     /// which it was applied. A retry gets the first ones again (AQ1).
     case latched(LatchState, index: UInt64)
+    /// brief: the index at which the command was applied. A retry gets the first one again.
+    case applied(index: UInt64)
+    /// grantLease: the id of the new lease.
+    case leaseGranted(LeaseID)
+    /// acquire: the place right after the command.
+    case placed(Place)
     /// openStream: the frames that are not yet acknowledged, in order, including OPEN_STREAM (AE4).
     case streamOpened(StreamKey, replay: [Frame])
     /// The command came early and waits for earlier request ids. Its answer comes as
     /// `.earlyAnswer`.
     case early
     case refused(Rejection)
+
+    /// The index at which a command of a session or an operator took effect; nil for a refusal, and
+    /// for other commands.
+    package var appliedAt: UInt64? {
+        if case .latched(_, let index) = self { return index }
+        if case .applied(let index) = self { return index }
+        return nil
+    }
 }
 
 /// The result of deleting one latch.

@@ -1,17 +1,24 @@
 /// One latch, with its queue, events, ledger and sessions.
 struct Primitive: Sendable {
-    /// Invariant: the holder is the first participant, or nil if there is none.
-    private(set) var latch = LatchState()
-    /// The session of each participant, in the same order.
-    private(set) var participantSessions: [SessionID] = []
-    private(set) var ring = EventRing()
+    private(set) var queue = Queue()
+    /// See ``LatchState/term``.
+    private(set) var term: UInt64 = 0
+    /// See ``LatchState/fencingToken``.
+    private(set) var fencingToken: UInt64 = 0
+    /// The index of the entry that last changed ``latch``; 0 before the first change.
+    private(set) var changedAt: UInt64 = 0
     private(set) var ledger = Ledger()
-    /// The sessions that were opened on this latch.
-    var sessions = SortedChunks<SessionID>()
-    /// The open streams of those sessions.
-    var cursors = SortedChunks<StreamCursor>()
-    /// The log time at which the last session ended; nil while there is one.
+    /// Nil while only leases use the latch.
+    private(set) var audience: Boxed<Audience>?
+    /// The log time at which the last session or participant went; nil while there is one.
     private(set) var unusedSinceMilliseconds: UInt64?
+
+    /// The sessions that were opened on a latch, their open streams, and the events for those.
+    struct Audience {
+        var sessions = SortedChunks<SessionID>()
+        var cursors = SortedChunks<StreamCursor>()
+        var ring = EventRing()
+    }
 
     /// The effect of a command on the latch.
     enum Effect {
@@ -23,140 +30,162 @@ struct Primitive: Sendable {
 
     // MARK: Questions
 
-    /// Whether the latch is held under this token.
-    func isCurrent(token: UInt64) -> Bool { latch.holder != nil && token == latch.fencingToken }
-
-    /// The position of the first participant of that name, from `start` on. Only participants of
-    /// `session` count if it is given.
-    func position(of participant: String, session: SessionID? = nil, from start: Int = 0) -> Int? {
-        var position = start
-        while position < participantSessions.count {
-            if session == nil || session == participantSessions[position],
-                latch.participants[position].hasSameBytes(as: participant)
-            {
-                return position
-            }
-            position += 1
-        }
-        return nil
+    /// The state with the names of all participants. Takes linear time.
+    var latch: LatchState {
+        LatchState(
+            term: term, holder: queue.holder?.name, participants: queue.map(\.name),
+            fencingToken: fencingToken, value: queue.holder?.value ?? "")
     }
+
+    /// The record of the holder's term; nil if there is no holder.
+    var openTerm: TermRecord? {
+        queue.holder.flatMap { ledger.record(of: $0, term: term, token: fencingToken) }
+    }
+
+    /// The terms, oldest first, with the open one.
+    var terms: [TermRecord] { ledger.closed + (openTerm.map { [$0] } ?? []) }
+
+    var sessions: SortedChunks<SessionID> { audience?.value.sessions ?? SortedChunks() }
+    var cursors: SortedChunks<StreamCursor> { audience?.value.cursors ?? SortedChunks() }
+    var ring: EventRing { audience?.value.ring ?? EventRing() }
+
+    /// Whether the latch is held under this token.
+    func isCurrent(token: UInt64) -> Bool { queue.holder != nil && token == fencingToken }
 
     // MARK: Use
 
-    /// Notes that a session was opened.
-    mutating func beginUse() { unusedSinceMilliseconds = nil }
+    mutating func changeAudience(_ change: (inout Audience) -> Void) {
+        var box = audience.take() ?? Boxed(Audience())
+        change(&box.value)
+        let isEmpty = box.value.sessions.isEmpty && box.value.ring.newestNumber == 0
+        audience = isEmpty && box.value.cursors.isEmpty ? nil : box
+    }
 
-    /// Notes that the last session has ended. Its streams are gone too, so only the newest event is
-    /// still needed.
-    mutating func endUse(at logTimeMilliseconds: UInt64) {
+    /// Notes that a session or a participant comes. Returns since when the latch was unused.
+    mutating func beginUse() -> UInt64? { unusedSinceMilliseconds.take() }
+
+    /// Notes the time if the last session or participant has just gone, and returns whether it has.
+    /// The streams are gone too, so only the newest event is still needed.
+    mutating func endUseIfEmpty(at logTimeMilliseconds: UInt64) -> Bool {
+        guard queue.holder == nil, sessions.isEmpty, unusedSinceMilliseconds == nil else {
+            return false
+        }
         unusedSinceMilliseconds = logTimeMilliseconds
-        ring.dropAllButNewest()
+        audience?.value.ring.dropAllButNewest()
+        return true
     }
 
     // MARK: Changes
 
     /// Adds a participant at the end. It holds the latch at once if there is no holder. A
     /// participant with the same name and session keeps its place (AL1).
-    mutating func join(
-        _ participant: String, of session: SessionID, at moment: Moment, limits: Limits
-    ) -> Effect {
-        guard position(of: participant, session: session) == nil else { return .unchanged }
-        guard participantSessions.count < limits.participantsPerLatch else {
+    mutating func join(_ participant: Participant, at moment: Moment, limit: Int) -> Effect {
+        guard queue.ticket(of: participant.key, named: participant.name) == nil else {
+            return .unchanged
+        }
+        guard queue.count < limit else {
             return .refused(
                 .limit(
-                    "participants: the latch has \(limits.participantsPerLatch), which is the "
+                    "participants: the latch has \(limit), which is the "
                         + "limit; wait until one leaves, or use several latches"))
         }
-        guard latch.holder != nil || mayGrant(at: moment) else { return .refused(.grantLimit) }
-        latch.participants.append(participant)
-        participantSessions.append(session)
-        if latch.holder == nil { grant(.joined, at: moment) }
+        let isFree = queue.holder == nil
+        guard !isFree || mayGrant(at: moment) else { return .refused(.grantLimit) }
+        queue.append(participant)
+        if isFree { grant(.joined, at: moment) }
         return .changed
     }
 
-    /// Removes the participant at `position`. If it held the latch, its term ends with `end`.
-    mutating func remove(at position: Int, _ end: TermEnd, at moment: Moment) -> Effect {
-        let passesOn = position == 0 && participantSessions.count > 1
-        guard !passesOn || mayGrant(at: moment) else { return .refused(.grantLimit) }
-        latch.participants.remove(at: position)
-        participantSessions.remove(at: position)
-        if position == 0 { passOn(end, at: moment) }
-        return .changed
-    }
-
-    /// Removes all participants of the sessions `gone`, which must ascend. Returns whether there
-    /// were any. The latch passes on only once, with one new term (AS12).
-    mutating func removeParticipants(
-        of gone: [SessionID], _ end: TermEnd, at moment: Moment
-    ) -> Bool {
-        func isGone(_ session: SessionID) -> Bool {
-            let position = gone.lowerBound { $0 < session }
-            return position < gone.count && gone[position] == session
+    /// Removes a participant. If it held the latch, its term ends with `end`.
+    mutating func remove(_ ticket: Queue.Ticket, _ end: TermEnd, at moment: Moment) -> Effect {
+        guard ticket == Queue.holderTicket else {
+            queue.remove(ticket)
+            return .changed
         }
-        guard let first = participantSessions.first, participantSessions.contains(where: isGone)
-        else { return false }
-        let holderLeft = isGone(first)
-        var participants: [String] = []
-        var remaining: [SessionID] = []
-        for (session, participant) in zip(participantSessions, latch.participants)
-        where !isGone(session) {
-            participants.append(participant)
-            remaining.append(session)
-        }
-        latch.participants = participants
-        participantSessions = remaining
-        if holderLeft { passOn(end, at: moment) }
-        return true
-    }
-
-    /// Hands the latch to the waiting participant at `position`. The holder becomes the last in
-    /// line.
-    mutating func handOver(to position: Int, _ end: TermEnd, at moment: Moment) -> Effect {
-        guard mayGrant(at: moment) else { return .refused(.grantLimit) }
-        let (participant, session) = (latch.participants[position], participantSessions[position])
-        latch.participants.remove(at: position)
-        participantSessions.remove(at: position)
-        latch.participants.append(latch.participants[0])
-        participantSessions.append(participantSessions[0])
-        latch.participants[0] = participant
-        participantSessions[0] = session
+        guard queue.count == 1 || mayGrant(at: moment) else { return .refused(.grantLimit) }
         passOn(end, at: moment)
+        return .changed
+    }
+
+    /// Removes all participants of the owners `gone`. Returns whether there were any. The latch
+    /// passes on only once, with one new term (AS12).
+    mutating func removeParticipants(
+        of gone: some Sequence<ParticipantKey>, _ end: TermEnd, at moment: Moment
+    ) -> Bool {
+        let before = queue.count
+        let holder = queue.holder.take()
+        var holderLeft = false
+        for key in gone {
+            while let ticket = queue.ticket(of: key) { queue.remove(ticket) }
+            if key == holder?.key { holderLeft = true }
+        }
+        queue.holder = holder
+        if holderLeft { passOn(end, at: moment) }
+        return queue.count < before
+    }
+
+    /// Hands the latch to a participant that waits. The holder becomes the last in line.
+    mutating func handOver(to ticket: Queue.Ticket, _ end: TermEnd, at moment: Moment) -> Effect {
+        guard mayGrant(at: moment) else { return .refused(.grantLimit) }
+        if var holder = queue.holder {
+            holder.value = ""
+            queue.append(holder)
+        }
+        passOn(end, to: ticket, at: moment)
         return .changed
     }
 
     /// Sets the value that the holder publishes.
     mutating func publish(_ value: String) -> Effect {
-        guard !latch.value.hasSameBytes(as: value) else { return .unchanged }
-        latch.value = value
+        guard queue.holder?.value.hasSameBytes(as: value) == false else { return .unchanged }
+        queue.holder?.value = value
         return .changed
     }
 
-    /// Records the state as an event of the entry at `index`.
-    mutating func recordChange(at index: UInt64, limits: Limits) {
-        ring.append(LatchEvent(index: index, state: latch), limits: limits)
+    /// Notes that the entry at `index` has changed the latch.
+    ///
+    /// An event has the whole queue, and only open streams need events. Layout 6 of the snapshot
+    /// has them all the same, so `keepsAllEvents` is true at level 1.
+    mutating func recordChange(at index: UInt64, keepsAllEvents: Bool, limits: Limits) {
+        changedAt = index
+        if keepsAllEvents || !cursors.isEmpty {
+            recordEvent(limits: limits)
+        } else if audience?.value.ring.newestNumber ?? 0 > 0 {
+            changeAudience { $0.ring = EventRing() }
+        }
+    }
+
+    /// Adds the last change to the ring.
+    mutating func recordEvent(limits: Limits) {
+        let event = LatchEvent(index: changedAt, state: latch)
+        changeAudience { $0.ring.append(event, limits: limits) }
     }
 
     // MARK: Grants
 
     /// Whether this entry can still grant the latch. A token is the entry's index, so an entry
-    /// grants a latch once. A second grant is needed only if the entry also applies early commands.
-    private func mayGrant(at moment: Moment) -> Bool { moment.token > latch.fencingToken }
+    /// grants a latch once. A second grant is needed only if the entry also applies early commands,
+    /// or ends a lease and a withdrawn grant of the same latch.
+    private func mayGrant(at moment: Moment) -> Bool { moment.token > fencingToken }
 
-    /// Ends the term of the previous holder, and begins that of the first participant.
-    private mutating func passOn(_ end: TermEnd, at moment: Moment) {
-        ledger.end(end, at: moment)
+    /// Removes the holder and ends its term. Begins that of the chosen participant, or of the next.
+    private mutating func passOn(
+        _ end: TermEnd, to chosen: Queue.Ticket? = nil, at moment: Moment
+    ) {
+        if let holder = queue.remove(Queue.holderTicket) {
+            ledger.end(of: holder, term: term, token: fencingToken, end, at: moment)
+        }
+        queue.advance(to: chosen)
         grant(end.cause, at: moment)
     }
 
-    /// Makes the first participant the holder. If there is none, the term number stays.
+    /// Begins the term of the new holder. If there is none, the term number stays.
     private mutating func grant(_ cause: Cause, at moment: Moment) {
-        latch.value = ""
-        latch.holder = latch.participants.first
-        guard let holder = latch.holder, let session = participantSessions.first else { return }
+        guard queue.holder != nil else { return }
         precondition(mayGrant(at: moment), "I14: a fencing token only ever grows")
-        latch.term &+= 1
-        latch.fencingToken = moment.token
-        ledger.begin(latch, holder: holder, session: session, cause, at: moment)
+        term &+= 1
+        fencingToken = moment.token
+        ledger.begin(cause, at: moment)
     }
 }
 

@@ -8,12 +8,20 @@ struct ReplicatedState: Sendable {
     var lastApplied: UInt64 = 0
     var time = LogTime()
     var digest = RollingDigest()
+    /// The highest level of any applied command. It decides the layout of the snapshot, so a
+    /// snapshot is never newer than the log that it stands for.
+    var level: UInt8 = 1
+    /// The sessions of latches and of leases.
     var sessions: TreeDictionary<SessionID, Session> = [:]
-    var primitives: TreeDictionary<PrimitiveName, Primitive> = [:]
-    /// The keys of `primitives`, in order. The machine never iterates over a hash table.
-    var names = SortedChunks<PrimitiveName>()
-    /// Every latch without a session, the longest unused first. It follows from `primitives`.
+    var primitives = SortedTable<PrimitiveName, Boxed<Primitive>>()
+    /// Every latch without a session or participant, the longest unused first. It follows from
+    /// `primitives`.
     var unused = SortedChunks<UnusedLatch>()
+    var leases = SortedTable<LeaseID, Lease>()
+    /// The acquisitions with a time limit. This and the next two follow from `leases`.
+    var limited = SortedChunks<LimitedAcquisition>()
+    var acquisitions = 0
+    var renewalsPerKilosecond = 0
     /// The highest term of any forgotten latch. New latches count on from it, so that the terms of
     /// a forgotten name never go back.
     var highestForgottenTerm: UInt64 = 0
@@ -35,6 +43,19 @@ struct ReplicatedState: Sendable {
 
     /// The index of the entry that gave out `number`.
     static func index(ofEntryNumber number: UInt64) -> UInt64 { number & 0xFFFF_FFFF_FFFF }
+
+    /// Whether an applied entry can have given out this number.
+    func hasGivenOut(_ number: UInt64) -> Bool {
+        number <= entryNumber(at: lastApplied) && Self.index(ofEntryNumber: number) <= lastApplied
+    }
+
+    /// Changes a latch in place. Returns nil if there is no such latch.
+    @discardableResult
+    mutating func change<Result>(
+        _ name: PrimitiveName, _ body: (inout Primitive) -> Result
+    ) -> Result? {
+        primitives.update(name) { body(&$0.value) }
+    }
 
     /// The session, if it is alive and belongs to this latch (AS13).
     func session(_ id: SessionID, of primitive: PrimitiveName) -> Session? {

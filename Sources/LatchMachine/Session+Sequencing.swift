@@ -43,9 +43,8 @@ extension Session {
     }
 
     /// Keeps a command until the earlier ids have come. It must not wait already.
-    mutating func hold(_ requestID: UInt64, _ command: SessionCommand) {
-        let position = early.lowerBound { $0.requestID < requestID }
-        early.insert(EarlyCommand(requestID: requestID, command: command), at: position)
+    mutating func hold(_ command: EarlyCommand) {
+        early.insert(command, at: early.lowerBound { $0.requestID < command.requestID })
     }
 
     /// Removes and returns the early command that is next, if there is one.
@@ -100,12 +99,14 @@ extension Session {
 extension Array {
     /// The first position whose element does not satisfy `precedes`. Only a prefix may satisfy it.
     func lowerBound(_ precedes: (Element) -> Bool) -> Int {
-        var low = 0
-        var high = count
-        while low < high {
-            let middle = (low + high) / 2
-            if precedes(self[middle]) { low = middle + 1 } else { high = middle }
+        withUnsafeBufferPointer { elements in
+            var low = 0
+            var high = elements.count
+            while low < high {
+                let middle = (low + high) / 2
+                if precedes(elements[middle]) { low = middle + 1 } else { high = middle }
+            }
+            return low
         }
-        return low
     }
 }

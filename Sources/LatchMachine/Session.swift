@@ -3,11 +3,11 @@ struct Session: Sendable {
     /// The facts that never change. They have their own place, so that a look at a session copies
     /// no texts.
     private final class Opening: Sendable {
-        let primitive: PrimitiveName
+        let primitive: PrimitiveName?
         let owner: String
         let timeoutMilliseconds: UInt64
 
-        init(_ primitive: PrimitiveName, _ owner: String, timeoutMilliseconds: UInt64) {
+        init(_ primitive: PrimitiveName?, _ owner: String, timeoutMilliseconds: UInt64) {
             self.primitive = primitive
             self.owner = owner
             self.timeoutMilliseconds = timeoutMilliseconds
@@ -15,7 +15,9 @@ struct Session: Sendable {
     }
     private let opening: Opening
     /// The latch that the session was opened on. The session is unknown to all others (AS13).
-    var primitive: PrimitiveName { opening.primitive }
+    var primitive: PrimitiveName { opening.primitive ?? .lease }
+    /// Whether it was opened on no latch. A ``Lease`` then has the same id.
+    var isLease: Bool { opening.primitive == nil }
     /// The caller that opened the session. It is unknown to all others. Empty: it is everybody's.
     var owner: String { opening.owner }
     var timeoutMilliseconds: UInt64 { opening.timeoutMilliseconds }
@@ -43,7 +45,7 @@ struct Session: Sendable {
     static let voidRangesKept = 8
 
     init(
-        primitive: PrimitiveName, owner: String, timeoutMilliseconds: UInt64,
+        primitive: PrimitiveName?, owner: String, timeoutMilliseconds: UInt64,
         deadlineMilliseconds: UInt64
     ) {
         opening = Opening(primitive, owner, timeoutMilliseconds: timeoutMilliseconds)
@@ -65,6 +67,7 @@ struct StoredAnswer: Sendable {
 /// answers retries (AE4).
 enum CommandResult: Sendable {
     case latched(LatchState, index: UInt64)
+    case applied(index: UInt64)
     case refused(Rejection)
 }
 
@@ -72,6 +75,8 @@ enum CommandResult: Sendable {
 struct EarlyCommand: Sendable {
     let requestID: UInt64
     let command: SessionCommand
+    /// Whether its answer will leave out the state of the latch.
+    var isBrief = false
 }
 
 /// Request ids that became void when a gap was closed. Commands with these ids are never applied.

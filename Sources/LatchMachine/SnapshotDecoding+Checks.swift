@@ -11,10 +11,11 @@ extension EventRing {
     func check(
         against latch: LatchState, upTo state: ReplicatedState
     ) throws(DecodingFailure) {
-        // Before its first event, a latch is in its initial state.
-        guard latch == (newest?.state ?? LatchState(term: latch.term)),
-            newest != nil || latch.term <= state.highestForgottenTerm
-        else {
+        // Before its first event, a latch is in its initial state. From level 2 on, a latch without
+        // streams needs no events.
+        let isNew =
+            latch == LatchState(term: latch.term) && latch.term <= state.highestForgottenTerm
+        guard newest.map({ latch == $0.state }) ?? (isNew || state.level > 1) else {
             throw .invalid(field: "events", reason: "the newest is not the state of the latch")
         }
         guard latch.fencingToken <= state.entryNumber(at: state.lastApplied) else {
@@ -69,16 +70,8 @@ extension Session {
         }
     }
 
-    /// Checks that the ranges ascend, with an applied id between any two. Neighbours would be one
-    /// range.
     private func checkVoids() throws(DecodingFailure) {
-        let areRanges = voids.allSatisfy {
-            0 < $0.first && $0.first <= $0.last && $0.last <= lastRequestID
-        }
-        let areApart = zip(voids, voids.dropFirst()).allSatisfy { void, next in
-            void.last < next.first && next.first - void.last > 1
-        }
-        guard voids.count <= Self.voidRangesKept, areRanges, areApart else {
+        guard voids.count <= Self.voidRangesKept, voids.areApart(upTo: lastRequestID) else {
             throw .invalid(field: "voids", reason: "they are not in order")
         }
     }
@@ -89,11 +82,21 @@ extension Session {
     }
 }
 
+extension [VoidRange] {
+    /// Whether the ranges ascend from 1 to `last`, with another id between any two. Neighbours
+    /// would be one range.
+    func areApart(upTo last: UInt64) -> Bool {
+        allSatisfy { 0 < $0.first && $0.first <= $0.last && $0.last <= last }
+            && zip(self, dropFirst()).allSatisfy { $0.last < $1.first && $1.first - $0.last > 1 }
+    }
+}
+
 extension Ledger {
-    /// Checks that the terms follow each other without a gap and lead to `latch`. If the latch is
-    /// held, the last term is open and belongs to the current grant.
+    /// Checks that the ledger's `records` follow each other without a gap and lead to `latch`. If
+    /// the latch is held, the last term is open and belongs to the current grant.
     func check(
-        against latch: LatchState, heldBy holderSession: SessionID?, upTo state: ReplicatedState
+        _ records: [TermRecord], against latch: LatchState, heldBy holderSession: SessionID?,
+        upTo state: ReplicatedState
     ) throws(DecodingFailure) {
         guard idleSinceMilliseconds <= state.time.nowMilliseconds else {
             throw .invalid(field: "idle since", reason: "it is in the future")
@@ -107,11 +110,11 @@ extension Ledger {
         guard last.term == latch.term, last.fencingToken == latch.fencingToken,
             (last.ended == nil) == (latch.holder != nil), last.isHeld(in: latch, by: holderSession)
         else { throw .invalid(field: "term records", reason: "the last is not the latch's term") }
-        for position in records.indices { try checkRecord(at: position, upTo: state) }
+        for position in records.indices { try check(records, at: position, upTo: state) }
     }
 
-    private func checkRecord(
-        at position: Int, upTo state: ReplicatedState
+    private func check(
+        _ records: [TermRecord], at position: Int, upTo state: ReplicatedState
     ) throws(DecodingFailure) {
         let record = records[position]
         let end = record.ended ?? record.began
@@ -122,7 +125,7 @@ extension Ledger {
         // Once old records were dropped, the chain value before the oldest one is unknown.
         guard
             position == 0 && record.term > 1 && records.count > 1
-                || record.chain == record.chained(after: chain(before: position))
+                || record.chain == record.chained(after: records.chain(before: position))
         else { throw .invalid(field: "term record", reason: "\(record.term) breaks the chain") }
         guard position > 0 else { return }
         let before = records[position - 1]
@@ -138,7 +141,7 @@ extension TermRecord {
     /// Whether this record belongs to the latch's holder. True if there is no holder.
     fileprivate func isHeld(in latch: LatchState, by holderSession: SessionID?) -> Bool {
         guard let current = latch.holder else { return true }
-        return holder.hasSameBytes(as: current) && session == holderSession
+        return holder.hasSameBytes(as: current) && session == holderSession && endedBy.isEmpty
     }
 }
 

@@ -22,12 +22,17 @@ extension LatchMachine {
 
 /// Reads the body of a snapshot, and checks everything that the machine relies on.
 private struct SnapshotDecoder {
-    /// The limits for the state. A new version may raise them, but never lower them.
+    /// The limits for the state.
     let limits: Limits
     var state = ReplicatedState(incarnation: 0)
     /// The deadline of every session.
     var deadlines: [Expiry] = []
     var unused: [UnusedLatch] = []
+    /// The acquisitions in the queues, which their leases do not list again.
+    var acquisitions: [(key: ParticipantKey, latch: PrimitiveName)] = []
+
+    /// Whether the layout is 7.
+    private var hasLeases: Bool { state.level > 1 }
 
     mutating func readState(from reader: inout ByteReader) throws(DecodingFailure) {
         let magic = try reader.readRaw(count: SnapshotLayout.magic.count, "snapshot magic")
@@ -35,9 +40,11 @@ private struct SnapshotDecoder {
             throw .invalid(field: "snapshot magic", reason: "these bytes are no snapshot")
         }
         let version = try reader.read(UInt16.self, "snapshot version")
-        guard version == SnapshotLayout.version else {
+        guard let layout = SnapshotLayout.versions.firstIndex(of: version) else {
             throw .invalid(field: "snapshot version", reason: "\(version) is not known here")
         }
+        state.level = UInt8(layout + 1)
+        reader.isCompact = hasLeases
         state.incarnation = try reader.read(UInt16.self, "incarnation")
         state.lastApplied = try reader.read(UInt64.self, "last applied")
         guard state.lastApplied <= ReplicatedState.highestSnapshotIndex else {
@@ -54,17 +61,23 @@ private struct SnapshotDecoder {
         state.highestForgottenTerm = try reader.read(UInt64.self, "highest forgotten term")
         state.deletions = try DeletionLog(from: &reader)
         state.access = try AccessRules(from: &reader)
-        let names = try reader.readArray(
-            "primitives", minimumBytesEach: 76, limit: limits.primitives
-        ) { reader throws(DecodingFailure) in try readPrimitive(from: &reader) }
-        guard zip(names, names.dropFirst()).allSatisfy(<) else {
-            throw .invalid(field: "primitives", reason: "they are not in order")
+        let count = try reader.readCount(
+            "primitives", minimumBytesEach: 76, limit: limits.primitives)
+        var last: PrimitiveName?
+        for _ in 0..<count {
+            let name = try readPrimitive(from: &reader)
+            guard last.map({ $0 < name }) ?? true else {
+                throw .invalid(field: "primitives", reason: "they are not in order")
+            }
+            last = name
+        }
+        if hasLeases {
+            deadlines += try state.readLeases(from: &reader, with: &acquisitions, limits)
         }
         guard state.sessions.count <= limits.sessions else {
             throw .tooLong(
                 field: "sessions", length: UInt64(state.sessions.count), limit: limits.sessions)
         }
-        state.names = SortedChunks(ascending: names)
         state.unused = SortedChunks(ascending: unused.sorted())
     }
 
@@ -74,11 +87,9 @@ private struct SnapshotDecoder {
     ) throws(DecodingFailure) -> PrimitiveName {
         let name = try PrimitiveName(from: &reader)
         var texts: [String] = []
-        let latch = try reader.readLatch(&texts, limit: limits.participantsPerLatch)
-        var participantSessions: [SessionID] = []
-        for _ in latch.participants {
-            participantSessions.append(try reader.read(UInt64.self, "participant session"))
-        }
+        let latch = try reader.readLatch(&texts, limit: limits.longestQueue(at: state.level))
+        let queue = try readQueue(of: latch, name, &texts, from: &reader)
+        let changedAt = hasLeases ? try reader.read(UInt64.self, "last change") : nil
         let newestNumber = try reader.read(UInt64.self, "newest event")
         let events = try reader.readArray(
             "events", minimumBytesEach: 32, limit: limits.eventsPerLatch
@@ -92,25 +103,59 @@ private struct SnapshotDecoder {
         }
         let ring = EventRing(newestNumber: newestNumber, events: Deque(events))
         try ring.check(against: latch, upTo: state)
-        let ledger = try reader.readLedger(&texts)
-        try ledger.check(against: latch, heldBy: participantSessions.first, upTo: state)
+        let lastChange = changedAt ?? ring.newest?.index ?? 0
+        guard lastChange == ring.newest?.index ?? lastChange, lastChange <= state.lastApplied,
+            lastChange > 0 || latch == LatchState(term: latch.term)
+        else { throw .invalid(field: "last change", reason: "it is not that of the latch") }
+        let (ledger, records) = try reader.readLedger(&texts)
+        try ledger.check(records, against: latch, heldBy: queue.holder?.session, upTo: state)
         var primitive = Primitive(
-            latch: latch, participantSessions: participantSessions, ring: ring, ledger: ledger)
+            queue: queue, term: latch.term, fencingToken: latch.fencingToken,
+            changedAt: lastChange, ledger: ledger)
+        if newestNumber > 0 { primitive.changeAudience { $0.ring = ring } }
         let unusedSince = try reader.read(UInt64.self, "unused since")
         try readSessions(of: name, &primitive, &texts, from: &reader)
-        let isUnused = primitive.sessions.isEmpty
+        for key in queue.map(\.key) where !key.isOfLease && !primitive.sessions.contains(key.owner)
+        {
+            throw .invalid(field: "participant session", reason: "session \(key.owner) is not open")
+        }
+        let isUnused = primitive.endUseIfEmpty(at: unusedSince)
         guard unusedSince <= (isUnused ? state.time.nowMilliseconds : 0),
             !isUnused || events.count < 2
         else { throw .invalid(field: "unused since", reason: "the latch does not look like it") }
-        if isUnused {
-            primitive.endUse(at: unusedSince)
-            unused.append(UnusedLatch(sinceMilliseconds: unusedSince, name: name))
+        if isUnused { unused.append(UnusedLatch(sinceMilliseconds: unusedSince, name: name)) }
+        guard primitive.cursors.isEmpty || lastChange == 0 || ring.newest != nil else {
+            throw .invalid(field: "events", reason: "a stream needs the newest")
         }
-        for session in participantSessions where !primitive.sessions.contains(session) {
-            throw .invalid(field: "participant session", reason: "session \(session) is not open")
-        }
-        state.primitives[name] = primitive
+        state.primitives.insert(Boxed(primitive), for: name)
         return name
+    }
+
+    private mutating func readQueue(
+        of latch: LatchState, _ name: PrimitiveName, _ texts: inout [String],
+        from reader: inout ByteReader
+    ) throws(DecodingFailure) -> Queue {
+        guard latch.holder != nil || latch.value.isEmpty else {
+            throw .invalid(field: "value", reason: "the latch has no holder")
+        }
+        var queue = Queue()
+        for participant in latch.participants {
+            let session = try reader.read(UInt64.self, "participant session")
+            let requestID = hasLeases ? try reader.read(UInt64.self, "acquisition") : 0
+            var key = ParticipantKey(session: session)
+            var value = queue.count == 0 ? latch.value : ""
+            if requestID != 0 {
+                key = ParticipantKey(
+                    lease: try reader.read(UInt64.self, "lease"), requestID: requestID)
+                if queue.count > 0 { value = try reader.readText(&texts) }
+                guard session > key.owner, state.hasGivenOut(session) else {
+                    throw .invalid(field: "acquisition", reason: "\(session) is out of its time")
+                }
+                acquisitions.append((key, name))
+            }
+            queue.append(Participant(key: key, session: session, name: participant, value: value))
+        }
+        return queue
     }
 
     private mutating func readSessions(
@@ -120,22 +165,23 @@ private struct SnapshotDecoder {
         var last: SessionID = 0
         for _ in 0..<(try reader.readCount("sessions", minimumBytesEach: 60)) {
             let id = try reader.read(UInt64.self, "session")
-            guard id > last, id <= state.entryNumber(at: state.lastApplied),
-                ReplicatedState.index(ofEntryNumber: id) <= state.lastApplied
-            else {
+            guard id > last, state.hasGivenOut(id) else {
                 throw .invalid(field: "session", reason: "\(id) is out of order or in the future")
             }
             last = id
             let session = try reader.readSession(
-                of: name, newestEvent: primitive.ring.newestNumber, &texts)
+                of: name, newestEvent: primitive.ring.newestNumber, hasBriefCommands: hasLeases,
+                &texts)
             try session.check(id, in: state, limits)
             guard state.sessions.updateValue(session, forKey: id) == nil else {
                 throw .invalid(field: "session", reason: "\(id) occurs twice")
             }
-            primitive.sessions.insert(id)
-            for stream in session.streams {
-                let key = StreamKey(session: id, stream: stream.id)
-                primitive.cursors.insert(StreamCursor(key: key, offset: stream.offset))
+            primitive.changeAudience { audience in
+                audience.sessions.insert(id)
+                for stream in session.streams {
+                    let key = StreamKey(session: id, stream: stream.id)
+                    audience.cursors.insert(StreamCursor(key: key, offset: stream.offset))
+                }
             }
             deadlines.append(
                 Expiry(session: id, deadlineMilliseconds: session.deadlineMilliseconds))
@@ -171,7 +217,7 @@ extension ByteReader {
 
     fileprivate mutating func readLedger(
         _ texts: inout [String]
-    ) throws(DecodingFailure) -> Ledger {
+    ) throws(DecodingFailure) -> (Ledger, [TermRecord]) {
         let idleSince = try read(UInt64.self, "idle since")
         let believedUntil = try read(UInt64.self, "believed until")
         let records = try readArray("term records", minimumBytesEach: 90, limit: Ledger.kept) {
@@ -186,25 +232,37 @@ extension ByteReader {
                 overlapBoundMilliseconds: try reader.read(UInt64.self, "overlap bound"),
                 chain: try reader.read(UInt64.self, "chain"))
         }
-        return Ledger(
-            records: records, idleSinceMilliseconds: idleSince,
-            believedUntilMilliseconds: believedUntil)
+        return (
+            Ledger(records: records, idleSince: idleSince, believedUntil: believedUntil), records
+        )
     }
 
-    private mutating func readEdge() throws(DecodingFailure) -> TermEdge {
+    mutating func readCause() throws(DecodingFailure) -> Cause {
         let raw = try read(UInt8.self, "cause")
         guard let cause = Cause(rawValue: raw) else {
             throw .invalid(field: "cause", reason: "\(raw) is not known")
         }
-        return TermEdge(
-            cause: cause, index: try read(UInt64.self, "edge index"),
+        return cause
+    }
+
+    mutating func readRanges(_ field: StaticString) throws(DecodingFailure) -> [VoidRange] {
+        try readArray(field, minimumBytesEach: 16) { reader throws(DecodingFailure) in
+            VoidRange(
+                first: try reader.read(UInt64.self, field),
+                last: try reader.read(UInt64.self, field))
+        }
+    }
+
+    private mutating func readEdge() throws(DecodingFailure) -> TermEdge {
+        TermEdge(
+            cause: try readCause(), index: try read(UInt64.self, "edge index"),
             raftTerm: try read(UInt64.self, "Raft term"),
             logTimeMilliseconds: try read(UInt64.self, "edge log time"),
             wallTimeMilliseconds: try read(UInt64.self, "edge wall time"))
     }
 
     fileprivate mutating func readSession(
-        of name: PrimitiveName, newestEvent: UInt64, _ texts: inout [String]
+        of name: PrimitiveName, newestEvent: UInt64, hasBriefCommands: Bool, _ texts: inout [String]
     ) throws(DecodingFailure) -> Session {
         var session = Session(
             primitive: name, owner: try readText(&texts),
@@ -216,23 +274,20 @@ extension ByteReader {
             reader throws(DecodingFailure) in
             StoredAnswer(
                 requestID: try reader.read(UInt64.self, "answered request id"),
-                command: try reader.readCommand(&texts), result: try reader.readResult(&texts))
+                command: try reader.readCommand(&texts),
+                result: try reader.readResult(mayBeBrief: hasBriefCommands, &texts))
         }
         session.early = try readArray("early commands", minimumBytesEach: 21) {
             reader throws(DecodingFailure) in
             EarlyCommand(
                 requestID: try reader.read(UInt64.self, "early request id"),
-                command: try reader.readCommand(&texts))
+                command: try reader.readCommand(&texts),
+                isBrief: hasBriefCommands ? try reader.readBool("is brief") : false)
         }
         session.streams = try readArray("streams", minimumBytesEach: 33) {
             reader throws(DecodingFailure) in try reader.readStream(newestEvent: newestEvent)
         }
-        session.voids = try readArray("voids", minimumBytesEach: 16) {
-            reader throws(DecodingFailure) in
-            VoidRange(
-                first: try reader.read(UInt64.self, "void"),
-                last: try reader.read(UInt64.self, "void"))
-        }
+        session.voids = try readRanges("voids")
         return session
     }
 
@@ -245,11 +300,16 @@ extension ByteReader {
     }
 
     private mutating func readResult(
-        _ texts: inout [String]
+        mayBeBrief: Bool, _ texts: inout [String]
     ) throws(DecodingFailure) -> CommandResult {
-        guard try readBool("is refused") else {
+        let raw = try read(UInt8.self, "kind of answer")
+        switch SnapshotLayout.Result(rawValue: raw) {
+        case .latched:
             let index = try read(UInt64.self, "index")
             return .latched(try readLatch(&texts), index: index)
+        case .applied where mayBeBrief: return .applied(index: try read(UInt64.self, "index"))
+        case .applied, nil: throw .invalid(field: "kind of answer", reason: "\(raw) is not known")
+        case .refused: break
         }
         let code = try read(UInt8.self, "rejection")
         let text = try readText(&texts)

@@ -13,9 +13,10 @@ package struct SnapshotImage: Sendable {
 
     /// The state as bytes. Equal states give equal bytes. Takes time in proportion to the state.
     package func encoded() -> [UInt8] {
-        var writer = ByteWriter(reservingCapacity: 128 + 256 * state.names.count)
+        var writer = ByteWriter(reservingCapacity: 128 + 256 * state.primitives.count)
         writer.writeRaw(SnapshotLayout.magic)
-        writer.write(SnapshotLayout.version)
+        writer.write(SnapshotLayout.versions[Int(state.level) - 1])
+        writer.isCompact = hasLeases
         writer.write(state.incarnation)
         writer.write(state.lastApplied)
         writer.write(state.time.nowMilliseconds)
@@ -25,31 +26,44 @@ package struct SnapshotImage: Sendable {
         writer.write(state.highestForgottenTerm)
         state.deletions.write(to: &writer)
         state.access.write(to: &writer)
-        writer.write(UInt32(state.names.count))
-        for name in state.names {
-            guard let primitive = state.primitives[name] else {
-                preconditionFailure("every indexed name has its primitive")
-            }
-            write(primitive, name, to: &writer)
+        writer.write(UInt32(state.primitives.count))
+        var names = NameNumbers()
+        for (name, primitive) in state.primitives {
+            names.reset()
+            write(primitive.value, name, &names, to: &writer)
         }
+        if hasLeases { state.writeLeases(to: &writer) }
+        writer.isCompact = false
         writer.write(CRC32C.checksum(writer.bytes))
         return writer.bytes
     }
 
+    /// Whether the layout is 7.
+    private var hasLeases: Bool { state.level > 1 }
+
     private func write(
-        _ primitive: Primitive, _ name: PrimitiveName, to writer: inout ByteWriter
+        _ primitive: Primitive, _ name: PrimitiveName, _ names: inout NameNumbers,
+        to writer: inout ByteWriter
     ) {
-        var names = NameNumbers()
         writer.write(name)
         writer.write(primitive.latch, &names)
-        for session in primitive.participantSessions { writer.write(session) }
+        for (position, participant) in primitive.queue.map({ $0 }).enumerated() {
+            writer.write(participant.session)
+            guard hasLeases else { continue }
+            writer.write(participant.key.requestID)
+            guard participant.key.isOfLease else { continue }
+            writer.write(participant.key.owner)
+            // The holder's value is in the state of the latch.
+            if position > 0 { writer.write(participant.value, &names) }
+        }
+        if hasLeases { writer.write(primitive.changedAt) }
         writer.write(primitive.ring.newestNumber)
         writer.write(UInt32(primitive.ring.events.count))
         for event in primitive.ring.events {
             writer.write(event.index)
             writer.write(event.state, &names)
         }
-        writer.write(primitive.ledger, &names)
+        writer.write(primitive.ledger, primitive.terms, &names)
         writer.write(primitive.unusedSinceMilliseconds ?? 0)
         writer.write(UInt32(primitive.sessions.count))
         for id in primitive.sessions {
@@ -57,7 +71,7 @@ package struct SnapshotImage: Sendable {
                 preconditionFailure("every session of a primitive is open")
             }
             writer.write(id)
-            writer.write(session, &names)
+            writer.write(session, hasBriefCommands: hasLeases, &names)
         }
     }
 }
@@ -83,6 +97,14 @@ extension LatchMachine {
 }
 
 extension ByteWriter {
+    mutating func write(_ ranges: [VoidRange]) {
+        write(UInt32(ranges.count))
+        for range in ranges {
+            write(range.first)
+            write(range.last)
+        }
+    }
+
     fileprivate mutating func write(_ text: String, _ names: inout NameNumbers) {
         let (number, isNew) = names.number(of: text)
         write(number)
@@ -97,18 +119,22 @@ extension ByteWriter {
         write(latch.value, &names)
     }
 
-    fileprivate mutating func write(_ ledger: Ledger, _ names: inout NameNumbers) {
+    fileprivate mutating func write(
+        _ ledger: Ledger, _ records: [TermRecord], _ names: inout NameNumbers
+    ) {
         write(ledger.idleSinceMilliseconds)
         write(ledger.believedUntilMilliseconds)
-        write(UInt32(ledger.records.count))
-        for record in ledger.records {
+        write(UInt32(records.count))
+        for record in records {
             write(record.holder, &names)
             write(record)
             write(record.chain)
         }
     }
 
-    fileprivate mutating func write(_ session: Session, _ names: inout NameNumbers) {
+    fileprivate mutating func write(
+        _ session: Session, hasBriefCommands: Bool, _ names: inout NameNumbers
+    ) {
         write(session.owner, &names)
         write(session.timeoutMilliseconds)
         write(session.deadlineMilliseconds)
@@ -124,6 +150,7 @@ extension ByteWriter {
         for command in session.early {
             write(command.requestID)
             write(command.command, &names)
+            if hasBriefCommands { write(command.isBrief) }
         }
         write(UInt32(session.streams.count))
         for stream in session.streams {
@@ -133,11 +160,7 @@ extension ByteWriter {
             write(stream.hasInitial)
             write(stream.acknowledgedResponseID)
         }
-        write(UInt32(session.voids.count))
-        for void in session.voids {
-            write(void.first)
-            write(void.last)
-        }
+        write(session.voids)
     }
 
     private mutating func write(_ command: SessionCommand, _ names: inout NameNumbers) {
@@ -150,11 +173,14 @@ extension ByteWriter {
     private mutating func write(_ result: CommandResult, _ names: inout NameNumbers) {
         switch result {
         case .latched(let state, let index):
-            write(false)
+            write(SnapshotLayout.Result.latched.rawValue)
             write(index)
             write(state, &names)
+        case .applied(let index):
+            write(SnapshotLayout.Result.applied.rawValue)
+            write(index)
         case .refused(let rejection):
-            write(true)
+            write(SnapshotLayout.Result.refused.rawValue)
             write(rejection.parts.code)
             write(rejection.parts.text, &names)
         }

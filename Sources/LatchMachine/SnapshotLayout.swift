@@ -1,12 +1,21 @@
 /// The beginning of every snapshot. The rest is in the order in which ``SnapshotImage`` writes it,
 /// with the CRC-32C of all bytes at the end.
 ///
-/// Integers are big-endian. A text or a list begins with its 32-bit count. Equal states have equal
-/// bytes, because order and numbers follow from the content.
+/// A text or a list begins with its count. Equal states have equal bytes, because order and numbers
+/// follow from the content.
+///
+/// In layout 6, integers are big-endian. Layout 7 writes them compactly (``ByteWriter/isCompact``),
+/// and adds leases, the owners and values of participants, and brief commands and answers.
 enum SnapshotLayout {
     static let magic: [UInt8] = Array("LATCHSNP".utf8)
-    /// It rises when the layout changes.
-    static let version: UInt16 = 6
+
+    /// The layout for each level of the state, from level 1 on.
+    static let versions: [UInt16] = [6, 7]
+
+    /// The first byte of a stored answer. Layout 6 has only the first two.
+    enum Result: UInt8 {
+        case latched, refused, applied
+    }
 }
 
 extension Rejection {
@@ -42,14 +51,27 @@ extension Rejection {
 ///
 /// Names repeat in every event and answer, so a number for each saves most of the space.
 struct NameNumbers {
-    private var numbers: [ExactText: UInt32] = [:]
+    /// The first texts. Most latches have no more, and a hash table would take longer.
+    private var first: [ExactText] = []
+    private var others: [ExactText: UInt32] = [:]
+
+    /// Forgets all texts, for the next latch.
+    mutating func reset() {
+        first.removeAll(keepingCapacity: true)
+        if !others.isEmpty { others = [:] }
+    }
 
     /// The text's number, and whether this is its first appearance.
     mutating func number(of text: String) -> (number: UInt32, isNew: Bool) {
         let key = ExactText(text)
-        if let number = numbers[key] { return (number, false) }
-        let number = UInt32(numbers.count)
-        numbers[key] = number
+        if let number = first.firstIndex(of: key) { return (UInt32(number), false) }
+        let number = UInt32(first.count + others.count)
+        guard first.count == 4 else {
+            first.append(key)
+            return (number, true)
+        }
+        if let known = others[key] { return (known, false) }
+        others[key] = number
         return (number, true)
     }
 }

@@ -42,9 +42,9 @@ package enum Cause: UInt8, Hashable, Sendable, CaseIterable {
     case joined = 1
     /// The holder left.
     case resigned = 2
-    /// The holder's session was closed.
+    /// The holder's session or lease was closed, or it released the latch.
     case closed = 3
-    /// The holder's session was not renewed in time.
+    /// The holder's session or lease was not renewed in time.
     case expired = 4
     /// An operator took the participant out.
     case evicted = 5
@@ -60,18 +60,34 @@ package enum Cause: UInt8, Hashable, Sendable, CaseIterable {
 /// A latch with its ledger, as one machine has applied it. A view takes constant time.
 package struct LatchView: Sendable {
     package let name: PrimitiveName
-    package let state: LatchState
-    /// The session of each participant, in the order of `state.participants`.
-    package let participantSessions: [SessionID]
-    /// The terms, oldest first, without a gap. The last one is open if the latch is held.
-    package let ledger: [TermRecord]
     /// The index of the last entry applied when the view was taken.
     package let index: UInt64
     /// The log time at that entry.
     package let logTimeMilliseconds: UInt64
-    /// The sessions that were open on the latch at that entry.
-    let sessions: SortedChunks<SessionID>
+    let primitive: Boxed<Primitive>
+
+    /// Takes time in proportion to the queue.
+    package var state: LatchState { primitive.value.latch }
+    /// The session of each participant, in the order of `state.participants`.
+    package var participantSessions: [SessionID] { primitive.value.queue.map(\.session) }
+    /// The terms, oldest first, without a gap. The last one is open if the latch is held.
+    package var ledger: [TermRecord] { primitive.value.terms }
+    /// The last record of ``ledger``, in constant time.
+    package var newestTerm: TermRecord? {
+        primitive.value.openTerm ?? primitive.value.ledger.closed.last
+    }
+
+    /// The token and term under which the session holds the latch; nil if it does not.
+    package func grant(of session: SessionID) -> (token: UInt64, term: UInt64)? {
+        guard primitive.value.queue.holder?.session == session else { return nil }
+        return (primitive.value.fencingToken, primitive.value.term)
+    }
+
+    /// The end of the session's last term, if the ledger has it.
+    package func lastEnd(of session: SessionID) -> TermEdge? {
+        primitive.value.ledger.closed.last { $0.session == session }?.ended
+    }
 
     /// Whether the session was open when the view was taken. Takes O(log n).
-    package func isOpen(session: SessionID) -> Bool { sessions.contains(session) }
+    package func isOpen(session: SessionID) -> Bool { primitive.value.sessions.contains(session) }
 }

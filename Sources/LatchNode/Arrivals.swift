@@ -7,7 +7,8 @@ struct Arrivals {
     /// Inputs for the Raft server, which it gets after all frames.
     var inputs: [Input] = []
     /// Commands for the log of `term`, each under the number that `origin` gave it.
-    var proposals: [(origin: ServerID, number: UInt64, term: Term, command: [UInt8])] = []
+    var proposals:
+        [(origin: ServerID, number: UInt64, term: Term, level: UInt8, command: [UInt8])] = []
 }
 
 extension Array {

@@ -5,8 +5,8 @@ import RaftCore
 /// The receiver of a command's answer.
 enum Waiter {
     case reply(any ReplySink)
-    /// The client observes the latch from its answer on.
-    case participant(any ReplySink & ObserverSink, of: PrimitiveName)
+    /// The client follows its participant from the answer on.
+    case participant(any PlaceSink)
     case subscriber(any SubscriberSink)
     /// The keep-alives of one entry, with the callers of each.
     case renewals(RenewalBuffer.Batch)
@@ -15,11 +15,19 @@ enum Waiter {
     /// The node itself. The entry shows which calls were lost with a link.
     case probe
 
-    fileprivate var canAskElsewhere: Bool {
+    var canAskElsewhere: Bool {
         switch self {
         case .reply(let sink): sink.canAskElsewhere
-        case .participant(let sink, _): sink.canAskElsewhere
+        case .participant(let sink): sink.canAskElsewhere
         case .subscriber, .renewals, .nobody, .probe: false
+        }
+    }
+
+    /// Whether the command passes those of clients that wait.
+    fileprivate var isUrgent: Bool {
+        switch self {
+        case .renewals, .probe: true
+        case .reply, .participant, .subscriber, .nobody: false
         }
     }
 }
@@ -35,6 +43,7 @@ struct PendingCall {
 
     let number: UInt64
     let encodedCommand: [UInt8]
+    let level: UInt8
     let waiter: Waiter
     /// The session and request id of a sequenced command. The answer to an early command comes
     /// under them.
@@ -44,6 +53,13 @@ struct PendingCall {
     /// The probe that was sent after this call's link broke. If the probe is applied first, the
     /// call was lost.
     var probe: UInt64?
+
+    /// Marks the call as sent, and returns it. Nil if it did not wait.
+    fileprivate mutating func takeOff(in term: Term) -> PendingCall? {
+        guard state == .waiting else { return nil }
+        (state, probe) = (.inFlight(term), nil)
+        return self
+    }
 }
 
 /// The commands that wait for an answer on this node, by number.
@@ -53,6 +69,10 @@ struct CallTable {
     private var calls: [UInt64: PendingCall] = [:]
     /// The numbers of calls in state `waiting`, oldest first. Some may already be answered.
     private var waiting: Deque<UInt64> = []
+    /// The same for calls that pass those.
+    private var urgent: Deque<UInt64> = []
+    private var inFlight = 0
+    private let level: @Sendable (Command) -> UInt8
     /// In order of deadline. Some may already be answered.
     private var deadlines: Deque<(deadline: Instant, number: UInt64)> = []
     private var nextNumber: UInt64
@@ -61,16 +81,28 @@ struct CallTable {
     /// The keep-alives that wait for others.
     var renewals = RenewalBuffer()
 
+    /// The number of calls in flight at which only urgent ones follow. A renewal cannot pass an
+    /// entry in the log, so this bounds its wait there.
+    private static let window = 2_048
+
     /// - Parameter firstNumber: A random number for each process. So an entry from an earlier
     ///   process of this server never answers a call of this one.
-    init(firstNumber: UInt64) {
+    init(firstNumber: UInt64, level: @escaping @Sendable (Command) -> UInt8 = { $0.level }) {
+        self.level = level
         nextNumber = firstNumber
     }
 
     /// The number of calls whose command is not applied yet.
     var count: Int { calls.count }
     var isEmpty: Bool { calls.isEmpty && early.isEmpty }
-    var hasWaiting: Bool { !waiting.isEmpty }
+    /// Whether a call can be sent now.
+    var hasWaiting: Bool { !urgent.isEmpty || !waiting.isEmpty && inFlight < Self.window }
+
+    /// The deadline of the oldest call that waits for others in flight; nil if there is none.
+    func deadlineOfOldestBlocked() -> Instant? {
+        guard inFlight >= Self.window / 2 else { return nil }
+        return waiting.first.flatMap { calls[$0]?.deadline }
+    }
 
     /// A number that no other command of this process has.
     mutating func takeNumber() -> UInt64 {
@@ -83,9 +115,10 @@ struct CallTable {
     mutating func add(_ command: Command, waiter: Waiter, deadline: Instant) -> UInt64 {
         let number = takeNumber()
         calls[number] = PendingCall(
-            number: number, encodedCommand: command.encoded(), waiter: waiter,
+            number: number, encodedCommand: command.encoded(), level: level(command),
+            waiter: waiter,
             request: command.request, deadline: deadline)
-        waiting.append(number)
+        if waiter.isUrgent { urgent.append(number) } else { waiting.append(number) }
         // Nearly always the newest call is the last one. Only calls that had to wait for the rules
         // have less time left.
         var place = deadlines.count
@@ -94,17 +127,17 @@ struct CallTable {
         return number
     }
 
-    /// Passes waiting calls to `body`, oldest first, and marks them as sent to the leader of
+    /// Passes waiting calls to `body`, urgent ones and old ones first, and marks them as sent to the leader of
     /// `term`. Stops at `limit` calls or about `bytes` of commands.
     mutating func takeWaiting(
         limit: Int, bytes: Int, term: Term, _ body: (PendingCall) -> Void
     ) {
         var (taken, size) = (0, 0)
-        while taken < limit, size < bytes, let number = waiting.popFirst() {
-            guard calls[number]?.state == .waiting else { continue }
-            calls[number]?.state = .inFlight(term)
-            calls[number]?.probe = nil
-            guard let call = calls[number] else { continue }
+        while taken < limit, size < bytes,
+            let number = urgent.popFirst() ?? (inFlight < Self.window ? waiting.popFirst() : nil)
+        {
+            guard let call = calls[number]?.takeOff(in: term) else { continue }
+            inFlight += 1
             body(call)
             taken += 1
             size += call.encodedCommand.count
@@ -114,12 +147,14 @@ struct CallTable {
     func contains(_ number: UInt64) -> Bool { calls[number] != nil }
 
     mutating func remove(_ number: UInt64) -> PendingCall? {
-        calls.removeValue(forKey: number)
+        let call = calls.removeValue(forKey: number)
+        if case .inFlight = call?.state { inFlight -= 1 }
+        return call
     }
 
     /// Removes the call if it was sent to the leader of `term`.
     mutating func remove(_ number: UInt64, handedIn term: Term) -> PendingCall? {
-        calls[number]?.state == .inFlight(term) ? calls.removeValue(forKey: number) : nil
+        calls[number]?.state == .inFlight(term) ? remove(number) : nil
     }
 
     /// Makes a call wait again, because the leader of `term` did not append it. Ignores a call that
@@ -127,7 +162,12 @@ struct CallTable {
     mutating func requeue(_ number: UInt64, handedIn term: Term) {
         guard calls[number]?.state == .inFlight(term) else { return }
         calls[number]?.state = .waiting
-        waiting.append(number)
+        inFlight -= 1
+        if calls[number]?.waiter.isUrgent == true {
+            urgent.append(number)
+        } else {
+            waiting.append(number)
+        }
     }
 
     /// Makes lost calls wait again, after an entry of `term` was applied. Terms only grow along the
@@ -176,12 +216,14 @@ struct CallTable {
         var expired: [PendingCall] = []
         while let first = deadlines.first, first.deadline <= now || calls[first.number] == nil {
             deadlines.removeFirst()
-            if let call = calls.removeValue(forKey: first.number) { expired.append(call) }
+            if let call = remove(first.number) { expired.append(call) }
         }
         // Drop the numbers of answered calls.
-        if waiting.count > 2 * calls.count + 64 {
+        while let first = waiting.first, calls[first] == nil { waiting.removeFirst() }
+        if waiting.count + urgent.count > 2 * calls.count + 64 {
             let alive = calls
             waiting.removeAll { alive[$0]?.state != .waiting }
+            urgent.removeAll { alive[$0]?.state != .waiting }
         }
         return expired
     }
@@ -189,7 +231,7 @@ struct CallTable {
     /// Removes and returns the calls that no leader has and whose callers can ask another node.
     mutating func removeMovable() -> [PendingCall] {
         let found = calls.values.filter { $0.state == .waiting && $0.waiter.canAskElsewhere }
-        for call in found { calls.removeValue(forKey: call.number) }
+        for call in found { _ = remove(call.number) }
         return found.sorted { $0.number < $1.number }
     }
 
@@ -197,14 +239,14 @@ struct CallTable {
     /// entries that would answer them.
     mutating func removeInFlight() -> [PendingCall] {
         let found = calls.values.filter { $0.state != .waiting }
-        for call in found { calls.removeValue(forKey: call.number) }
+        for call in found { _ = remove(call.number) }
         return found.sorted { $0.number < $1.number }
     }
 
     mutating func removeAll() -> [PendingCall] {
         let all = calls.values.sorted { $0.number < $1.number }
         calls = [:]
-        waiting = []
+        (waiting, urgent, inFlight) = ([], [], 0)
         deadlines = []
         return all
     }
@@ -214,7 +256,8 @@ extension Command {
     /// The session and request id of a numbered command (AQ1–AQ4).
     fileprivate var request: (session: SessionID, id: UInt64)? {
         if case .by(_, let command) = self { return command.request }
-        guard case .sequenced(_, let session, let id, _) = self, id > 0 else { return nil }
-        return (session, id)
+        if case .sequenced(_, let session, let id, _) = self, id > 0 { return (session, id) }
+        if case .brief(_, let session, let id, _) = self, id > 0 { return (session, id) }
+        return nil
     }
 }

@@ -20,7 +20,8 @@ package struct Submission: Sendable {
 /// background work.
 ///
 /// Its size is limited, and a request that finds it full is refused at once. Completions are always
-/// accepted, because the node itself limits their number.
+/// accepted, because the node itself limits their number. Keep-alives have room of their own, and
+/// pass all other requests.
 final class Inbox: Sendable {
     struct Contents {
         var requests: Deque<Submission> = []
@@ -36,6 +37,7 @@ final class Inbox: Sendable {
 
     fileprivate struct State {
         var contents = Contents()
+        var renewals: Deque<Submission> = []
         var capacity: Int
         var isAwake = false
         /// The node collects keep-alives for a common entry, and looks again soon by itself.
@@ -67,13 +69,19 @@ final class Inbox: Sendable {
     func offer(_ submission: Submission) -> Admission {
         state.withLock { state in
             if state.isClosed { return .closed }
+            if submission.request.isRenewal {
+                guard state.renewals.count < state.capacity else {
+                    return .full(capacity: state.capacity)
+                }
+                state.renewals.append(submission)
+                return state.isCollecting ? .taken : state.wake()
+            }
             // A request that frees something is always accepted. There is at most one for each
             // subscriber or observer.
             if state.contents.requests.count >= state.capacity, !submission.request.frees {
                 return .full(capacity: state.capacity)
             }
             state.contents.requests.append(submission)
-            if state.isCollecting, submission.request.isRenewal { return .taken }
             return state.wake()
         }
     }
@@ -110,7 +118,7 @@ final class Inbox: Sendable {
         state.withLock { $0.isCollecting = true }
     }
 
-    /// Takes everything, but at most `limit` requests. If none remain, the next offer wakes the
+    /// Takes everything, but at most `limit` keep-alives and as many other requests. If none remain, the next offer wakes the
     /// node again.
     func drain(limit: Int = .max) -> Contents {
         state.withLock { state in
@@ -118,10 +126,15 @@ final class Inbox: Sendable {
             var contents = state.contents
             state.contents = Contents()
             if contents.requests.count > limit {
-                state.contents.requests = Deque(contents.requests[limit...])
-                contents.requests.removeLast(contents.requests.count - limit)
-                contents.isPartial = true
+                swap(&state.contents.requests, &contents.requests)
+                contents.requests = Deque(state.contents.requests.prefix(limit))
+                state.contents.requests.removeFirst(limit)
             }
+            if !state.renewals.isEmpty {
+                contents.requests.prepend(contentsOf: state.renewals.prefix(limit))
+                state.renewals.removeFirst(min(limit, state.renewals.count))
+            }
+            contents.isPartial = !state.contents.requests.isEmpty || !state.renewals.isEmpty
             state.isAwake = contents.isPartial
             return contents
         }
@@ -147,7 +160,7 @@ extension NodeRequest {
 
     fileprivate var frees: Bool {
         switch self {
-        case .unsubscribe, .stopObserving: true
+        case .unsubscribe, .stopObserving, .stopFollowing, .stopWatching: true
         case .command, .join, .subscribe, .renew, .read, .status, .observe, .localView,
             .localCopy, .changeMembers:
             false

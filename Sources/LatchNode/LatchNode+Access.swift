@@ -104,7 +104,7 @@ struct AccessGate {
             case .observe(_, _, let waiting): waiting === sink
             case .subscribe(_, let waiting): waiting === sink
             case .command, .join, .renew, .read, .status, .unsubscribe, .stopObserving, .localView,
-                .localCopy, .changeMembers:
+                .localCopy, .changeMembers, .stopFollowing, .stopWatching:
                 false
             }
         }
@@ -167,7 +167,9 @@ extension LatchNode {
         guard submission.caller.name != nil else { return false }
         switch submission.request {
         // The state that these show is as old as the rules that judge them. The others let go.
-        case .status, .localView, .localCopy, .unsubscribe, .stopObserving: return false
+        case .status, .localView, .localCopy, .unsubscribe, .stopObserving, .stopFollowing,
+            .stopWatching:
+            return false
         // A node that is busy must not end sessions.
         case .renew: return false
         case .command, .join, .subscribe, .read, .observe, .changeMembers: return true
@@ -179,8 +181,10 @@ extension LatchNode {
     package func judge(_ submission: Submission) -> Verdict {
         guard let who = submission.caller.name else { return .pass }
         switch submission.request {
-        case .command(let command, _), .join(let command, _, _), .subscribe(let command, _):
+        case .command(let command, _), .join(let command, _), .subscribe(let command, _):
             return judge(command, of: who)
+        case .renew(let renewal, _) where renewal.primitive == .lease:
+            return knowsRules ? refusal(who, ownerless: renewal.session) ?? .pass : .pass
         case .renew(let renewal, _):
             // A keep-alive may pass before the rules are known. The next one does not, and the
             // session then ends after its TTL.
@@ -191,29 +195,66 @@ extension LatchNode {
             .localView(let name, _):
             return refusal(who, .observe, name) ?? .pass
         // The answer has only what the caller may see.
-        case .read(.list, _), .read(.primitives, _), .read(.access, _): return .pass
+        case .read(.list, _), .read(.primitives, _), .read(.access, _), .read(.lease, _):
+            return .pass
         case .changeMembers, .localCopy: return refusal(who, .admin, nil) ?? .pass
-        case .status, .unsubscribe, .stopObserving: return .pass
+        case .status, .unsubscribe, .stopObserving, .stopFollowing, .stopWatching: return .pass
         }
     }
 
     private func judge(_ command: Command, of who: String) -> Verdict {
         switch command {
         case .openSession(let name, _): refusal(who, .hold, name) ?? .sign
+        case .grantLease:
+            machine.access.allowsAnywhere(who, .hold) ? .sign : deny(who, .hold, nil) ?? .sign
+        case .acquire(let request):
+            refusal(who, .hold, request.latch) ?? use(request.key.owner, by: who)
         // An owner may always let go. A session from before the certificates has no owner.
-        case .closeSession(let name, let session), .sequenced(let name, let session, _, .leave):
+        case .release(let key):
+            machine.isOwnerless(key.owner)
+                ? refusal(who, .hold, machine.latch(of: key)) ?? .pass : use(key.owner, by: who)
+        case .closeSession(.lease, let lease): refusal(who, ownerless: lease) ?? use(lease, by: who)
+        case .closeSession(let name, let session), .sequenced(let name, let session, _, .leave),
+            .brief(let name, let session, _, .leave):
             rules.allows(who, .hold, on: name) || !machine.isOwnerless(session)
                 ? use(session, by: who) : deny(who, .hold, name) ?? .pass
-        case .sequenced(let name, let session, _, _):
+        case .sequenced(let name, let session, _, _), .brief(let name, let session, _, _):
             refusal(who, .hold, name) ?? use(session, by: who)
         case .delete(let names, _): operate(command, on: names, by: who)
         case .handOverByOperator(let name, _, _), .evict(let name, _, _, _):
             operate(command, on: [name], by: who)
         case .changeRules: refusal(who, .admin, nil) ?? .sign
         // Only nodes make these.
-        case .renew, .leaderElected, .restore, .closeGap, .expire, .by:
+        case .renew, .leaderElected, .restore, .closeGap, .expire, .by, .withdraw:
             refusal(who, .admin, nil) ?? .pass
         }
+    }
+
+    /// Everybody may use a lease from before the certificates, but only with the right to all its
+    /// latches.
+    private func refusal(_ who: String, ownerless lease: LeaseID) -> Verdict? {
+        guard machine.isOwnerless(lease) else { return nil }
+        return forbidden(in: lease, for: who).first.flatMap { deny(who, .hold, $0.latch) }
+    }
+
+    /// The commands that end the acquisitions of a renewed lease for which its owner has no right
+    /// any more. A renewal names no latch, so nothing else would end them.
+    func withdrawals(from renewal: Renewal, of who: String) -> [Command] {
+        guard renewal.primitive == .lease, knowsRules, !machine.isOwnerless(renewal.session),
+            case let found = forbidden(in: renewal.session, for: who), let first = found.first,
+            deny(who, .hold, first.latch) != nil
+        else { return [] }
+        return stride(from: 0, to: found.count, by: Self.callsPerTurn).map { start in
+            let some = found[start...].prefix(Self.callsPerTurn)
+            return .withdraw(renewal.session, requestIDs: some.map(\.requestID))
+        }
+    }
+
+    private func forbidden(
+        in lease: LeaseID, for who: String
+    ) -> [(requestID: UInt64, latch: PrimitiveName)] {
+        guard !rules.allows(who, .hold, on: nil) else { return [] }
+        return machine.acquisitions(of: lease) { [rules] in !rules.allows(who, .hold, on: $0) }
     }
 
     private func use(_ session: SessionID, by who: String) -> Verdict {

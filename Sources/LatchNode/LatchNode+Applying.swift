@@ -68,7 +68,7 @@ extension LatchNode {
     func updateAwaitsCommit() {
         let isAwaited =
             !hasAppliedInTerm || !calls.isEmpty || !reads.isEmpty || !subscribers.isEmpty
-            || observers.count > 0
+            || observers.count + contenders.count + leaseWatchers.count > 0
         guard isAwaited != raft.awaitsCommit else { return }
         raft.step(.awaitsCommit(isAwaited), at: now, into: &effects)
     }
@@ -134,6 +134,8 @@ extension LatchNode {
         reads.machineRestored()
         for (key, last) in subscribers.progress { resume(key, after: last) }
         observers.machineRestored()
+        contenders.machineRestored()
+        leaseWatchers.machineRestored()
         return true
     }
 

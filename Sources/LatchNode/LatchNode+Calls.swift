@@ -42,24 +42,22 @@ extension LatchNode {
         }
         switch request {
         case .command(let command, let sink):
-            accept(signed(command), .reply(sink), deadline)
-        case .join(let command, let name, let sink):
-            accept(signed(command), .participant(sink, of: name), deadline)
+            admit(signed(command), .reply(sink), at: now, deadline)
+        case .join(let command, let sink):
+            admit(signed(command), .participant(sink), at: now, deadline)
+        case .stopFollowing(let sink):
+            contenders.remove(sink)
+        case .stopWatching(let lease, let sink):
+            leaseWatchers.remove(sink, from: lease)
         case .subscribe(let command, let sink):
             if subscribers.count >= tuning.maximumSubscribers {
                 let text = "this node serves \(subscribers.count) streams"
                 outbox.complete(sink, with: .failed(.overloaded(text)))
             } else {
-                accept(signed(command), .subscriber(sink), deadline)
+                admit(signed(command), .subscriber(sink), at: now, deadline)
             }
         case .renew(let renewal, let sink):
-            let ownership = ownership(of: renewal.session, for: caller.name)
-            if let who = caller.name, !ownership.isSettled {
-                let batch: RenewalBuffer.Batch = ([renewal], [[sink]])
-                return accept(.by(who, .renew([renewal])), .renewals(batch), deadline)
-            }
-            let delay = renewalDelay(of: ownership)
-            calls.renewals.add(renewal, sink, due: now.advanced(byMilliseconds: delay))
+            admit(renewal, sink, of: caller, at: now, deadline)
         case .read(let query, let sink):
             if reads.count >= tuning.maximumPendingCalls {
                 let text = "this node has \(reads.count) reads waiting"
@@ -73,7 +71,7 @@ extension LatchNode {
             if gate.earlyCount > 0 { gate.cancelEarly(for: sink) }
             subscribers.remove(key, servedBy: sink)
         case .observe(let name, let minimumIndex, let sink):
-            let isAdded = observe(name, minimumIndex, isCurrent: false, sink)
+            let isAdded = observe(name, minimumIndex, sink)
             if isAdded, let who = caller.name { gate.note(sink, of: name, for: who) }
         case .stopObserving(let name, let sink):
             if gate.earlyCount > 0 { gate.cancelEarly(for: sink) }
@@ -85,35 +83,6 @@ extension LatchNode {
             outbox.complete(reply, with: MachineCopy(of: self, at: now))
         case .changeMembers(let wish, let reply):
             change(wish, reply, at: now)
-        }
-    }
-
-    private func accept(_ command: Command, _ waiter: Waiter, _ deadline: Instant) {
-        let waiting = calls.count + calls.early.count
-        if waiting >= tuning.maximumPendingCalls {
-            fail(waiter, .overloaded("this node has \(waiting) calls waiting"))
-        } else {
-            calls.add(command, waiter: waiter, deadline: deadline)
-        }
-    }
-
-    /// The time for which a keep-alive waits for others, because each entry costs every node a
-    /// write.
-    ///
-    /// The client counts its TTL from the moment it sent the keep-alive, and the cluster from the
-    /// entry. So this delay only makes the session live longer. Near its end, a session gets the
-    /// shortest delay.
-    private func renewalDelay(of session: LatchMachine.Ownership) -> UInt64 {
-        let bounds = settings.renewalDelayMilliseconds
-        guard case .own(let left) = session else { return bounds.lowerBound }
-        return min(max(left / 20, bounds.lowerBound), bounds.upperBound)
-    }
-
-    private func flushRenewals(at now: Instant) {
-        guard let due = calls.renewals.due, due <= now || calls.renewals.isFull else { return }
-        let deadline = now.advanced(byMilliseconds: settings.requestTimeoutMilliseconds)
-        for batch in calls.renewals.takeAll() {
-            accept(.renew(batch.renewals), .renewals(batch), deadline)
         }
     }
 
@@ -158,7 +127,8 @@ extension LatchNode {
         guard schedule.isSliceDue(at: loop.now) else { return }
         let term = raft.currentTerm
         calls.takeWaiting(limit: Self.callsPerTurn, bytes: .max, term: term) { call in
-            arrivals.proposals.append((settings.server, call.number, term, call.encodedCommand))
+            arrivals.proposals.append(
+                (settings.server, call.number, term, call.level, call.encodedCommand))
         }
         if calls.hasWaiting { schedule.leaveWork() }
     }
@@ -197,10 +167,11 @@ extension LatchNode {
         }
         var unknown: [UInt64] = []
         for proposal in all {
-            if (try? Command(decoding: proposal.command)) == nil {
-                unknown.append(proposal.number)
+            if let command = try? Command(decoding: proposal.command) {
+                let level = settings.levelOfCommand(command)
+                arrivals.proposals.append((server, proposal.number, term, level, proposal.command))
             } else {
-                arrivals.proposals.append((server, proposal.number, term, proposal.command))
+                unknown.append(proposal.number)
             }
         }
         refuse(unknown, .notACommand, term, to: server)
@@ -214,14 +185,12 @@ extension LatchNode {
         let term = raft.currentTerm
         let level = raft.configuration.level
         let proposals = arrivals.proposals.takeAll()
-        let batch = proposals.filter {
-            $0.term == term && settings.levelOfCommand($0.command) <= level
-        }
+        let batch = proposals.filter { $0.term == term && $0.level <= level }
         if batch.count < proposals.count {
             for proposal in proposals {
                 if proposal.term != term {
                     refuse([proposal.number], .otherTerm, proposal.term, to: proposal.origin)
-                } else if settings.levelOfCommand(proposal.command) > level {
+                } else if proposal.level > level {
                     refuse([proposal.number], .notACommand, term, to: proposal.origin)
                 }
             }

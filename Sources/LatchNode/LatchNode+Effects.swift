@@ -29,13 +29,16 @@ extension LatchNode {
         }
         if let snapshot = effects.restore { beginRestoring(snapshot) }
         committed.entries.append(contentsOf: effects.apply)
+        let couldSend = calls.hasWaiting
         guard applyCommitted() else { return }
+        if !couldSend, calls.hasWaiting { queueTurn() }
         if hasAppliedInTerm { committed.freshness.settle(lastApplied: machine.lastApplied) }
         followRules()
         if gate.earlyCount > 0, isCurrent(at: now) { queueTurn() }
         for grant in effects.reads { resolve(grant) }
         answerReads()
         showObservers()
+        showContenders(at: now)
     }
 
     func send(_ envelope: Envelope) {
@@ -88,7 +91,14 @@ extension LatchNode {
                 if let sink = subscribers.sink(for: key, frame) { outbox.deliver(frame, to: sink) }
             case .streamTaken(let key):
                 abandonStream(key, isAwaited: !isOwn || calls.contains(record.number), at: index)
+            case .departed(let key, let departure):
+                contenders.noteDeparture(of: key, departure)
+            case .leaseChanged(let lease):
+                leaseWatchers.leaseChanged(lease)
+            case .acquisitionBegan:
+                break
             case .sessionEnded(let session):
+                contenders.noteDeparture(of: ParticipantKey(session: session), nil)
                 reads.sessionAdvanced(session)
                 for waiter in calls.early.removeAll(session: session) {
                     answer(waiter, with: .refused(.unknownSession), at: index)
@@ -130,14 +140,14 @@ extension LatchNode {
     private func answer(_ waiter: Waiter, with answer: Answer, at index: UInt64) {
         switch waiter {
         case .reply(let sink):
-            if case .latched = answer, let name = sink.shownLatch {
+            if answer.appliedAt != nil, let name = sink.shownLatch {
                 outbox.complete(sink, with: .view(machine.view(name), index: index))
             } else {
                 outbox.complete(sink, with: .answer(answer, index: index))
             }
-        case .participant(let sink, let name):
+        case .participant(let sink):
             outbox.complete(sink, with: .answer(answer, index: index))
-            if case .latched = answer { observe(name, index, isCurrent: true, sink) }
+            follow(sink, after: answer)
         case .subscriber(let sink):
             outbox.complete(sink, with: .answer(answer, index: index))
             if case .streamOpened(let key, let replay) = answer {
@@ -146,17 +156,23 @@ extension LatchNode {
         case .renewals(let batch):
             guard case .renewed(let alive) = answer else { return fail(waiter, .outcomeUnknown) }
             for (position, isAlive) in zip(batch.sinks.indices, alive) {
-                let renewal = batch.renewals[position]
-                let timeout = isAlive ? machine.timeoutMilliseconds(of: renewal.session) ?? 0 : 0
-                let view = isAlive ? machine.view(renewal.primitive) : nil
-                for sink in batch.sinks[position] {
-                    outbox.complete(
-                        sink, with: .renewed(isAlive, timeoutMilliseconds: timeout, view))
-                }
+                let result = result(of: batch.renewals[position], isAlive: isAlive)
+                for sink in batch.sinks[position] { outbox.complete(sink, with: result) }
             }
         case .nobody, .probe:
             break
         }
+    }
+
+    private func result(of renewal: Renewal, isAlive: Bool) -> NodeResult {
+        if renewal.primitive == .lease {
+            return .lease(
+                isAlive ? machine.report(of: renewal.session) : .over(at: machine.lastApplied))
+        }
+        guard isAlive else { return .renewed(false, timeoutMilliseconds: 0, nil) }
+        return .renewed(
+            true, timeoutMilliseconds: machine.timeoutMilliseconds(of: renewal.session) ?? 0,
+            machine.view(renewal.primitive))
     }
 
     /// Sends all later frames of `key` to `sink`, unless the replay already ended the stream.
@@ -173,7 +189,7 @@ extension LatchNode {
     func fail(_ waiter: Waiter, _ failure: NodeFailure) {
         switch waiter {
         case .reply(let sink): outbox.complete(sink, with: .failed(failure))
-        case .participant(let sink, _): outbox.complete(sink, with: .failed(failure))
+        case .participant(let sink): outbox.complete(sink, with: .failed(failure))
         case .subscriber(let sink): outbox.complete(sink, with: .failed(failure))
         case .renewals(let batch):
             for sink in batch.sinks.joined() { outbox.complete(sink, with: .failed(failure)) }
@@ -192,6 +208,10 @@ extension LatchNode {
         for read in reads.removeAll() { outbox.complete(read.sink, with: .failed(.shuttingDown)) }
         for sink in subscribers.removeAll() { outbox.abandon(sink, because: .shuttingDown) }
         for sink in observers.removeAll() { outbox.end(sink, because: .shuttingDown) }
+        for sink in contenders.removeAll() { outbox.run(on: sink.loop) { sink.end(.shuttingDown) } }
+        for sink in leaseWatchers.removeAll() {
+            outbox.run(on: sink.loop) { sink.end(.shuttingDown) }
+        }
         for early in gate.takeEarly(limit: .max) { refuse(early.submission.request, .shuttingDown) }
         for reply in wishes.removeAll() { outbox.fail(reply, .outcomeUnknown) }
         outbox.flush()
@@ -236,6 +256,7 @@ extension Command {
         if case .by(_, let command) = self { return command.sequencedSession }
         if case .closeGap(let session, _) = self { return session }
         if case .sequenced(_, let session, _, _) = self { return session }
+        if case .brief(_, let session, _, _) = self { return session }
         return nil
     }
 }

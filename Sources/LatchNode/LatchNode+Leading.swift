@@ -26,7 +26,7 @@ extension LatchNode {
             // The first command of a term comes before this turn's client commands: see
             // `acceptsCommands`.
             arrivals.proposals.insert(
-                (settings.server, number, raft.currentTerm, command.encoded()),
+                (settings.server, number, raft.currentTerm, command.level, command.encoded()),
                 at: duty == .leaderElected ? 0 : arrivals.proposals.count)
         }
     }

@@ -22,10 +22,9 @@ extension LatchNode {
     /// need no majority. This takes time on the node's loop, so `limit` should be a few hundred.
     package func localLatches(
         namespace: String? = nil, prefix: String = "", after: PrimitiveName?, limit: Int
-    ) async throws -> [ListedLatch] {
+    ) async throws -> [LatchView] {
         try await loop.submit { [self] in
             machine.latches(namespace: namespace, prefix: prefix, after: after, limit: limit)
-                .map { ListedLatch(name: $0.0, state: $0.1) }
         }.get()
     }
 

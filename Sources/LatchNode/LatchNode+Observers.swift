@@ -5,21 +5,17 @@ import RaftCore
 extension LatchNode {
     /// Adds an observer of a latch. Returns false if it was refused.
     ///
-    /// - Parameter isCurrent: Whether the entry at `minimumIndex` is this observer's own command.
-    ///   If not, the node first asks the leader what is committed. It may have been restarted,
-    ///   paused or cut off, and would show an old holder.
-    @discardableResult
-    func observe(
-        _ name: PrimitiveName, _ minimumIndex: UInt64, isCurrent: Bool, _ sink: any ObserverSink
-    ) -> Bool {
+    /// The node first asks the leader what is committed. It may have been restarted, paused or cut
+    /// off, and would show an old holder.
+    func observe(_ name: PrimitiveName, _ minimumIndex: UInt64, _ sink: any ObserverSink) -> Bool {
         if life.isStopping {
             outbox.end(sink, because: .shuttingDown)
         } else if observers.count >= settings.maximumObservers {
             outbox.end(sink, because: .overloaded("this node serves \(observers.count) observers"))
         } else {
             let number = observers.add(
-                sink, to: name, minimumIndex: minimumIndex, isAdmitted: isCurrent)
-            if !isCurrent { reads.addObservers(upTo: number) }
+                sink, to: name, minimumIndex: minimumIndex, isAdmitted: false)
+            reads.addObservers(upTo: number)
             return true
         }
         return false
@@ -43,7 +39,8 @@ extension LatchNode {
     /// began or ended a term.
     func handleChange(of name: PrimitiveName, at index: UInt64) {
         observers.latchChanged(name)
-        guard let termObserver, let newest = machine.view(name)?.ledger.last else { return }
+        contenders.latchChanged(name)
+        guard let termObserver, let newest = machine.view(name)?.newestTerm else { return }
         if let ended = newest.ended {
             if ended.index == index { termObserver.termEnded(newest, of: name) }
         } else if newest.began.index == index {

@@ -51,8 +51,8 @@ extension LatchNode {
             let rows = machine.latches(
                 namespace: namespace, prefix: prefix, after: after, limit: limit,
                 in: sight(of: caller))
-            return .latches(
-                rows.map { ListedLatch(name: $0.0, state: $0.1) }, index: machine.lastApplied)
+            return .latches(rows, index: machine.lastApplied)
+        case .lease(let lease, let sink): return watch(lease, sink, for: caller.name)
         case .access: return .access(machine.access, index: machine.lastApplied)
         case .primitives(let namespace):
             let most = NodeSettings.maximumNamesOfRead

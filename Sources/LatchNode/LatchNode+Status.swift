@@ -26,7 +26,8 @@ extension LatchNode {
     /// The current status. Use it on `loop` only.
     var currentStatus: NodeStatus {
         NodeStatus(
-            raft: raft.status, sessions: machine.sessionCount, primitives: machine.primitiveCount,
+            raft: raft.status, sessions: machine.sessionCount, leases: machine.leaseCount,
+            primitives: machine.primitiveCount,
             subscribers: subscribers.count, pendingCalls: calls.count + reads.count,
             lastApplied: machine.lastApplied,
             logTimeMilliseconds: machine.logTimeMilliseconds, digest: machine.digest,

@@ -37,6 +37,8 @@ package final class LatchNode: @unchecked Sendable {
     var reads: ReadTable
     var subscribers = Subscribers()
     var observers = Observers()
+    var contenders = Contenders()
+    var leaseWatchers = LeaseWatchers()
     var gate = AccessGate()
     /// The rules of `machine`. Swift would copy the whole machine for each look at them there.
     var rules: RuleTable
@@ -117,7 +119,7 @@ package final class LatchNode: @unchecked Sendable {
             restoring: recovered,
             at: now)
         var numbers = SeededGenerator(seed: ~seed)
-        calls = CallTable(firstNumber: numbers.next())
+        calls = CallTable(firstNumber: numbers.next(), level: settings.levelOfCommand)
         reads = ReadTable(
             firstNumber: numbers.next(),
             patienceMilliseconds: settings.raft.electionTimeoutMilliseconds.lowerBound)
@@ -130,7 +132,7 @@ package final class LatchNode: @unchecked Sendable {
         committed = CommittedLog(after: recovered.snapshot)
         publication = StatusPublication(
             NodeStatus(
-                raft: raft.status, sessions: machine.sessionCount,
+                raft: raft.status, sessions: machine.sessionCount, leases: machine.leaseCount,
                 primitives: machine.primitiveCount, subscribers: 0,
                 pendingCalls: 0, lastApplied: machine.lastApplied,
                 logTimeMilliseconds: machine.logTimeMilliseconds,
@@ -172,7 +174,9 @@ package final class LatchNode: @unchecked Sendable {
         case .localView(_, let reply): reply.loop.execute { reply.complete(.failure(failure)) }
         case .localCopy(let reply): reply.loop.execute { reply.complete(.failure(failure)) }
         case .changeMembers(_, let reply): reply.loop.execute { reply.complete(.failure(failure)) }
-        case .command, .join, .renew, .read, .subscribe, .unsubscribe, .stopObserving: break
+        case .command, .join, .renew, .read, .subscribe, .unsubscribe, .stopObserving,
+            .stopFollowing, .stopWatching:
+            break
         }
     }
 

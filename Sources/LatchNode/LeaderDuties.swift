@@ -48,11 +48,11 @@ struct LeaderDuties {
             mayExpire
         {
             let expired = machine.expiredSessions(at: logTime)
-            if !expired.isEmpty || machine.hasLatchToForget(at: logTime) {
+            if !expired.isEmpty || machine.hasOverdueWork(at: logTime) {
                 due.append((.expiry, .expire(expired)))
             }
         }
-        if machine.sessionCount > 0, !isProposed(.logTime),
+        if machine.sessionCount + machine.leaseCount > 0, !isProposed(.logTime),
             now.milliseconds(since: lastStamp) >= Self.stampIntervalMilliseconds
         {
             due.append((.logTime, .renew([])))

@@ -25,7 +25,7 @@ package struct NodeMeters: Sendable {
     package var renewals: UInt64 = 0
     /// Sessions that ended because no keep-alive came in time.
     package var expiries: UInt64 = 0
-    /// Sessions opened.
+    /// Sessions opened. Here and in the counters beside it, an acquisition is a session.
     package var sessionsOpened: UInt64 = 0
     /// Sessions that ended for any reason.
     package var sessionsEnded: UInt64 = 0
@@ -141,7 +141,13 @@ extension NodeMeters {
             if case .sessionEnded = outcome {
                 sessionsEnded &+= 1
                 if isExpiry { expiries &+= 1 }
+            } else if case .departed(let key, let departure) = outcome {
+                guard key.isOfLease, departure != .handedOver else { continue }
+                sessionsEnded &+= 1
+                if departure == .out(.expired) { expiries &+= 1 }
             } else if case .answer(.sessionOpened) = outcome {
+                sessionsOpened &+= 1
+            } else if case .acquisitionBegan = outcome {
                 sessionsOpened &+= 1
             }
         }

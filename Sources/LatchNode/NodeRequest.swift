@@ -56,6 +56,58 @@ package protocol ObserverSink: AnyObject, Sendable {
     func end(_ failure: NodeFailure)
 }
 
+/// The participant whose place a client wants to know.
+package struct Interest: Sendable {
+    package let latch: PrimitiveName
+    package let key: ParticipantKey
+    package let participant: String
+    /// Whether the client wants every position. Otherwise it waits for the end of its wait.
+    package let reportsPosition: Bool
+    /// Whether the client wants only the first place.
+    package let isOnce: Bool
+
+    package init(
+        _ latch: PrimitiveName, _ key: ParticipantKey, participant: String,
+        reportsPosition: Bool = true, isOnce: Bool = false
+    ) {
+        self.latch = latch
+        self.key = key
+        self.participant = participant
+        self.reportsPosition = reportsPosition
+        self.isOnce = isOnce
+    }
+
+    /// Whether no other place follows this one. A holder under a lease hears from its lease.
+    package func isLast(_ place: Place) -> Bool {
+        switch place.standing {
+        case .busy, .out: true
+        case .holding: isOnce || key.isOfLease
+        case .queued: isOnce
+        }
+    }
+}
+
+/// Follows one participant, after the answer to its command. The node calls it on `loop`, in order.
+///
+/// A few calls may still arrive after the sink has stopped following.
+package protocol PlaceSink: ReplySink {
+    var interest: Interest { get }
+    /// Shows the place as this node has applied it: first together with the answer, and then as
+    /// ``Contenders`` describes. The node forgets the sink after its last place.
+    func show(_ place: Place, index: UInt64)
+    /// Ends the reports, because the node is stopping or serves too many participants.
+    func end(_ failure: NodeFailure)
+}
+
+/// Watches one lease, after the answer to its read. The node calls it on `loop`, in order.
+package protocol LeaseSink: AnyObject, Sendable {
+    var loop: any EventLoop { get }
+    /// Shows the lease after a loss, and at its end. The node then forgets the sink.
+    func show(_ report: LeaseReport)
+    /// Ends the watch, because the node is stopping.
+    func end(_ failure: NodeFailure)
+}
+
 /// Why a node stops serving a stream without a CLOSE frame.
 package enum AbandonReason: Sendable {
     /// A client re-opened the stream, here or on another node (AE4).
@@ -70,8 +122,13 @@ package enum AbandonReason: Sendable {
 package enum NodeRequest: Sendable {
     /// A command for the log.
     case command(Command, any ReplySink)
-    /// A command that joins a latch. Once it is applied, the sink observes the latch.
-    case join(Command, PrimitiveName, any ReplySink & ObserverSink)
+    /// A command that joins or acquires a latch. Once it is applied, the sink follows the
+    /// participant.
+    case join(Command, any PlaceSink)
+    /// The participant's connection is gone.
+    case stopFollowing(any PlaceSink)
+    /// The connection that watches a lease is gone.
+    case stopWatching(LeaseID, any LeaseSink)
     /// A command that opens an Events stream. Its sink becomes the stream's subscriber on this
     /// node.
     case subscribe(Command, any SubscriberSink)
@@ -101,10 +158,10 @@ extension NodeRequest {
     var caller: (any ReplySink)? {
         switch self {
         case .command(_, let sink), .renew(_, let sink), .read(_, let sink): sink
-        case .join(_, _, let sink): sink
+        case .join(_, let sink): sink
         case .subscribe(_, let sink): sink
         case .status, .unsubscribe, .observe, .stopObserving, .localView, .localCopy,
-            .changeMembers:
+            .changeMembers, .stopFollowing, .stopWatching:
             nil
         }
     }
@@ -124,6 +181,8 @@ package enum ReadQuery: Sendable {
     case primitives(namespace: String?)
     /// The rules.
     case access
+    /// A lease. If it lives, the sink watches it from then on.
+    case lease(LeaseID, any LeaseSink)
 }
 
 /// The result of a call.
@@ -134,6 +193,8 @@ package enum NodeResult: Sendable {
     /// after the renewal (in log time), and its latch right after the renewal. If it is not alive,
     /// the last two are 0 and nil.
     case renewed(Bool, timeoutMilliseconds: UInt64, LatchView?)
+    /// The answer to the renewal or the read of a lease.
+    case lease(LeaseReport)
     /// The answer to a Get: the latch, read at `index`.
     case latch(LatchState, index: UInt64)
     case unknownSession
@@ -141,7 +202,7 @@ package enum NodeResult: Sendable {
     /// command whose caller wants to see the latch.
     case view(LatchView?, index: UInt64)
     case history(LatchView?, deletedBy: String?)
-    case latches([ListedLatch], index: UInt64)
+    case latches([LatchView], index: UInt64)
     case primitives([PrimitiveName])
     case access(AccessRules, index: UInt64)
     case failed(NodeFailure)
@@ -163,12 +224,6 @@ package struct LocalView: Sendable {
     }
 }
 
-/// One row of a list.
-package struct ListedLatch: Sendable {
-    package let name: PrimitiveName
-    package let state: LatchState
-}
-
 /// Why the node could not decide a call.
 package enum NodeFailure: Error, Equatable {
     /// Nothing was done: no leader was found in time.
@@ -179,7 +234,7 @@ package enum NodeFailure: Error, Equatable {
     case overloaded(String)
     /// The command may or may not have been applied. A retry with the same request id tells.
     case outcomeUnknown
-    /// Nothing was done: the leader has another version and does not know the command.
+    /// Nothing was done: the command is above the level of the cluster or of its leader.
     case notUnderstood
     /// The session's earlier request ids did not come in time.
     case gap

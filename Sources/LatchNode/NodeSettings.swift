@@ -12,17 +12,25 @@ package struct NodeSettings: Sendable {
     package var introduction: Member
     /// The newest level that this node knows. Only tests change it: they play the next release.
     package var level = ClusterConfiguration.newestLevel
-    /// The level that brought an encoded command. A cluster below it must not get the command.
-    package var levelOfCommand: @Sendable ([UInt8]) -> UInt8 = { _ in 1 }
+    /// The level that brought a command. Only tests change it, like `level`.
+    package var levelOfCommand: @Sendable (Command) -> UInt8 = { $0.level }
     package var raft = RaftSettings()
     package var tuning = NodeTuning()
     /// The time for which an early command waits for missing request ids of its session (AQ3).
     package var gapTimeoutMilliseconds: UInt64 = 1_000
-    /// The time for which a keep-alive waits for others to share its entry: a twentieth of the
+    /// The time for which a keep-alive in a crowd waits for others to share its entry: a twentieth of the
     /// session's remaining time, within these bounds.
     package var renewalDelayMilliseconds: ClosedRange<UInt64> = 5...500
     /// The largest number of observers of latches on this node.
     package var maximumObservers = 20_000
+    /// The largest number of participants that follow their place on this node, and of watches of
+    /// leases.
+    package var maximumContenders = 50_000
+    /// The longest time for which calls wait behind others before the node refuses new work.
+    package var longestQueueMilliseconds: UInt64 = 500
+    /// The node refuses a new lease while all leases together need so many renewals. Three nodes on
+    /// two cores can serve that beside other work.
+    package var maximumRenewalsPerSecond = 30_000
     /// The largest number of names in one answer. They take some milliseconds of a turn.
     package static let maximumNamesOfRead = 50_000
     /// The time after which an undecided call fails, either not started or with an unknown outcome.

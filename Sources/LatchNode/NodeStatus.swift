@@ -4,6 +4,7 @@ package import RaftCore
 package struct NodeStatus: Sendable {
     package var raft: Status
     package var sessions: Int
+    package var leases = 0
     package var primitives: Int
     package var subscribers: Int
     package var pendingCalls: Int

@@ -11,6 +11,7 @@ struct Outbox {
         case abandon(any SubscriberSink, AbandonReason)
         case show([any ObserverSink], LatchView?, index: UInt64)
         case end(any ObserverSink, NodeFailure)
+        case place(any PlaceSink, Place, index: UInt64)
 
         func run() {
             switch self {
@@ -21,6 +22,7 @@ struct Outbox {
             case .show(let sinks, let view, let index):
                 for sink in sinks { sink.show(view, index: index) }
             case .end(let sink, let failure): sink.end(failure)
+            case .place(let sink, let place, let index): sink.show(place, index: index)
             }
         }
     }
@@ -62,6 +64,18 @@ struct Outbox {
 
     mutating func end(_ sink: any ObserverSink, because failure: NodeFailure) {
         append(.end(sink, failure), on: sink.loop)
+    }
+
+    mutating func show(_ place: Place, index: UInt64, to sink: any PlaceSink) {
+        append(.place(sink, place, index: index), on: sink.loop)
+    }
+
+    mutating func show(_ report: LeaseReport, to sink: any LeaseSink) {
+        run(on: sink.loop) { sink.show(report) }
+    }
+
+    mutating func run(on loop: any EventLoop, _ delivery: @escaping @Sendable () -> Void) {
+        append(.reply(delivery), on: loop)
     }
 
     private mutating func append(_ delivery: Delivery, on loop: any EventLoop) {

@@ -22,6 +22,24 @@ struct RenewalBuffer {
     /// The moment to propose the entry; nil if there is no keep-alive.
     private(set) var due: Instant?
 
+    /// The sessions that were renewed in this second, up to one more than a few.
+    private var recent: [SessionID] = []
+    private var recentUntil = Instant(milliseconds: 0)
+    private var wasCrowded = false
+    /// The number of sessions a second that may each have their own entries.
+    private static let few = 16
+
+    /// Notes a keep-alive. Returns whether many sessions were renewed in this second or the last.
+    mutating func noteArrival(of session: SessionID, at now: Instant) -> Bool {
+        if now >= recentUntil {
+            wasCrowded = recent.count > Self.few && now.milliseconds(since: recentUntil) < 1_000
+            recent.removeAll(keepingCapacity: true)
+            recentUntil = now.advanced(byMilliseconds: 1_000)
+        }
+        if recent.count <= Self.few, !recent.contains(session) { recent.append(session) }
+        return wasCrowded || recent.count > Self.few
+    }
+
     /// Whether there are enough keep-alives for a full entry, which is proposed at once.
     var isFull: Bool { renewals.count >= Self.maximumCount }
 

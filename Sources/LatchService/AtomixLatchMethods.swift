@@ -128,7 +128,8 @@ extension LatchService {
             switch result {
             case .answer(.closed, _), .answer(.deleted, _):
                 .init(header: .init(session: session))
-            case .answer, .renewed, .latch, .unknownSession, .view, .history, .latches, .primitives,
+            case .answer, .renewed, .lease, .latch, .unknownSession, .view, .history, .latches,
+                .primitives,
                 .access,
                 .failed:
                 nil

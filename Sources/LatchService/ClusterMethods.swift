@@ -109,7 +109,7 @@ extension LatchService {
 
     /// Returns the number of rows of a page, at least one. The names stay below 2 MiB, since many
     /// clients accept at most 4 MiB per message.
-    private static func rowsOfPage(_ rows: [ListedLatch], atMost size: Int) -> Int {
+    private static func rowsOfPage(_ rows: [LatchView], atMost size: Int) -> Int {
         var bytes = 0
         for (position, row) in rows.prefix(size).enumerated() {
             bytes += row.state.participants.reduce(100) { $0 + $1.utf8.count + 4 }

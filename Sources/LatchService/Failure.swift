@@ -20,6 +20,7 @@ struct Failure: Error, Equatable, Sendable {
         case otherCluster = "other-cluster"
         case denied
         case rulesMoved = "rules-moved"
+        case upgradeNeeded = "upgrade-needed"
     }
 
     let reason: Reason
@@ -55,7 +56,7 @@ struct Failure: Error, Equatable, Sendable {
                 )
             case .notUnderstood:
                 Failure(
-                    .noLeader,
+                    .upgradeNeeded,
                     "nothing was done: the cluster does not know this command yet; finish its upgrade: latchctl upgrade"
                 )
             case .gap:
@@ -71,6 +72,8 @@ struct Failure: Error, Equatable, Sendable {
 struct Subject {
     var name = PrimitiveName(namespace: "", name: "")
     var session: SessionID = 0
+    /// Whether `session` is a lease.
+    var isLease = false
     var participant = ""
     var token: UInt64 = 0
 
@@ -93,7 +96,13 @@ struct Subject {
     }
 
     var unknownSession: Failure {
-        Failure(
+        guard !isLease else {
+            return Failure(
+                .unknownSession,
+                "lease \(session) is over: it expired or was revoked; get a new one and acquire again"
+            )
+        }
+        return Failure(
             .unknownSession,
             "session \(session) on latch \(latch) is over: it expired, was closed, or its latch was "
                 + "deleted; open a new one and join again")
@@ -108,7 +117,9 @@ struct Subject {
             Failure(
                 .tokenMoved,
                 "token \(token) is not the current one of latch \(latch)"
-                    + (session == 0 ? "" : ", or session \(session) does not hold the latch")
+                    + (session == 0
+                        ? ""
+                        : ", or \(isLease ? "lease" : "session") \(session) does not hold the latch")
                     + "; nothing was done, GetLatch shows the holder")
         case .noSuchParticipant:
             Failure(
@@ -149,7 +160,7 @@ struct Subject {
         case .failed(let failure): Failure(failure)
         case .unknownSession, .renewed(false, _, _): unknownSession
         case .answer(.refused(let rejection), _): failure(rejection)
-        case .answer, .renewed, .latch, .view, .history, .latches, .primitives, .access:
+        case .answer, .renewed, .lease, .latch, .view, .history, .latches, .primitives, .access:
             Failure(.outcomeUnknown, "the cluster gave an answer that does not fit this call")
         }
     }

@@ -109,7 +109,7 @@ struct LatchPictures: Sendable {
     }
 }
 
-extension ListedLatch {
+extension LatchView {
     fileprivate func contains(_ words: String) -> Bool {
         "\(name.namespace)/\(name.name)".lowercased().contains(words)
             || state.holder?.lowercased().contains(words) == true
@@ -117,11 +117,12 @@ extension ListedLatch {
 }
 
 extension LatchPage.Row {
-    init(_ latch: ListedLatch) {
-        let waiting = latch.state.participants.dropFirst()
+    init(_ latch: LatchView) {
+        let state = latch.state
+        let waiting = state.participants.dropFirst()
         self.init(
-            namespace: latch.name.namespace, name: latch.name.name, holder: latch.state.holder,
-            term: latch.state.term, token: "\(latch.state.fencingToken)",
+            namespace: latch.name.namespace, name: latch.name.name, holder: state.holder,
+            term: state.term, token: "\(state.fencingToken)",
             waiting: Array(waiting.prefix(20)), waitingCount: waiting.count)
     }
 }

@@ -152,7 +152,8 @@ enum Metrics {
             status.tuning.maximumPendingCalls)
         page.gauge("latchd_latches", "Latches.", status.primitives)
         page.gauge("latchd_latches_limit", "Limit of latches.", node.limits.primitives)
-        page.gauge("latchd_sessions", "Open sessions.", status.sessions)
+        page.gauge("latchd_leases", "Leases.", status.leases)
+        page.gauge("latchd_sessions", "Open sessions, and acquisitions of leases.", status.sessions)
         page.gauge("latchd_sessions_limit", "Limit of open sessions.", node.limits.sessions)
         page.counter("latchd_sessions_opened_total", "Sessions opened.", meters.sessionsOpened)
         page.counter(

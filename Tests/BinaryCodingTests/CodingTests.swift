@@ -216,4 +216,30 @@ struct CodingTests {
                 "row: checksum 0xff is stored, 0x10 was computed",
             ])
     }
+
+    private func readCompact(_ bytes: [UInt8]) -> UInt64? {
+        try? ByteReader.withReader(over: bytes) { reader throws(DecodingFailure) in
+            reader.isCompact = true
+            return try reader.read(UInt64.self, "number")
+        }
+    }
+
+    @Test("a compact number has exactly one encoding")
+    func compact() {
+        let forms: [(UInt64, [UInt8])] = [
+            (0, [0]), (127, [127]), (128, [128, 1]), (300, [172, 2]),
+            (.max, [UInt8](repeating: 255, count: 9) + [1]),
+        ]
+        for (number, bytes) in forms {
+            var writer = ByteWriter()
+            writer.isCompact = true
+            writer.write(number)
+            #expect(writer.bytes == bytes)
+            #expect(readCompact(bytes) == number)
+        }
+        let nine = [UInt8](repeating: 255, count: 9)
+        for bytes in [[], [128], [128, 0], nine + [2], nine + [129, 0]] {
+            #expect(readCompact(bytes) == nil)
+        }
+    }
 }

@@ -66,7 +66,7 @@ struct CrowdTests {
         replica.time += replica.limits.forgetAfterMilliseconds + 1
         var slowest = Duration.zero
         var entries = 0
-        while replica.machine.hasLatchToForget(at: replica.time) {
+        while replica.machine.hasOverdueWork(at: replica.time) {
             slowest = max(slowest, Self.processorTime { replica.apply(.expire([])) })
             entries += 1
         }

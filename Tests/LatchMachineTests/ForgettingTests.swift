@@ -40,11 +40,11 @@ struct ForgettingTests {
         _ = use(.demo, &replica)
         _ = replica.open(.other, timeout: 9 * day)
         replica.time = 8 * day
-        #expect(!replica.machine.hasLatchToForget(at: replica.time))
+        #expect(!replica.machine.hasOverdueWork(at: replica.time))
         replica.apply(.expire([]))
         #expect(replica.machine.view(.demo)?.ledger.count == 1)
         replica.time += 1
-        #expect(replica.machine.hasLatchToForget(at: replica.time))
+        #expect(replica.machine.hasOverdueWork(at: replica.time))
         #expect(replica.apply(.expire([])) == [.changed(.demo), .answer(.done)])
         #expect(replica.machine.primitives(namespace: nil) == [.other])
     }

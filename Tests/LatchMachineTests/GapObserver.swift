@@ -32,7 +32,7 @@ struct GapObserver {
                     broken += decide(key, answer, at: index)
                 }
             case .sessionEnded(let session): held[session] = nil
-            case .frame, .streamTaken, .changed: break
+            case .frame, .streamTaken, .changed, .departed, .acquisitionBegan, .leaseChanged: break
             }
         }
         if case .closeGap(let session, _) = command, outcomes.contains(where: \.isEarly),
@@ -48,11 +48,13 @@ struct GapObserver {
         _ key: StreamKey, _ answer: Answer, at index: UInt64
     ) -> [String] {
         switch answer {
-        case .latched, .streamOpened:
+        case .latched, .applied, .streamOpened:
             let isFirst = answered.insert(key).inserted
             guard isFirst, key.stream <= closedUpTo[key.session] ?? 0 else { return [] }
             return ["\(index): \(key) is void, and is applied"]
-        case .refused, .done, .sessionOpened, .renewed, .closed, .deleted, .early: return []
+        case .refused, .done, .sessionOpened, .renewed, .closed, .deleted, .early, .leaseGranted,
+            .placed:
+            return []
         }
     }
 }

@@ -123,7 +123,9 @@ struct LedgerObserver {
             case .evict: [.evicted]
             case .sequenced, .handOverByOperator, .closeGap:
                 [.resigned, .handedOver]
-            case .leaderElected, .openSession, .renew, .delete, .changeRules, .by: []
+            case .leaderElected, .openSession, .renew, .delete, .changeRules, .by, .brief,
+                .grantLease, .acquire, .release, .withdraw:
+                []
             }
         if !causes.contains(ended.cause) {
             broken.append("\(index): \(ended.cause) by \(command)")

@@ -70,9 +70,9 @@ struct LedgerTests {
         var records = view.ledger
         change(&records)
         do throws(DecodingFailure) {
-            let ledger = Ledger(records: records)
-            try ledger.check(
-                against: view.state, heldBy: view.participantSessions.first, upTo: machine.state)
+            try Ledger().check(
+                records, against: view.state, heldBy: view.participantSessions.first,
+                upTo: machine.state)
             return nil
         } catch {
             return error.description

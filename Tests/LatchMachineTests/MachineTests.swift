@@ -113,8 +113,8 @@ struct MachineTests {
             let parts = name.split(separator: "/").map(String.init)
             _ = replica.open(PrimitiveName(namespace: parts[0], name: parts[1]))
         }
-        func names(_ found: [(PrimitiveName, LatchState)]) -> [String] {
-            found.map { $0.0.description }
+        func names(_ found: [LatchView]) -> [String] {
+            found.map { $0.name.description }
         }
         let machine = replica.machine
         #expect(machine.primitives(namespace: "a").map(\.name) == ["w", "x1", "x2", "y"])
@@ -126,7 +126,7 @@ struct MachineTests {
         let page = machine.latches(namespace: "a", prefix: "x", after: nil, limit: 1)
         #expect(names(page) == ["a/x1"])
         #expect(
-            names(machine.latches(namespace: "a", prefix: "x", after: page[0].0, limit: 5))
+            names(machine.latches(namespace: "a", prefix: "x", after: page[0].name, limit: 5))
                 == ["a/x2"])
         #expect(machine.latches(namespace: nil, prefix: "", after: nil, limit: 0).isEmpty)
     }

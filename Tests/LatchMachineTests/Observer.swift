@@ -45,7 +45,7 @@ struct Observer {
                 calls.append((Call(session: session, requestID: requestID), [], answer))
                 mark(answer, repeated: false)
                 receiveReplay(answer, at: index)
-            case .streamTaken, .changed: break
+            case .streamTaken, .changed, .departed, .acquisitionBegan, .leaseChanged: break
             case .answer(let answer):
                 receiveReplay(answer, at: index)
                 if let numbered = command.numbered {
@@ -120,7 +120,8 @@ struct Observer {
             case .expire: reached.insert("forgotten")
             case .openSession: reached.insert("replaced")
             case .leaderElected, .restore, .renew, .closeSession, .delete, .sequenced, .closeGap,
-                .handOverByOperator, .evict, .changeRules, .by:
+                .handOverByOperator, .evict, .changeRules, .by, .brief, .grantLease, .acquire,
+                .release, .withdraw:
                 broken.append("\(index): \(name) is forgotten by \(command)")
             }
         }
@@ -218,7 +219,7 @@ struct Observer {
         case .closeSession: break
         case .restore: reached.insert("restored")
         case .leaderElected, .openSession, .renew, .sequenced, .closeGap, .handOverByOperator,
-            .evict, .changeRules, .by:
+            .evict, .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw:
             broken.append("\(index): session \(session) ended by \(command)")
         }
     }
@@ -242,7 +243,7 @@ struct Observer {
                 lives[renewal.session]?.refreshed = now
             }
         case .closeSession, .delete, .sequenced, .closeGap, .expire, .handOverByOperator, .evict,
-            .changeRules, .by:
+            .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw:
             break
         }
     }
@@ -265,7 +266,9 @@ struct Observer {
             case .invalid: reached.insert("invalid")
             case .rulesMoved: break
             }
-        case .done, .sessionOpened, .renewed, .closed, .deleted, .streamOpened: break
+        case .done, .sessionOpened, .renewed, .closed, .deleted, .streamOpened, .applied,
+            .leaseGranted, .placed:
+            break
         }
     }
 }

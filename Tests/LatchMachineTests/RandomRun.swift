@@ -10,6 +10,8 @@ struct RandomRun {
     private var generator: SplitMix
     private var machine: LatchMachine
     private var restored: LatchMachine
+    /// A machine that reaches level 2 on the way. The commands of level 1 must do the same there.
+    private var raised: LatchMachine
     private let limits: Limits
     private var observer = Observer()
     private var time: UInt64 = 0
@@ -32,6 +34,7 @@ struct RandomRun {
         self.limits = limits
         machine = LatchMachine(incarnation: 3, limits: limits)
         restored = machine
+        raised = machine
     }
 
     mutating func step() {
@@ -41,6 +44,12 @@ struct RandomRun {
         if chance(3) {
             machine.skip(to: index)
             restored.skip(to: index)
+            var outcomes: [Outcome] = []
+            let harmless = Command.release(ParticipantKey(lease: 0, requestID: 1))
+            raised.apply(
+                LogRecord(origin: 0, number: 0, logTimeMilliseconds: 0, command: harmless),
+                at: index,
+                raftTerm: index / 20, into: &outcomes)
             return
         }
         let command = randomCommand()
@@ -55,6 +64,9 @@ struct RandomRun {
         var again: [Outcome] = []
         restored.apply(record, at: index, raftTerm: index / 20, into: &again)
         if outcomes != again { broken.append("\(index): outcomes differ after a restore") }
+        again = []
+        raised.apply(record, at: index, raftTerm: index / 20, into: &again)
+        if outcomes != again { broken.append("\(index): outcomes differ at level 2") }
         if machine.digest != restored.digest { broken.append("\(index): digests differ") }
         broken += machine.brokenInvariants().map { "\(index): \($0)" }
         observer.observe(command, outcomes, at: index, machine)
@@ -83,6 +95,10 @@ struct RandomRun {
         if decoded.encodeSnapshot() != bytes { broken.append("encode, decode, encode differs") }
         if decoded.fullDigest() != machine.fullDigest() { broken.append("full digests differ") }
         restored = decoded
+        guard let decoded = try? LatchMachine(snapshot: raised.encodeSnapshot(), limits: limits),
+            decoded.brokenInvariants().isEmpty
+        else { return broken.append("a snapshot of level 2 does not decode") }
+        raised = decoded
     }
 
     private mutating func chance(_ percent: Int) -> Bool {

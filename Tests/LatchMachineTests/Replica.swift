@@ -119,6 +119,10 @@ extension Outcome {
         if case .changed = self { true } else { false }
     }
 
+    var isDeparture: Bool {
+        if case .departed = self { true } else { false }
+    }
+
     /// Whether the outcome decides a command that had waited.
     var isEarly: Bool {
         if case .earlyAnswer = self { true } else { false }

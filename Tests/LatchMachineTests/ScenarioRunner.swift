@@ -73,7 +73,7 @@ struct ScenarioRunner {
         default:  // default: open set, the words of a script
             let command = try command(verb, &words)
             // The random logs check that changes are reported at the right time.
-            let outcomes = replica.apply(command).filter { !$0.isChange }
+            let outcomes = replica.apply(command).filter { !$0.isChange && !$0.isDeparture }
             let index = replica.machine.lastApplied
             return outcomes.map { "\(index): \(Transcript.line($0))" }
         }

@@ -11,6 +11,10 @@ enum Transcript {
         case .streamTaken(let key): "taken \(text(key))"
         case .sessionEnded(let session): "ended \(session)"
         case .changed(let name): "changed \(name)"
+        case .departed(let key, let departure):
+            "departed \(key.owner)/\(key.requestID) \(departure)"
+        case .acquisitionBegan: "acquisition"
+        case .leaseChanged(let lease): "lease \(lease) changed"
         }
     }
 
@@ -25,6 +29,9 @@ enum Transcript {
         case .latched(let state, let index): "@\(index) \(text(state))"
         case .streamOpened(let key, let replay):
             "stream \(text(key))" + replay.map { " \(text($0))" }.joined(separator: ",")
+        case .applied(let index): "@\(index)"
+        case .leaseGranted(let lease): "lease \(lease)"
+        case .placed(let place): "\(place.standing)"
         case .early: "waits"
         case .refused(let rejection): "refused \(text(rejection))"
         }

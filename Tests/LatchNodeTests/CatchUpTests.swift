@@ -114,13 +114,10 @@ struct CatchUpTests {
         stage.confirmReads(at: 2)
         #expect(early.holders == ["old"])
         // The other nodes have committed more entries in the meantime.
-        let (late, joined) = (Watcher(stage.loop), Watcher(stage.loop))
-        stage.node.observe(.demo, 2, isCurrent: true, joined)
+        let late = Watcher(stage.loop)
         stage.node.submit(.observe(.demo, minimumIndex: 2, late))
         stage.loop.run()
         #expect(late.holders.isEmpty)
-        // This node has applied the observer's own command as entry 2.
-        #expect(joined.holders == ["old"])
         stage.confirmReads(at: 4)
         stage.hearLeader(term: 3, after: Self.position(2), Self.news, committed: 4)
         #expect(late.holders == ["new"])

@@ -41,6 +41,57 @@ struct FloodTests {
         #expect(stage.apply(join(session, 1_000)) != nil)
     }
 
+    /// Lets the disk finish its writes once in 100 ms, so that the node serves 20,000 calls a second.
+    private func tick(_ stage: NodeStage) {
+        stage.disk.isBusy = true
+        stage.loop.advanceTime(by: .milliseconds(100))
+        stage.disk.isBusy = false
+        stage.disk.isBusy = true
+        stage.loop.run()
+    }
+
+    @Test("under lasting overload a renewal passes the queue, and new work is refused early")
+    func renewalsFirst() throws {
+        let stage = try NodeStage.atNewestLevel()
+        let lease = stage.grantLease(timeout: 600)
+        _ = stage.acquire(.demo, lease, 1)
+        var (number, refused): (UInt64, Int) = (1, 0)
+        for _ in 0..<9 {
+            let flood = (0..<6_000).map { _ in
+                number += 1
+                return stage.submitAcquire(.demo, lease, number, wait: 0)
+            }
+            let renewal = ResultSink(loop: stage.loop)
+            stage.node.submit(.renew(Renewal(lease: lease), renewal))
+            tick(stage)
+            guard case .lease(let report)? = renewal.result, report.losses != nil else {
+                Issue.record("the renewal got \(String(describing: renewal.result))")
+                return
+            }
+            refused = flood.count {
+                $0.failure == .overloaded("calls wait for more than 500 ms on this node")
+            }
+        }
+        #expect(refused == 6_000)
+        #expect(stage.node.machine.latchState(.demo)?.holder == "p1")
+        let release = ResultSink(loop: stage.loop, canAskElsewhere: true)
+        stage.node.submit(.command(.release(ParticipantKey(lease: lease, requestID: 1)), release))
+        stage.disk.isBusy = false
+        stage.wait { release.result != nil }
+        #expect(stage.node.machine.latchState(.demo)?.holder == nil)
+        #expect(stage.acquire(.demo, lease, number + 1).standings.count == 1)
+    }
+
+    @Test("a lease is refused while the others need all renewals that the cluster can serve")
+    func tooManyLeases() throws {
+        let stage = try NodeStage.atNewestLevel { $0.maximumRenewalsPerSecond = 30 }
+        let leases = (0..<10).map { _ in stage.grantLease(timeout: 1_000) }
+        #expect(!leases.contains(0))
+        #expect(stage.grantLease(timeout: 1_000) == 0)
+        stage.apply(.revokeLease(leases[0]))
+        #expect(stage.grantLease(timeout: 1_000) != 0)
+    }
+
     /// The state between two turns of the node.
     private final class Between: @unchecked Sendable {
         var lengths: [UInt64] = []

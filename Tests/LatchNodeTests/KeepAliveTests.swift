@@ -20,11 +20,37 @@ struct KeepAliveTests {
         if case .renewed(true, _, _)? = sink.result { true } else { false }
     }
 
+    /// Renews many sessions at once, so that the node collects further keep-alives.
+    private func crowd(_ stage: NodeStage) {
+        let sinks = (0..<20).map { _ in stage.open() }.map { renew($0, stage) }
+        stage.wait { sinks.allSatisfy(isAlive) }
+    }
+
+    @Test(
+        "keep-alives of a few sessions wait for nothing, however often they come, also after a crowd"
+    )
+    func lone() throws {
+        let stage = try NodeStage()
+        stage.node.startOnLoop()
+        let sessions = (0..<3).map { _ in stage.open() }
+        for _ in 0..<2 {
+            for step in 0..<200 {
+                let sink = renew(sessions[step % 3], stage)
+                stage.loop.run()
+                #expect(isAlive(sink))
+                stage.loop.advanceTime(by: .milliseconds(7))
+            }
+            crowd(stage)
+            stage.loop.advanceTime(by: .seconds(2))
+        }
+    }
+
     @Test("keep-alives of long sessions share an entry, and each is answered within half a second")
     func shared() throws {
         let stage = try NodeStage()
         stage.node.startOnLoop()
         let sessions = (0..<20).map { _ in stage.open(timeout: 20_000) }
+        crowd(stage)
         let before = stage.node.raft.log.lastIndex.rawValue
         var sinks: [(sink: ResultSink, sent: NIODeadline)] = []
         var longest = TimeAmount.zero
@@ -48,6 +74,7 @@ struct KeepAliveTests {
         let stage = try NodeStage()
         stage.node.startOnLoop()
         let (long, short) = (stage.open(timeout: 60_000), stage.open(timeout: 500))
+        crowd(stage)
         let patient = renew(long, stage)
         stage.loop.advanceTime(by: .milliseconds(1))
         let urgent = renew(short, stage)

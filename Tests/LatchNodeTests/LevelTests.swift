@@ -3,16 +3,13 @@ import LatchNode
 import RaftCore
 import Testing
 
-/// The node is of a next release, which knows level 2. There, a delete of nothing is new.
+/// The node knows level 2. Its cluster begins at level 1, because the node announces no disk.
 @Suite("The level of the cluster")
 struct LevelTests {
-    private let new = Command.delete([], evenIfHeld: false)
+    private let new = Command.release(ParticipantKey(lease: 1, requestID: 1))
 
     private func newerNode() throws -> NodeStage {
-        let stage = try NodeStage { [new] settings in
-            settings.level = 2
-            settings.levelOfCommand = { $0 == new.encoded() ? 2 : 1 }
-        }
+        let stage = try NodeStage()
         stage.node.startOnLoop()
         return stage
     }
@@ -31,7 +28,22 @@ struct LevelTests {
             return
         }
         #expect(next.level == 2)
-        #expect(stage.apply(new) == .deleted([]))
+        #expect(stage.apply(new) == .closed)
+    }
+
+    @Test("a brief command takes its full form until the upgrade is finished")
+    func brief() throws {
+        let stage = try newerNode()
+        let session = stage.open()
+        let join = Command.join(.demo, session, requestID: 0, participant: "a").briefly
+        guard case .latched? = stage.apply(join) else {
+            Issue.record("older members must be able to apply it")
+            return
+        }
+        #expect(stage.node.machine.encodeSnapshot()[9] == 6)
+        _ = stage.ask { (reply: Reply<MemberAnswer>) in .changeMembers(.raise(to: 2), reply) }
+        #expect(stage.apply(join) == .applied(index: stage.node.machine.lastApplied))
+        #expect(stage.node.machine.encodeSnapshot()[9] == 7)
     }
 
     @Test("a new cluster begins at the newest level")

@@ -297,29 +297,6 @@ struct ViewTests {
         #expect(local.latch == nil && local.index == 0 && local.ageMilliseconds == nil)
     }
 
-    @Test("a client that joins observes the latch from its answer on")
-    func joining() throws {
-        final class Participant: ReplySink, ObserverSink, @unchecked Sendable {
-            let loop: any EventLoop
-            private(set) var story: [String] = []
-            init(_ loop: any EventLoop) { self.loop = loop }
-            func complete(_ result: NodeResult) { story.append("answered") }
-            func show(_ view: LatchView?, index: UInt64) {
-                story.append(view?.state.participants.joined(separator: " ") ?? "")
-            }
-            func end(_ failure: NodeFailure) { story.append("\(failure)") }
-        }
-        let stage = try NodeStage()
-        stage.node.startOnLoop()
-        let session = stage.open()
-        let participant = Participant(stage.loop)
-        stage.node.submit(
-            .join(.join(.demo, session, requestID: 1, participant: "a"), .demo, participant))
-        stage.wait { !participant.story.isEmpty }
-        stage.apply(.join(.demo, session, requestID: 2, participant: "b"))
-        #expect(participant.story == ["answered", "a", "a b"])
-    }
-
     @Test("a caller that wants to see the latch gets it as its command left it")
     func shownLatch() throws {
         let stage = try NodeStage()

@@ -60,7 +60,11 @@ struct JoinViewTests {
     }
 
     private func response(_ session: SessionID, _ name: String) -> Latchd_V1_JoinResponse {
-        JoinView(session: session, participant: name).response(to: views.view, index: 99)
+        Latchd_V1_JoinResponse(place(session, name), index: 99)
+    }
+
+    private func place(_ session: SessionID, _ name: String) -> Place {
+        views.machine.place(of: ParticipantKey(session: session), named: name, in: views.name)
     }
 
     @Test("The holder gets its token and term, and a waiting participant its position")
@@ -74,6 +78,7 @@ struct JoinViewTests {
         let next = response(two, "b")
         #expect(next.state == .queued)
         #expect(next.position == 1)
+        #expect(next.holder == "a")
         #expect(next.fencingToken == 0)
     }
 
@@ -88,7 +93,7 @@ struct JoinViewTests {
         views.apply(.leave(views.name, one, requestID: 0, participant: "a"))
         #expect(response(one, "a").state == .out)
         #expect(response(one, "a").cause == .resigned)
-        #expect(!JoinView(session: one, participant: "a").isSessionOver(in: views.view))
+        #expect(!place(one, "a").isOwnerOver)
         #expect(response(two, "b").state == .holding)
     }
 
@@ -96,7 +101,7 @@ struct JoinViewTests {
     mutating func closed() {
         views.apply(.closeSession(views.name, one))
         #expect(response(one, "a").cause == .closed)
-        #expect(JoinView(session: one, participant: "a").isSessionOver(in: views.view))
+        #expect(place(one, "a").isOwnerOver)
     }
 
     @Test(
@@ -106,7 +111,7 @@ struct JoinViewTests {
         views.apply(.closeSession(views.name, two))
         #expect(response(two, "b").state == .out)
         #expect(response(two, "b").cause == .unspecified)
-        #expect(JoinView(session: two, participant: "b").isSessionOver(in: views.view))
+        #expect(place(two, "b").isOwnerOver)
     }
 
     @Test("A holder that handed over waits; a later eviction does not report the hand-over")
@@ -126,7 +131,7 @@ struct JoinViewTests {
         views.apply(.delete([views.name]))
         #expect(views.view == nil)
         #expect(response(one, "a").cause == .deleted)
-        #expect(JoinView(session: one, participant: "a").isSessionOver(in: nil))
+        #expect(place(one, "a").isOwnerOver)
     }
 
     @Test("A token is current, outdated once a later grant came, unknown if never granted")

@@ -130,7 +130,8 @@ extension Simulation {
                 )
             }
         case (.access, .access): break
-        case (.primitives, _), (.get, _), (.list, _), (.view, _), (.history, _), (.access, _):
+        case (.primitives, _), (.get, _), (.list, _), (.view, _), (.history, _), (.access, _),
+            (.lease, _):
             throw Violation("I27 answers", "\(query) is answered with \(result)")
         }
     }

@@ -38,7 +38,7 @@ struct CommandCopies: Sendable {
         case .renew(let renewals):
             for renewal in renewals { try noteApplied(.renew([renewal]), record.origin) }
         case .openSession, .closeSession, .delete, .sequenced, .handOverByOperator, .evict,
-            .changeRules, .by:
+            .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw:
             try noteApplied(record.command, record.origin)
         }
     }

@@ -48,8 +48,9 @@ extension Command {
     var mayBeAppliedTwice: Bool {
         switch self {
         case .sequenced(_, _, _, .openStream): true
-        case .sequenced(_, _, let requestID, _): requestID > 0
-        case .openSession, .delete, .evict, .handOverByOperator: false
+        case .sequenced(_, _, let requestID, _), .brief(_, _, let requestID, _): requestID > 0
+        case .acquire, .release, .withdraw: true
+        case .openSession, .delete, .evict, .handOverByOperator, .grantLease: false
         case .leaderElected, .restore, .renew, .closeSession, .closeGap, .expire, .changeRules: true
         case .by(_, let command): command.mayBeAppliedTwice
         }

@@ -137,7 +137,7 @@ extension History.Operation {
                 latch: "\(name)", participant: participant,
                 session: session > 0 ? session : nil, token: token > 0 ? token : nil)
         case .leaderElected, .restore, .renew, .sequenced(_, _, _, .openStream), .closeGap, .expire,
-            .changeRules, .by:
+            .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw:
             // Clients send none of these as a command.
             .read(latch: "none", session: nil)
         }
@@ -186,7 +186,9 @@ extension History.Operation {
         case .refused(.invalid): .refused(reason: "invalid")
         case .refused(.limit(let text)): .refused(reason: text)
         case .refused(.tooManyEarly): .refused(reason: "too many early")
-        case .done, .renewed, .early, .streamOpened, .refused(.rulesMoved): nil
+        case .done, .renewed, .early, .streamOpened, .refused(.rulesMoved), .applied, .leaseGranted,
+            .placed:
+            nil
         }
     }
 }

@@ -7,13 +7,14 @@ import Sockets
 /// The client's connection for one Join of `latchd.v1` (I25).
 ///
 /// The node must show the latch together with the answer, and then after every change.
-final class JoinSink: ReplySink, ObserverSink, @unchecked Sendable {
+final class JoinSink: PlaceSink, @unchecked Sendable {
     let loop: any EventLoop
     let canAskElsewhere = true
     private let simulation: Simulation
     private let process: SimulatedProcess
     private let life: Int
-    private let name: PrimitiveName
+    let interest: Interest
+    private var name: PrimitiveName { interest.latch }
     private let answer: AnswerSink
     /// The index of the entry that joined the latch. Nil until the answer says that it did.
     private var joinedAt: UInt64?
@@ -23,13 +24,13 @@ final class JoinSink: ReplySink, ObserverSink, @unchecked Sendable {
     private var isEnded = false
 
     init(
-        _ simulation: Simulation, _ process: SimulatedProcess, _ name: PrimitiveName,
+        _ simulation: Simulation, _ process: SimulatedProcess, _ interest: Interest,
         answer: AnswerSink
     ) {
         self.simulation = simulation
         self.process = process
         life = process.life
-        self.name = name
+        self.interest = interest
         self.answer = answer
         loop = answer.loop
     }
@@ -42,16 +43,16 @@ final class JoinSink: ReplySink, ObserverSink, @unchecked Sendable {
         simulation.time.after(simulation.generator.draw(from: 0...500)) { [self] in leave() }
     }
 
-    func show(_ view: LatchView?, index: UInt64) {
+    func show(_ place: Place, index: UInt64) {
         guard !isEnded else { return }
         simulation.check { () throws(Violation) in
             try require(
                 joinedAt.map { index >= max($0, shownAt) } == true, "I25 observers",
                 "\(process.id) shows \(name) at \(index) to a participant who joined at "
                     + "\(joinedAt ?? 0) and has seen \(shownAt)")
-            try simulation.truth.check(view, of: name, at: index)
         }
         shownAt = index
+        isEnded = interest.isLast(place)
     }
 
     func end(_ failure: NodeFailure) { isEnded = true }
@@ -59,13 +60,11 @@ final class JoinSink: ReplySink, ObserverSink, @unchecked Sendable {
     /// Stops to observe. All that the node has applied by now must be shown before.
     private func leave() {
         guard process.life == life, process.isRunning, let node = process.node else { return }
-        let applied = node.machine.lastApplied
         // A delivery may begin 5 ms late.
         simulation.after(10, ifUndisturbed: process) { [self] in
-            checkProgress(to: applied)
             isEnded = true
             simulation.mark(.observedAfterJoin)
-            node.submit(.stopObserving(name, self), from: .unchecked)
+            node.submit(.stopFollowing(self), from: .unchecked)
         }
     }
 

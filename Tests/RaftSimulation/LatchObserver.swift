@@ -27,7 +27,8 @@ struct LatchObserver: Sendable {
                     .tooManyEarly, .noSuchPrimitive, .rulesMoved:
                     return nil
                 }
-            case .done, .sessionOpened, .renewed, .closed, .deleted, .streamOpened, .early:
+            case .done, .sessionOpened, .renewed, .closed, .deleted, .streamOpened, .early,
+                .applied, .leaseGranted, .placed:
                 return nil
             }
         }
@@ -93,7 +94,7 @@ struct LatchObserver: Sendable {
         case .closeGap(let session, let requestID) where isOpen(session):
             decidedUpTo[session] = max(decidedUpTo[session] ?? 0, requestID)
         case .sequenced(_, _, _, .openStream), .leaderElected, .openSession, .renew, .closeGap,
-            .expire, .changeRules, .by:
+            .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw:
             break
         case .sequenced(let name, _, _, _), .closeSession(let name, _),
             .handOverByOperator(let name, _, _), .evict(let name, _, _, _):
@@ -143,7 +144,7 @@ struct LatchObserver: Sendable {
                 frame.responseID <= last + 1, "I17 event streams",
                 "\(key) jumps from frame \(last) to \(frame.responseID)")
             lastFrame[key] = max(last, frame.responseID)
-        case .streamTaken, .changed:
+        case .streamTaken, .changed, .departed, .acquisitionBegan, .leaseChanged:
             break
         case .sessionEnded(let session):
             try noteEnd(of: session, by: record.command, now: now)
@@ -170,7 +171,8 @@ struct LatchObserver: Sendable {
             }
         case (.leaderElected, _), (.restore, _), (.openSession, _), (.closeSession, _),
             (.delete, _), (.closeGap, _), (.expire, _), (.renew, _), (.handOverByOperator, _),
-            (.evict, _), (.changeRules, _), (.by, _):
+            (.evict, _), (.changeRules, _), (.by, _), (.brief, _), (.grantLease, _), (.acquire, _),
+            (.release, _), (.withdraw, _):
             break
         }
     }
@@ -226,7 +228,7 @@ struct LatchObserver: Sendable {
             try require(
                 key.stream > decided + 1, "I12 exactly once",
                 "request \(key.stream) of session \(key.session) waits, and \(decided) is decided")
-        case .done, .sessionOpened, .renewed, .closed, .deleted:
+        case .done, .sessionOpened, .renewed, .closed, .deleted, .applied, .leaseGranted, .placed:
             break
         }
     }
@@ -278,7 +280,8 @@ extension Answer {
         switch self {
         case .refused(.unknownSession), .refused(.requestMismatch), .refused(.tooManyEarly), .early:
             false
-        case .refused, .latched, .streamOpened, .done, .sessionOpened, .renewed, .closed, .deleted:
+        case .refused, .latched, .streamOpened, .done, .sessionOpened, .renewed, .closed, .deleted,
+            .applied, .leaseGranted, .placed:
             true
         }
     }

@@ -131,7 +131,8 @@ struct LedgerChecks: Sendable {
         switch command {
         case .evict, .handOverByOperator: true
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
-            .closeGap, .expire, .changeRules, .by:
+            .closeGap, .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release,
+            .withdraw:
             false
         }
     }
@@ -159,7 +160,8 @@ struct LedgerChecks: Sendable {
         case .handOverByOperator, .sequenced(_, _, _, .handOver): .handedOver
         case .restore: .restored
         case .delete: .deleted
-        case .leaderElected, .openSession, .renew, .sequenced, .closeGap, .changeRules, .by:
+        case .leaderElected, .openSession, .renew, .sequenced, .closeGap, .changeRules, .by, .brief,
+            .grantLease, .acquire, .release, .withdraw:
             .resigned
         }
     }

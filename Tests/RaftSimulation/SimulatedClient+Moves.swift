@@ -1,4 +1,5 @@
 import LatchMachine
+import LatchNode
 import RaftCore
 
 // Commands to leave, hand over and publish, and the commands of operators.
@@ -42,13 +43,16 @@ extension SimulatedClient {
     func seeing(_ command: Command) -> Request {
         guard seesLatches else { return .command(command) }
         switch command {
-        case .sequenced(_, _, _, .join):
-            return .command(command, showing: .changes(name))
+        case .sequenced(_, let session, _, .join(let participant)):
+            let key = ParticipantKey(session: session)
+            let interest = Interest(name, key, participant: participant.text)
+            return .command(command, showing: .changes(interest))
         case .sequenced(_, _, _, .leave), .sequenced(_, _, _, .handOver), .handOverByOperator,
             .evict:
             return .command(command, showing: .latch(name))
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
-            .closeGap, .expire, .changeRules, .by:
+            .closeGap, .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release,
+            .withdraw:
             return .command(command)
         }
     }

@@ -140,7 +140,7 @@ extension SimulatedClient {
             streams[id]?.retryAt = simulation.now + simulation.generator.draw(from: 0...20)
             if isStock { lose(id) }
         case .answer, .renewed, .latch, .unknownSession, .history, .latches, .primitives, .access,
-            .view:
+            .view, .lease:
             break
         }
     }

@@ -31,8 +31,8 @@ final class SimulatedClient {
         case nothing
         /// The latch right after the command.
         case latch(PrimitiveName)
-        /// The same, and then every change.
-        case changes(PrimitiveName)
+        /// The place of a participant, and then its news.
+        case changes(Interest)
     }
 
     enum Request {
@@ -254,7 +254,7 @@ final class SimulatedClient {
         case .read(.get(let name, let session, _)): kind = .get(name, session)
         case .read(.view(let name)), .read(.history(let name)): kind = .get(name, nil)
         case .localView(let name): kind = .get(name, nil)
-        case .read(.list), .read(.primitives), .read(.access): kind = .get(name, nil)
+        case .read(.list), .read(.primitives), .read(.access), .read(.lease): kind = .get(name, nil)
         }
         return simulation.history.begin(number, kind, at: simulation.now)
     }
@@ -360,7 +360,7 @@ final class SimulatedClient {
                 1_000 + number, .get(view.name, nil), at: attempt.sentAt)
             simulation.noteRead(result, read)
             take(.latched(view.state, index: index), of: open, attempt)
-        case .latch, .unknownSession, .history, .latches, .primitives, .access, .view:
+        case .latch, .unknownSession, .history, .latches, .primitives, .access, .view, .lease:
             simulation.noteRead(result, attempt.operation)
             if case .unknownSession = result { forgetSession() }
         case .failed:
@@ -417,7 +417,8 @@ final class SimulatedClient {
         case .refused(.unknownSession):
             simulation.mark(.unknownSession)
             forgetSession()
-        case .done, .early, .renewed, .streamOpened, .refused(.tooManyEarly):
+        case .done, .early, .renewed, .streamOpened, .refused(.tooManyEarly), .applied,
+            .leaseGranted, .placed:
             break
         }
     }
@@ -484,8 +485,8 @@ extension SimulatedClient.Request {
         _ sink: AnswerSink, of process: SimulatedProcess, in simulation: Simulation
     ) -> NodeRequest {
         switch self {
-        case .command(let command, .changes(let name)):
-            .join(command, name, JoinSink(simulation, process, name, answer: sink))
+        case .command(let command, .changes(let interest)):
+            .join(command, JoinSink(simulation, process, interest, answer: sink))
         case .command(let command, _): .command(command, sink)
         case .renew(let renewal): .renew(renewal, sink)
         case .read(let query): .read(query, sink)

@@ -84,7 +84,7 @@ extension Simulation {
             history.end(operation, .unknownSession, index: nil, at: now)
         case .view(let view, let index):
             history.end(operation, .state(view?.state), index: index, at: now)
-        case .answer, .renewed, .history, .latches, .primitives, .access, .failed:
+        case .answer, .renewed, .history, .latches, .primitives, .access, .failed, .lease:
             break
         }
     }
@@ -103,7 +103,9 @@ extension Simulation {
         case .sequenced(_, _, _, .leave): mark(.left)
         case .sequenced, .handOverByOperator, .evict: noteMove(record.command, outcomes.last)
         case .changeRules: if case .answer(.done)? = outcomes.last { mark(.changedRules) }
-        case .renew, .expire, .openSession, .closeSession, .restore, .by: break
+        case .renew, .expire, .openSession, .closeSession, .restore, .by, .brief, .grantLease,
+            .acquire, .release, .withdraw:
+            break
         }
         if truth.ledgers.isFull { mark(.ledgerFull) }
         if truth.uses.forgottenCount > 0 { mark(.forgotLatch) }
@@ -120,7 +122,8 @@ extension Simulation {
         case .sequenced(_, _, _, .publish): mark(.published)
         case .evict: mark(.evicted)
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
-            .closeGap, .expire, .changeRules, .by:
+            .closeGap, .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release,
+            .withdraw:
             break
         }
     }
@@ -142,7 +145,7 @@ extension Simulation {
         case .sessionEnded:
             if case .expire = command { mark(.expiredSession) }
             if case .closeSession = command { mark(.closedHolder) }
-        case .streamTaken, .changed:
+        case .streamTaken, .changed, .departed, .acquisitionBegan, .leaseChanged:
             break
         }
     }
@@ -163,7 +166,7 @@ extension Simulation {
             if Set(state.participants).count < state.participants.count { mark(.joinedTwice) }
         case .done, .sessionOpened, .renewed, .closed, .deleted, .streamOpened,
             .refused(.unknownSession), .refused(.requestMismatch), .refused(.invalid),
-            .refused(.rulesMoved):
+            .refused(.rulesMoved), .applied, .leaseGranted, .placed:
             break
         }
     }

@@ -106,7 +106,8 @@ extension NodeResult {
         switch self {
         case .unknownSession, .failed, .renewed(false, _, nil): true
         case .answer(.refused(.unknownSession), _), .answer(.closed, _): true
-        case .answer, .renewed, .latch, .view, .history, .latches, .primitives, .access: false
+        case .answer, .renewed, .latch, .view, .history, .latches, .primitives, .access, .lease:
+            false
         }
     }
 }

@@ -10,11 +10,10 @@ enum NextRelease {
     /// Deletes nothing. No client of the first release sends it.
     static let command = Command.delete([], evenIfHeld: false)
 
-    /// The level that brought an encoded command.
-    @Sendable static func level(of encoded: [UInt8]) -> UInt8 {
-        guard var command = try? Command(decoding: encoded) else { return 1 }
-        if case .by(_, let inner) = command { command = inner }
-        return command == Self.command ? level : 1
+    /// The level that brought a command.
+    @Sendable static func level(of command: Command) -> UInt8 {
+        if case .by(_, let inner) = command { return level(of: inner) }
+        return command == Self.command ? level : command.level
     }
 }
 
@@ -26,7 +25,7 @@ extension Simulation {
     func upgrade() {
         switch generator.below(10) {
         case 0..<5:
-            let level = generator.happens(permille: 250) ? 1 : NextRelease.level
+            let level = generator.happens(permille: 250) ? NextRelease.level - 1 : NextRelease.level
             let others = present.filter { $0.level != level }
             if !others.isEmpty { install(level, on: generator.pick(others)) }
         case 5..<7:

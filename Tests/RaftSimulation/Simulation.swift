@@ -95,7 +95,8 @@ package final class Simulation: @unchecked Sendable {
         process.isImpostor = positions[id] != nil
         if hasUpgrades {
             // A machine with an older version cannot join.
-            process.level = max(members.newest.level, generator.pick([1, NextRelease.level]))
+            process.level = max(
+                members.newest.level, generator.pick([NextRelease.level - 1, NextRelease.level]))
         }
         positions[id] = process.position
         processes.append(process)

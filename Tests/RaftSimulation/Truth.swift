@@ -116,7 +116,8 @@ struct Truth {
         case .closeSession(_, let id), .sequenced(_, let id, _, _): session = id
         case .renew(let renewals): session = renewals.first?.session ?? 0
         case .leaderElected, .restore, .openSession, .delete, .closeGap, .expire,
-            .handOverByOperator, .evict, .changeRules, .by:
+            .handOverByOperator, .evict, .changeRules, .by, .brief, .grantLease, .acquire, .release,
+            .withdraw:
             return
         }
         guard let owner = owners[session], owner != caller else { return }
@@ -143,7 +144,8 @@ struct Truth {
             .earlyAnswer(_, _, .streamOpened(let key, let replay)):
             if frames[key] == nil { try checkOpening(of: key, replay, at: index) }
             for frame in replay { try note(frame, of: key) }
-        case .answer, .earlyAnswer, .streamTaken, .sessionEnded, .changed:
+        case .answer, .earlyAnswer, .streamTaken, .sessionEnded, .changed, .departed,
+            .acquisitionBegan, .leaseChanged:
             break
         }
     }
@@ -219,7 +221,9 @@ struct Truth {
             case .answer(.latched): entry?.command == command
             case .earlyAnswer(let session, let requestID, .latched):
                 command.request == StreamKey(session: session, stream: requestID)
-            case .answer, .earlyAnswer, .sessionEnded, .frame, .streamTaken, .changed: false
+            case .answer, .earlyAnswer, .sessionEnded, .frame, .streamTaken, .changed, .departed,
+                .acquisitionBegan, .leaseChanged:
+                false
             }
         }
         try require(
@@ -242,7 +246,8 @@ struct Truth {
                 command.request == StreamKey(session: session, stream: requestID)
             case .sessionEnded(let session):
                 answer == .refused(.unknownSession) && command.request?.session == session
-            case .answer, .earlyAnswer, .frame, .streamTaken, .changed:
+            case .answer, .earlyAnswer, .frame, .streamTaken, .changed, .departed,
+                .acquisitionBegan, .leaseChanged:
                 false
             }
         }
@@ -355,7 +360,7 @@ extension Outcome {
     fileprivate var isTold: Bool {
         switch self {
         case .answer, .earlyAnswer, .sessionEnded: true
-        case .frame, .streamTaken, .changed: false
+        case .frame, .streamTaken, .changed, .departed, .acquisitionBegan, .leaseChanged: false
         }
     }
 }

@@ -98,7 +98,8 @@ struct UseChecks: Sendable {
             isRight = isRight && wasFull && (latch.unusedSince?.logTime ?? .max) <= longest
             replacedCount += 1
         case .leaderElected, .restore, .renew, .closeSession, .delete, .sequenced, .closeGap,
-            .handOverByOperator, .evict, .changeRules, .by:
+            .handOverByOperator, .evict, .changeRules, .by, .brief, .grantLease, .acquire, .release,
+            .withdraw:
             isRight = false
         }
         try require(

@@ -31,6 +31,11 @@ package struct AccessRules: Sendable {
         return names.flatMap { name in rules.filter { $0.identity.hasSameBytes(as: name) } }
     }
 
+    /// Whether an identity has this right to at least one latch.
+    package func allowsAnywhere(_ identity: String, _ right: Right) -> Bool {
+        allows(identity, right, on: nil) || rules(for: identity).contains { $0.right >= right }
+    }
+
     /// Whether a rule names those without a certificate.
     package private(set) var admitsStrangers = false
 

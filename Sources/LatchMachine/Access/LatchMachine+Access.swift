@@ -47,6 +47,14 @@ extension LatchMachine {
             return .closeSession(name, hidden(session))
         case .sequenced(let name, let session, let requestID, let command):
             return .sequenced(name, hidden(session), requestID: requestID, command)
+        case .brief(let name, let session, let requestID, let command):
+            return .brief(name, hidden(session), requestID: requestID, command)
+        case .acquire(var request):
+            request.key = ParticipantKey(
+                lease: hidden(request.key.owner), requestID: request.key.requestID)
+            return .acquire(request)
+        case .release(let key):
+            return .release(ParticipantKey(lease: hidden(key.owner), requestID: key.requestID))
         case .renew(let renewals):
             return .renew(
                 renewals.map {
@@ -55,7 +63,7 @@ extension LatchMachine {
                         acknowledgedRequestID: $0.acknowledgedRequestID, streams: $0.streams)
                 })
         case .leaderElected, .restore, .openSession, .delete, .closeGap, .expire,
-            .handOverByOperator, .evict, .changeRules, .by:
+            .handOverByOperator, .evict, .changeRules, .by, .grantLease, .withdraw:
             return command
         }
     }

@@ -37,10 +37,11 @@ extension LatchService {
     @Sendable func leave(_ call: Call, _ request: Latchd_V1_LeaveRequest) throws(Failure) {
         let (name, session) = try request.checkedSession()
         let participant = try LatchRequest.participant(request.participant)
+        let command = Command.leave(
+            name, session, requestID: request.requestID, participant: participant)
         change(
-            call, .leave(name, session, requestID: request.requestID, participant: participant),
-            Subject(name: name, session: session, participant: participant),
-            Latchd_V1_LeaveResponse.self)
+            call, command, Subject(name: name, session: session, participant: participant),
+            Latchd_V1_LeaveResponse.self, showsLatch: !request.omitState)
     }
 
     @Sendable func handOver(_ call: Call, _ request: Latchd_V1_HandOverRequest) throws(Failure) {
@@ -48,26 +49,22 @@ extension LatchService {
         let token = try LatchRequest.token(request.fencingToken)
         let to = try LatchRequest.participant(request.to, field: "to")
         let command: Command =
-            request.hasSession
+            session != 0
             ? .handOver(name, session, requestID: request.requestID, fencingToken: token, to: to)
             : .handOverByOperator(name, fencingToken: token, to: to)
         change(
             call, command,
-            Subject(name: name, session: session, participant: to, token: token),
+            Subject(
+                name: name, session: session, isLease: request.leaseID != 0, participant: to,
+                token: token),
             Latchd_V1_HandOverResponse.self)
     }
 
-    /// Returns the latch and the session of its holder. The session is 0 for an operator.
+    /// Returns the latch and the session or lease of its holder. The session is 0 for an operator.
     private static func handOverParty(
         _ request: Latchd_V1_HandOverRequest
-    ) throws(Failure) -> (name: PrimitiveName, session: SessionID) {
-        guard request.hasSession else {
-            guard request.requestID == 0 else {
-                throw .invalid(
-                    "request_id is \(request.requestID), but without a session it must be 0")
-            }
-            return (try LatchRequest.name(request.latch, isPresent: request.hasLatch), 0)
-        }
+    ) throws(Failure) -> (name: PrimitiveName, id: SessionID) {
+        guard request.hasSession, request.leaseID == 0 else { return try request.withoutSession() }
         let (name, session) = try request.checkedSession()
         guard request.hasLatch else { return (name, session) }
         guard try LatchRequest.name(request.latch, isPresent: true) == name else {
@@ -77,17 +74,20 @@ extension LatchService {
     }
 
     @Sendable func publish(_ call: Call, _ request: Latchd_V1_PublishRequest) throws(Failure) {
-        let (name, session) = try request.checkedSession()
+        let isLease = request.leaseID != 0
+        let (name, session) = isLease ? try request.withoutSession() : try request.checkedSession()
         let token = try LatchRequest.token(request.fencingToken)
         try LatchRequest.check(request.value, "value")
-        let subject = Subject(name: name, session: session, token: token)
+        let subject = Subject(name: name, session: session, isLease: isLease, token: token)
         let sink = call.sink(about: subject) { result in
-            guard case .answer(.latched(_, let index), _) = result else { return nil }
+            guard case .answer(let answer, _) = result, let index = answer.appliedAt else {
+                return nil
+            }
             return Latchd_V1_PublishResponse.with { $0.index = index }
         }
         let command = Command.publish(
             name, session, requestID: request.requestID, fencingToken: token, value: request.value)
-        node.submit(.command(command, sink), from: call.caller)
+        node.submit(.command(command.briefly, sink), from: call.caller)
     }
 
     @Sendable func evict(_ call: Call, _ request: Latchd_V1_EvictRequest) throws(Failure) {
@@ -124,15 +124,40 @@ extension LatchService {
 
     /// Submits a command and replies with the latch right after it.
     private func change<Response: ChangeResponse>(
-        _ call: Call, _ command: Command, _ subject: Subject, _ type: Response.Type
+        _ call: Call, _ command: Command, _ subject: Subject, _ type: Response.Type,
+        showsLatch: Bool = true
     ) {
-        let sink = call.sink(about: subject, showing: subject.name) { result in
+        let sink = call.sink(about: subject, showing: showsLatch ? subject.name : nil) { result in
+            if case .answer(let answer, let index) = result, answer.appliedAt != nil {
+                return Response.with { $0.index = index }
+            }
             guard case .view(let view?, let index) = result else { return nil }
             return Response.with {
                 $0.state = Latchd_V1_LatchState(view)
                 $0.index = index
             }
         }
-        node.submit(.command(command, sink), from: call.caller)
+        node.submit(.command(command.briefly, sink), from: call.caller)
     }
 }
+
+/// A request about a grant. It comes from a session, from a lease, or from an operator.
+private protocol GrantRequest: NumberedRequest {
+    var leaseID: UInt64 { get }
+    var latch: Latchd_V1_LatchName { get }
+    var hasLatch: Bool { get }
+}
+
+extension GrantRequest {
+    /// Returns the latch and the lease. The lease is 0 for an operator.
+    fileprivate func withoutSession() throws(Failure) -> (name: PrimitiveName, id: SessionID) {
+        guard !hasSession else { throw .invalid("send either session or lease_id, not both") }
+        guard requestID == 0 else {
+            throw .invalid("request_id is \(requestID), but without a session it must be 0")
+        }
+        return (try LatchRequest.name(latch, isPresent: hasLatch), leaseID)
+    }
+}
+
+extension Latchd_V1_HandOverRequest: GrantRequest {}
+extension Latchd_V1_PublishRequest: GrantRequest {}

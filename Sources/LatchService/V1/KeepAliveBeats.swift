@@ -1,5 +1,6 @@
 import LatchAPI
 import LatchMachine
+import LatchNode
 import NIOCore
 
 /// The unanswered beats of one KeepAlive stream, in order.
@@ -28,20 +29,24 @@ struct KeepAliveBeats {
 
     var isEmpty: Bool { beats.isEmpty }
 
-    /// Adds a beat and returns its number. Its sessions are in jeopardy until they are decided.
+    /// Adds a beat and returns its number. Its sessions are in jeopardy until they are decided. Its
+    /// leases count as sessions.
     mutating func begin(
-        _ sequence: UInt64, _ sessions: [SessionID], at milliseconds: UInt64 = 0
+        _ sequence: UInt64, _ sessions: [SessionID], leases: [LeaseID] = [],
+        at milliseconds: UInt64 = 0
     ) -> UInt64 {
         let number = nextNumber
         nextNumber &+= 1
         var response = Latchd_V1_KeepAliveResponse()
         response.sequence = sequence
         response.sessions = sessions.map { Latchd_V1_SessionLife($0, .jeopardy) }
+        response.leases = leases.map(Latchd_V1_LeaseState.init(undecided:))
+        let count = sessions.count + leases.count
         beats.append(
             Beat(
-                number: number, response: response, unsettled: sessions.count,
+                number: number, response: response, unsettled: count,
                 deadline: milliseconds + patienceMilliseconds(at: milliseconds)))
-        self.sessions += max(1, sessions.count)
+        self.sessions += max(1, count)
         return number
     }
 
@@ -50,15 +55,26 @@ struct KeepAliveBeats {
         /// The session is alive. The timeout is in milliseconds.
         case renewed(timeout: UInt64, LatchView?)
         case lost
+        /// The decision about a lease, whose client knows so many losses.
+        case lease(LeaseReport, knownLosses: UInt64)
         /// There is no decision, and none will follow.
         case unknown
+
+        /// The timeout of a session that is alive.
+        fileprivate var timeout: UInt64? {
+            switch self {
+            case .renewed(let timeout, _): timeout
+            case .lease(let report, _): report.losses == nil ? nil : report.timeoutMilliseconds
+            case .lost, .unknown: nil
+            }
+        }
     }
 
     /// Records the decision about one session. Does nothing if the beat is already answered.
     mutating func settle(
         _ number: UInt64, _ position: Int, _ decision: Decision, at milliseconds: UInt64
     ) {
-        if case .renewed(let timeout, _) = decision,
+        if let timeout = decision.timeout,
             timeout <= shortestTimeout || milliseconds >= shortestRenewedAt + Self.window
         {
             (shortestTimeout, shortestRenewedAt) = (timeout, milliseconds)
@@ -83,7 +99,7 @@ struct KeepAliveBeats {
     mutating func takeComplete() -> Latchd_V1_KeepAliveResponse? {
         guard let first = beats.first, first.unsettled <= 0 else { return nil }
         beats.removeFirst()
-        sessions -= max(1, first.response.sessions.count)
+        sessions -= max(1, first.response.sessions.count + first.response.leases.count)
         return first.response
     }
 
@@ -113,6 +129,11 @@ extension KeepAliveBeats.Beat {
             response.sessions[position] = life
         case .lost:
             response.sessions[position].state = .lost
+        case .lease(let report, let known):
+            var state = Latchd_V1_LeaseState(
+                response.leases[position].leaseID, report, after: known)
+            state.validForMs = decision.timeout.map(Latchd_V1_SessionLife.certainLife) ?? 0
+            response.leases[position] = state
         case .unknown:
             break
         }

@@ -50,21 +50,33 @@ final class KeepAliveStream: @unchecked Sendable {
 
     private func renew(_ request: Latchd_V1_KeepAliveRequest) throws(Failure) {
         let most = LatchRequest.maximumSessionsOfBeat
-        guard request.sessions.count <= most else {
-            throw .invalid(
-                "\(request.sessions.count) sessions in one request, at most \(most): send several")
+        let count = request.sessions.count + request.leases.count
+        guard count <= most else {
+            let kind = request.leases.isEmpty ? "sessions" : "sessions and leases"
+            throw .invalid("\(count) \(kind) in one request, at most \(most): send several")
+        }
+        let leases = try request.leases.map { renewal throws(Failure) in
+            try LatchRequest.lease(renewal.leaseID)
         }
         var sessions: [(name: PrimitiveName, id: SessionID)] = []
         sessions.reserveCapacity(request.sessions.count)
         for session in request.sessions {
             sessions.append(try LatchRequest.session(session, isPresent: true))
         }
-        let number = beats.begin(request.sequence, sessions.map(\.id), at: milliseconds)
+        let number = beats.begin(
+            request.sequence, sessions.map(\.id), leases: leases, at: milliseconds)
         for (position, session) in sessions.enumerated() {
             let renewal = Renewal(
                 primitive: session.name, session: session.id, acknowledgedRequestID: 0, streams: [])
             let sink = ResultSink(on: call.loop) { [self] in settle(number, position, $0) }
             node.submit(.renew(renewal, sink), from: call.caller)
+        }
+        for (position, lease) in leases.enumerated() {
+            let known = request.leases[position].knownLosses
+            let sink = ResultSink(on: call.loop) { [self] in
+                settle(number, position, $0, knownLosses: known)
+            }
+            node.submit(.renew(Renewal(lease: lease), sink), from: call.caller)
         }
         if beats.sessions >= Self.maximumSessions { call.hold() }
         answer()
@@ -86,12 +98,15 @@ final class KeepAliveStream: @unchecked Sendable {
     /// The time of the event loop in milliseconds.
     private var milliseconds: UInt64 { call.loop.now.uptimeNanoseconds / 1_000_000 }
 
-    private func settle(_ number: UInt64, _ position: Int, _ result: NodeResult) {
+    private func settle(
+        _ number: UInt64, _ position: Int, _ result: NodeResult, knownLosses: UInt64 = 0
+    ) {
         guard call.isOpen else { return }
         let decision: KeepAliveBeats.Decision =
             switch result {
             case .renewed(true, let timeout, let view): .renewed(timeout: timeout, view)
             case .renewed(false, _, _): .lost
+            case .lease(let report): .lease(report, knownLosses: knownLosses)
             case .failed, .unknownSession, .answer, .latch, .view, .history, .latches, .primitives,
                 .access:
                 .unknown

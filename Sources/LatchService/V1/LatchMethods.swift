@@ -13,6 +13,11 @@ extension LatchService {
         }
         let observations = ObserveCache()
         return [
+            method("LatchService/GrantLease", grantLease),
+            method("LatchService/RevokeLease", revokeLease),
+            method("LatchService/WatchLease", kind: .serverStreaming, watchLease),
+            method("LatchService/Acquire", kind: .serverStreaming, acquire),
+            method("LatchService/Release", release),
             method("LatchService/OpenSession", openSession),
             Method("/latchd.v1.LatchService/KeepAlive", kind: .bidirectional) { call, _ in
                 KeepAliveStream(call, node: node, among: keepAlives).start()

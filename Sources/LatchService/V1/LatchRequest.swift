@@ -4,7 +4,7 @@ import LatchMachine
 /// The checks of all `latchd.v1` requests. An invalid request gets INVALID_ARGUMENT with the name
 /// of the field and its allowed values.
 enum LatchRequest {
-    /// The number of sessions that one KeepAlive beat may renew.
+    /// The number of sessions and leases that one KeepAlive beat may renew.
     static let maximumSessionsOfBeat = 1_000
 
     /// The number of latches that one Delete call may name. One log entry deletes them all.
@@ -36,6 +36,21 @@ enum LatchRequest {
         }
         let name = try name(session.latch, isPresent: session.hasLatch, field: "session.latch")
         return (name, session.id)
+    }
+
+    /// Checks the id of a lease.
+    static func lease(_ id: UInt64) throws(Failure) -> LeaseID {
+        guard id != 0 else { throw .invalid("lease_id is 0: send the id that GrantLease returned") }
+        return id
+    }
+
+    /// Checks the lease and the number of an acquisition.
+    static func acquisition(lease id: UInt64, requestID: UInt64) throws(Failure) -> ParticipantKey {
+        let lease = try lease(id)
+        guard requestID != 0 else {
+            throw .invalid("request_id is 0: number the acquisitions of a lease from 1")
+        }
+        return ParticipantKey(lease: lease, requestID: requestID)
     }
 
     /// Checks the name of a participant.

@@ -34,7 +34,7 @@ extension LatchService {
             guard case .view(let view, let index) = result else { return nil }
             return Latchd_V1_CheckTokenResponse.with {
                 $0.verdict = view?.verdict(on: request.fencingToken) ?? .unknown
-                $0.currentToken = view?.state.fencingToken ?? 0
+                $0.currentToken = view?.newestTerm?.fencingToken ?? 0
                 $0.index = index
             }
         }
@@ -51,8 +51,10 @@ extension LatchView {
 
     /// Returns whether a token is current, outdated or unknown.
     func verdict(on token: UInt64) -> Latchd_V1_TokenVerdict {
-        guard token != 0, token <= state.fencingToken else { return .unknown }
-        if token == state.fencingToken { return state.holder == nil ? .outdated : .current }
+        guard let newest = newestTerm, token != 0, token <= newest.fencingToken else {
+            return .unknown
+        }
+        if token == newest.fencingToken { return newest.ended == nil ? .current : .outdated }
         if ledger.contains(where: { $0.fencingToken == token }) { return .outdated }
         // The token is older than the ledger. Whether it was granted or not, it is not current.
         let isOlder = ledger.first.map { token < $0.fencingToken && $0.term > 1 } ?? true

@@ -22,7 +22,8 @@ extension LatchService {
 
 /// One Observe call. The terms are complete even for a client that reads slowly, because they
 /// continue from the client's own position.
-final class ObserveStream: ViewStream, @unchecked Sendable {
+final class ObserveStream: ViewStream, ObserverSink, @unchecked Sendable {
+    private let name: PrimitiveName
     private let cache: ObserveCache
     private var progress: ObserveProgress
     private var last: (view: LatchView?, index: UInt64)?
@@ -34,9 +35,10 @@ final class ObserveStream: ViewStream, @unchecked Sendable {
         _ call: Call, node: LatchNode, _ name: PrimitiveName, _ cache: ObserveCache,
         _ progress: ObserveProgress, heartbeatMilliseconds: Int64
     ) {
+        self.name = name
         self.cache = cache
         self.progress = progress
-        super.init(call, node: node, name, heartbeatMilliseconds: heartbeatMilliseconds)
+        super.init(call, node: node, heartbeatMilliseconds: heartbeatMilliseconds)
     }
 
     func start(from index: UInt64) {
@@ -45,7 +47,13 @@ final class ObserveStream: ViewStream, @unchecked Sendable {
         loop.scheduleTask(in: Self.patience) { [weak self] in self?.giveUpWaiting(for: index) }
     }
 
-    override func tell(_ view: LatchView?, _ index: UInt64) {
+    override var farewell: NodeRequest? { .stopObserving(name, self) }
+
+    func show(_ view: LatchView?, index: UInt64) {
+        whenRead { [self] in tell(view, index) }
+    }
+
+    private func tell(_ view: LatchView?, _ index: UInt64) {
         last = (view, index)
         guard let message = cache.message(name, view, index, &progress) else {
             stop()

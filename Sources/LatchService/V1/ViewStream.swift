@@ -1,41 +1,42 @@
 import GRPCEdge
-import LatchMachine
 import LatchNode
 import NIOCore
 import SwiftProtobuf
 
-/// Shows one latch to one client, at once and after every change. Only the call's event loop may
-/// touch it.
+/// Shows one client a state, at once and after every change. Only the call's event loop may touch
+/// it.
 ///
 /// While the client has not read the last message, a newer state replaces a waiting one.
-class ViewStream: ObserverSink, @unchecked Sendable {
+class ViewStream: @unchecked Sendable {
     let call: Call
     let node: LatchNode
-    let name: PrimitiveName
-    private let pulse: Pulse
+    private let heartbeatMilliseconds: Int64
+    /// Nil before the first message that another one follows.
+    private var pulse: Pulse?
 
-    init(_ call: Call, node: LatchNode, _ name: PrimitiveName, heartbeatMilliseconds: Int64) {
+    init(_ call: Call, node: LatchNode, heartbeatMilliseconds: Int64 = 5_000) {
         self.call = call
         self.node = node
-        self.name = name
-        pulse = Pulse(milliseconds: heartbeatMilliseconds)
+        self.heartbeatMilliseconds = heartbeatMilliseconds
     }
 
     var loop: any EventLoop { call.loop }
 
-    /// Sends the state. Then calls ``noteSent()``.
-    func tell(_ view: LatchView?, _ index: UInt64) {}
-
     /// The sign of life, which repeats the last state. Nil before the first state.
     var heartbeat: (any SwiftProtobuf.Message)? { nil }
 
-    final func show(_ view: LatchView?, index: UInt64) {
+    /// The request that makes the node forget this stream.
+    var farewell: NodeRequest? { nil }
+
+    /// Runs `tell` once the client has read all earlier messages, unless a newer state comes first.
+    /// `tell` sends the state, and then calls ``noteSent()``.
+    final func whenRead(_ tell: @escaping () -> Void) {
         guard call.isOpen else { return }
         call.onDrained = nil
-        guard call.bufferedBytes > 0 else { return tell(view, index) }
+        guard call.bufferedBytes > 0 else { return tell() }
         call.onDrained = { [self] in
             call.onDrained = nil
-            tell(view, index)
+            tell()
         }
     }
 
@@ -44,7 +45,8 @@ class ViewStream: ObserverSink, @unchecked Sendable {
     }
 
     final func noteSent() {
-        pulse.sent(on: loop) { [weak self] in self?.beat() }
+        if pulse == nil { pulse = Pulse(milliseconds: heartbeatMilliseconds) }
+        pulse?.sent(on: loop) { [weak self] in self?.beat() }
     }
 
     private func beat() {
@@ -57,8 +59,11 @@ class ViewStream: ObserverSink, @unchecked Sendable {
         noteSent()
     }
 
+    /// Stops the signs of life, after the last state.
+    final func fallSilent() { pulse?.stop() }
+
     final func stop() {
-        pulse.stop()
-        node.submit(.stopObserving(name, self), from: call.caller)
+        fallSilent()
+        if let farewell { node.submit(farewell, from: call.caller) }
     }
 }

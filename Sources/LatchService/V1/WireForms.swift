@@ -1,5 +1,7 @@
 import LatchAPI
 import LatchMachine
+import LatchNode
+import SwiftProtobuf
 
 // Conversions from the types of the state machine to the messages of `latchd.v1`.
 
@@ -93,10 +95,9 @@ extension Latchd_V1_SessionLife {
             cause = .deleted
             return
         }
-        if view.participantSessions.first == sessionID {
-            fencingToken = view.state.fencingToken
-            term = view.state.term
-        } else if let ended = view.ledger.last(where: { $0.session == sessionID })?.ended {
+        if let grant = view.grant(of: sessionID) {
+            (fencingToken, term) = grant
+        } else if let ended = view.lastEnd(of: sessionID) {
             cause = Latchd_V1_Cause(ended.cause)
         }
     }
@@ -107,5 +108,67 @@ extension Latchd_V1_SessionLife {
     static func certainLife(ofTimeout milliseconds: UInt64) -> UInt64 {
         let margin = milliseconds / 1_000 + (milliseconds % 1_000 == 0 ? 0 : 1)
         return milliseconds - min(max(margin, 1), milliseconds)
+    }
+}
+
+extension Latchd_V1_LeaseState {
+    /// Describes a lease about which the cluster has not decided.
+    init(undecided lease: LeaseID) {
+        self.init()
+        leaseID = lease
+        state = .jeopardy
+    }
+
+    /// Describes a lease with the losses after the first `known` ones.
+    init(_ lease: LeaseID, _ report: LeaseReport, after known: UInt64) {
+        self.init()
+        leaseID = lease
+        index = report.index
+        state = report.losses == nil ? .lost : .alive
+        guard let all = report.losses else { return }
+        lossCount = all.count
+        let news = all.after(known)
+        reset = news.isIncomplete
+        losses = news.losses.map { loss in
+            .with {
+                $0.requestID = loss.requestID
+                $0.fencingToken = loss.fencingToken
+                $0.cause = Latchd_V1_Cause(loss.cause)
+                $0.index = loss.index
+            }
+        }
+    }
+}
+
+extension Latchd_V1_JoinResponse {
+    init(_ place: Place, index: UInt64) {
+        self.init()
+        self.index = index
+        participants = UInt32(clamping: place.participants)
+        switch place.standing {
+        case .holding(let token, let term):
+            (state, fencingToken, self.term) = (.holding, token, term)
+        case .queued(let position):
+            (state, self.position, holder) = (.queued, UInt32(clamping: position), place.holder)
+        case .out(let cause?): (state, self.cause) = (.out, Latchd_V1_Cause(cause))
+        case .out(nil), .busy: state = .out
+        }
+    }
+}
+
+extension Latchd_V1_AcquireResponse {
+    init(_ place: Place, index: UInt64) {
+        self.init()
+        self.index = index
+        sessionID = place.session
+        switch place.standing {
+        case .holding(let token, let term):
+            (state, fencingToken, self.term) = (.holding, token, term)
+        case .queued(let position):
+            (state, self.position, holder) = (.queued, UInt32(clamping: position), place.holder)
+        case .busy: (state, holder) = (.busy, place.holder)
+        case .out(let cause?): (state, self.cause) = (.out, Latchd_V1_Cause(cause))
+        case .out(nil): state = .out
+        }
     }
 }

@@ -30,7 +30,17 @@ enum ClusterAnswer {
 
     /// A latch with a ledger of four terms: session 3 holds it as "beta", session 2 waits.
     static let view: LatchView = {
-        let name = PrimitiveName(namespace: "apps", name: "demo")
+        guard let view = machine.view(name), view.participantSessions == [3, 2],
+            view.ledger.count == 4
+        else {
+            fatalError("the story of the latch went another way")
+        }
+        return view
+    }()
+
+    private static let name = PrimitiveName(namespace: "apps", name: "demo")
+
+    private static let machine: LatchMachine = {
         var machine = LatchMachine(limits: .standard)
         var outcomes: [Outcome] = []
         let story: [Command] = [
@@ -50,12 +60,7 @@ enum ClusterAnswer {
                 origin: 1, number: 1, logTimeMilliseconds: 10, command: command)
             machine.apply(record, at: UInt64(index) + 1, raftTerm: 1, into: &outcomes)
         }
-        guard let view = machine.view(name), view.participantSessions == [3, 2],
-            view.ledger.count == 4
-        else {
-            fatalError("the story of the latch went another way")
-        }
-        return view
+        return machine
     }()
 
     private var view: LatchView? { if case .absent = self { nil } else { Self.view } }
@@ -71,16 +76,22 @@ enum ClusterAnswer {
         case .localView(_, let reply):
             reply.complete(
                 .success(LocalView(view, index: Self.view.index, ageMilliseconds: 5)))
-        case .join(let command, _, let sink):
+        case .join(let command, let sink):
             sink.complete(result(decidedResult(command)))
             switch self {
-            case .decided, .absent: sink.show(view, index: Self.view.index)
+            case .decided, .absent:
+                let interest = sink.interest
+                let place = (view == nil ? LatchMachine() : Self.machine).place(
+                    of: interest.key, named: interest.participant, in: Self.name)
+                sink.show(place, index: Self.view.index)
             case .refused, .unknownSession, .failed: break
             }
         case .observe(_, _, let sink):
             if case .failed(let failure) = self { return sink.end(failure) }
             sink.show(view, index: Self.view.index)
-        case .subscribe, .status, .unsubscribe, .stopObserving, .localCopy, .changeMembers: break
+        case .subscribe, .status, .unsubscribe, .stopObserving, .localCopy, .changeMembers,
+            .stopFollowing, .stopWatching:
+            break
         }
     }
 
@@ -97,12 +108,15 @@ enum ClusterAnswer {
         let index = Self.view.index
         return switch command {
         case .openSession: .answer(.sessionOpened(Self.session), index: index)
-        case .closeSession: .answer(.closed, index: index)
+        case .closeSession, .release: .answer(.closed, index: index)
+        case .grantLease: .answer(.leaseGranted(Self.session), index: index)
+        case .brief: .answer(.applied(index: 5), index: index)
+        case .acquire: .answer(.placed(Place(.busy)), index: index)
         case .delete(let names, _):
             .answer(.deleted(names.map { _ in view == nil ? .missing : .spared }), index: index)
         case .sequenced, .handOverByOperator, .evict:
             .answer(.latched(Self.view.state, index: 5), index: index)
-        case .leaderElected, .restore, .renew, .closeGap, .expire, .changeRules, .by:
+        case .leaderElected, .restore, .renew, .closeGap, .expire, .changeRules, .by, .withdraw:
             .answer(.done, index: index)
         }
     }
@@ -113,9 +127,9 @@ enum ClusterAnswer {
         case .get: return .latch(Self.view.state, index: index)
         case .view: return .view(view, index: index)
         case .list(_, _, _, let limit):
-            let row = ListedLatch(name: Self.view.name, state: Self.view.state)
             let count = view == nil ? 0 : limit
-            return .latches(Array(repeating: row, count: count), index: index)
+            return .latches(Array(repeating: Self.view, count: count), index: index)
+        case .lease: return .lease(.over(at: index))
         case .primitives: return .primitives([Self.view.name])
         case .history: return .history(view, deletedBy: "oncall")
         case .access: return .access(LatchMachine().access, index: index)

@@ -104,7 +104,7 @@ enum ServiceCall: UInt8, CaseIterable {
         init(_ request: NodeRequest) {
             self =
                 switch request {
-                case .command(let command, _), .join(let command, _, _): Question(command)
+                case .command(let command, _), .join(let command, _): Question(command)
                 case .read(.view(let name), _), .read(.history(let name), _): .view(name)
                 case .read(.list(let namespace, let prefix, let after, let limit), _):
                     .list(
@@ -114,7 +114,7 @@ enum ServiceCall: UInt8, CaseIterable {
                 case .observe(let name, let index, _):
                     .observe(name, minimumIndex: index)
                 case .read, .renew, .subscribe, .status, .unsubscribe, .stopObserving,
-                    .localCopy, .changeMembers:
+                    .localCopy, .changeMembers, .stopFollowing, .stopWatching:
                     .other
                 }
         }
@@ -135,7 +135,7 @@ enum ServiceCall: UInt8, CaseIterable {
         var pageSize = 0
 
         /// Sets the command. Nil if the request lacks a part of it.
-        mutating func ask(_ command: Command?) { question = command.map { Question($0) } }
+        mutating func ask(_ command: Command?) { question = command.map { Question($0.briefly) } }
 
         mutating func number(
             _ session: (name: PrimitiveName, id: SessionID)?, _ requestID: UInt64

@@ -105,13 +105,22 @@ final class ServiceStage {
         for _ in 0..<20 { passTime() }
         let rest = takeRequests()
         connection.writableCalls = []
-        guard rest.allSatisfy({ if case .stopObserving = $0 { true } else { false } }) else {
+        guard rest.allSatisfy(\.isFarewell) else {
             throw FuzzFinding("a call that is over asks the node for something")
         }
         guard connection.queuedBytes == 0, call.request.kept.storedBytes == 0, call.onCancel == nil
         else {
             throw FuzzFinding("a call leaves something behind")
         }
+    }
+}
+
+extension NodeRequest {
+    fileprivate var isFarewell: Bool {
+        if case .stopObserving = self { return true }
+        if case .stopFollowing = self { return true }
+        if case .stopWatching = self { return true }
+        return false
     }
 }
 

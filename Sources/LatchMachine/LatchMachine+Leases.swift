@@ -1,0 +1,241 @@
+import HashTreeCollections
+
+/// Leases, and the latches that they acquire and release.
+extension LatchMachine {
+    mutating func grantLease(timeoutMilliseconds: UInt64, _ step: inout Step) -> Answer {
+        if let rejection = sessionLimit { return .refused(rejection) }
+        let id = addSession(on: nil, timeoutMilliseconds: timeoutMilliseconds, step)
+        state.leases.insert(Lease(), for: id)
+        state.renewalsPerKilosecond += state.sessions[id]?.renewalsPerKilosecond ?? 0
+        return .leaseGranted(id)
+    }
+
+    /// Takes a latch or a place in its queue. A repetition reports the present place.
+    mutating func acquire(_ request: Acquisition, _ step: inout Step) -> Answer {
+        let key = request.key
+        guard key.isOfLease, !request.participant.isEmpty else { return .refused(.invalid) }
+        guard
+            let (isNew, count) = state.leases.update(
+                key.owner, { ($0.use(key.requestID), $0.latches.count) })
+        else { return .refused(.unknownSession) }
+        guard isNew else { return repeated(request) }
+        if let rejection = acquisitionLimit(inLease: count) ?? use(request.latch, &step) {
+            return .refused(rejection)
+        }
+        let answer = enqueue(request, &step)
+        guard case .placed(let place) = answer, place.standing != .busy else { return answer }
+        state.leases.update(key.owner) { $0.latches.insert(request.latch, for: key.requestID) }
+        state.acquisitions += 1
+        step.outcomes.append(.acquisitionBegan)
+        if case .queued = place.standing, request.waitMilliseconds != Acquisition.withoutLimit {
+            let end = state.time.deadline(timeout: request.waitMilliseconds)
+            setTimeLimit(Lease.TimeLimit(milliseconds: end, isWithdrawn: false), of: key)
+        }
+        return answer
+    }
+
+    private mutating func enqueue(_ request: Acquisition, _ step: inout Step) -> Answer {
+        let (moment, limits) = (moment(of: step), limits)
+        let participant = Participant(
+            key: request.key, session: moment.token, name: request.participant,
+            value: request.value)
+        let answer = state.change(request.latch) { latch -> Answer in
+            if request.waitMilliseconds == 0, latch.queue.holder != nil {
+                var place = latch.place(nil)
+                place.standing = .busy
+                return .placed(place)
+            }
+            let effect = latch.join(participant, at: moment, limit: limits.contendersPerLatch)
+            if case .refused(let rejection) = effect { return .refused(rejection) }
+            latch.publishChange(of: request.latch, &step, limits: limits)
+            return .placed(latch.place(latch.queue.ticket(of: request.key)))
+        }
+        return answer ?? .refused(.noSuchPrimitive)
+    }
+
+    private mutating func repeated(_ request: Acquisition) -> Answer {
+        let key = request.key
+        guard let lease = state.leases[key.owner], let name = lease.latches[key.requestID] else {
+            return .placed(Place(.out(nil)))
+        }
+        guard name == request.latch, let latch = state.primitives[name]?.value,
+            let ticket = latch.queue.ticket(of: key, named: request.participant)
+        else { return .refused(.requestMismatch) }
+        // The node lets a repetition in only with the right to the latch, so that right is back.
+        if lease.timeLimits[key.requestID]?.isWithdrawn == true { setTimeLimit(nil, of: key) }
+        return .placed(latch.place(ticket))
+    }
+
+    private func acquisitionLimit(inLease count: Int) -> Rejection? {
+        if count >= limits.acquisitionsPerLease {
+            return .limit(
+                "acquisitions: the lease has \(limits.acquisitionsPerLease), which is the limit; "
+                    + "release some, or use another lease")
+        }
+        guard state.acquisitions >= limits.acquisitions else { return nil }
+        return .limit(
+            "acquisitions: all leases have \(limits.acquisitions), which is the limit; release "
+                + "those that nobody needs")
+    }
+
+    /// Ends an acquisition. Its request id is used up even if the acquisition has not come yet.
+    mutating func release(_ key: ParticipantKey, _ step: inout Step) -> Answer {
+        guard key.isOfLease else { return .refused(.invalid) }
+        let name = state.leases.update(key.owner) { lease in
+            lease.use(key.requestID)
+            return lease.latches[key.requestID]
+        }
+        if case let name?? = name { dismiss(key, from: name, .closed, &step) }
+        return .closed
+    }
+
+    /// Ends acquisitions whose owner has lost the right to them. A waiter goes at once. A holder
+    /// may still act until the present deadline of its lease, so it goes then.
+    mutating func withdraw(_ requestIDs: [UInt64], of id: LeaseID, _ step: inout Step) {
+        guard let session = state.sessions[id] else { return }
+        let end = state.time.effectiveDeadline(of: session)
+        for requestID in requestIDs {
+            let key = ParticipantKey(lease: id, requestID: requestID)
+            guard let name = state.leases[id]?.latches[requestID],
+                state.leases[id]?.timeLimits[requestID]?.isWithdrawn != true
+            else { continue }
+            if let token = token(of: key, in: name) {
+                noteLoss(of: key, token: token, .expired, &step)
+                setTimeLimit(Lease.TimeLimit(milliseconds: end, isWithdrawn: true), of: key)
+            } else {
+                dismiss(key, from: name, .expired, &step)
+            }
+        }
+    }
+
+    // MARK: Time limits
+
+    /// Ends the acquisitions whose time is over, up to the limit for one entry.
+    mutating func endOverdueAcquisitions(_ step: inout Step) {
+        for _ in 0..<limits.sessionsPerExpiry {
+            guard let first = state.limited.first, first.milliseconds < state.time.nowMilliseconds,
+                let name = state.leases[first.key.owner]?.latches[first.key.requestID]
+            else { return }
+            let key = first.key
+            if state.leases[key.owner]?.timeLimits[key.requestID]?.isWithdrawn == true {
+                // This entry may have granted the latch already. Then the next one goes on.
+                guard dismiss(key, from: name, .expired, &step) else { return }
+            } else if token(of: key, in: name) != nil {
+                setTimeLimit(nil, of: key)
+            } else {
+                dismiss(key, from: name, .expired, as: .timedOut, &step)
+            }
+        }
+    }
+
+    private mutating func setTimeLimit(_ limit: Lease.TimeLimit?, of key: ParticipantKey) {
+        let old = state.leases.update(key.owner) { lease in
+            defer { if let limit { lease.timeLimits.insert(limit, for: key.requestID) } }
+            return lease.timeLimits.remove(key.requestID)
+        }
+        if case let old?? = old {
+            state.limited.remove(LimitedAcquisition(milliseconds: old.milliseconds, key: key))
+        }
+        if let limit {
+            state.limited.insert(LimitedAcquisition(milliseconds: limit.milliseconds, key: key))
+        }
+    }
+
+    // MARK: Departures
+
+    /// The token under which the acquisition holds its latch; nil if it waits.
+    private func token(of key: ParticipantKey, in name: PrimitiveName) -> UInt64? {
+        guard let latch = state.primitives[name]?.value, latch.queue.holder?.key == key else {
+            return nil
+        }
+        return latch.fencingToken
+    }
+
+    /// Takes an acquisition out of its latch. Returns false if that needs a second grant.
+    @discardableResult
+    private mutating func dismiss(
+        _ key: ParticipantKey, from name: PrimitiveName, _ cause: Cause,
+        as departure: Departure? = nil, _ step: inout Step
+    ) -> Bool {
+        let (moment, limits) = (moment(of: step), limits)
+        let end = TermEnd(cause: cause, idleSinceMilliseconds: moment.logTimeMilliseconds)
+        let isUnused = state.change(name) { latch -> Bool? in
+            guard let ticket = latch.queue.ticket(of: key),
+                case .changed = latch.remove(ticket, end, at: moment)
+            else { return nil }
+            latch.publishChange(of: name, &step, limits: limits)
+            return latch.endUseIfEmpty(at: moment.logTimeMilliseconds)
+        }
+        guard case let isUnused?? = isUnused else { return false }
+        if isUnused { listUnused(name) }
+        noteDeparture(of: key, departure ?? .out(cause), &step)
+        return true
+    }
+
+    /// Tells the node that a participant has lost its place, and takes it out of its lease.
+    mutating func noteDeparture(
+        of key: ParticipantKey, _ departure: Departure, _ step: inout Step
+    ) {
+        step.outcomes.append(.departed(key, departure))
+        guard key.isOfLease else { return }
+        let limit = state.limited.isEmpty ? nil : state.leases[key.owner]?.timeLimits[key.requestID]
+        // A holder that waits again has had its grant, so its wait has no limit any more.
+        if let limit, departure != .handedOver || !limit.isWithdrawn { setTimeLimit(nil, of: key) }
+        guard departure != .handedOver else { return }
+        state.leases.update(key.owner) { $0.latches.remove(key.requestID) }
+        state.acquisitions -= 1
+    }
+
+    /// Notes that a holder loses its grant without its consent. Sessions need no note, because each
+    /// of their renewals shows their one latch.
+    mutating func noteLoss(
+        of key: ParticipantKey, token: UInt64, _ cause: Cause, _ step: inout Step
+    ) {
+        guard key.isOfLease else { return }
+        let loss = Loss(
+            requestID: key.requestID, fencingToken: token, cause: cause, index: step.index)
+        state.leases.update(key.owner) { $0.losses.append(loss) }
+        step.outcomes.append(.leaseChanged(key.owner))
+    }
+
+    /// Removes the lease of a session that was removed. Leaves its latches as they are.
+    mutating func removeLease(
+        _ id: LeaseID, _ session: Session
+    ) -> SortedTable<UInt64, PrimitiveName> {
+        guard let lease = state.leases.remove(id) else { return SortedTable() }
+        for (requestID, limit) in lease.timeLimits {
+            let key = ParticipantKey(lease: id, requestID: requestID)
+            state.limited.remove(LimitedAcquisition(milliseconds: limit.milliseconds, key: key))
+        }
+        state.acquisitions -= lease.latches.count
+        state.renewalsPerKilosecond -= session.renewalsPerKilosecond
+        return lease.latches
+    }
+
+    // MARK: Reads
+
+    /// The number of leases.
+    package var leaseCount: Int { state.leases.count }
+
+    /// The renewals that all leases need in a second.
+    package var renewalsPerSecond: Int { state.renewalsPerKilosecond / 1_000 }
+
+    /// The losses of a lease; nil if there is no such lease.
+    package func losses(of id: LeaseID) -> Losses? { state.leases[id]?.losses }
+
+    /// The latch of an acquisition; nil if it is in none.
+    package func latch(of key: ParticipantKey) -> PrimitiveName? {
+        state.leases[key.owner]?.latches[key.requestID]
+    }
+
+    /// The acquisitions of a lease whose latches satisfy `matches`. Leaves out withdrawn ones.
+    package func acquisitions(
+        of id: LeaseID, where matches: (PrimitiveName) -> Bool
+    ) -> [(requestID: UInt64, latch: PrimitiveName)] {
+        guard let lease = state.leases[id] else { return [] }
+        return lease.latches.compactMap { requestID, name in
+            matches(name) && lease.timeLimits[requestID]?.isWithdrawn != true
+                ? (requestID, name) : nil
+        }
+    }
+}

@@ -1,0 +1,83 @@
+/// Where one participant stands in its latch.
+package struct Place: Hashable, Sendable {
+    package enum Standing: Hashable, Sendable {
+        case holding(token: UInt64, term: UInt64)
+        /// Position 1 is the next holder.
+        case queued(position: Int)
+        /// An acquisition has waited as long as it wanted to, and is gone.
+        case busy
+        /// The participant is gone. The cause is nil if it is not known.
+        case out(Cause?)
+    }
+
+    package var standing: Standing
+    /// The id of the participant; 0 if it is gone.
+    package var session: SessionID = 0
+    /// The name of the holder; empty if there is none.
+    package var holder = ""
+    /// The number of participants, the holder included.
+    package var participants = 0
+    /// Whether the participant's session or lease is over.
+    package var isOwnerOver = false
+
+    package init(_ standing: Standing) { self.standing = standing }
+}
+
+/// Why a participant has lost its place.
+package enum Departure: Hashable, Sendable {
+    /// It held the latch, and now waits at the end of the queue.
+    case handedOver
+    /// An acquisition has waited as long as it wanted to.
+    case timedOut
+    case out(Cause)
+}
+
+extension Primitive {
+    /// The place with this ticket. Nil stands for a participant that is gone.
+    func place(_ ticket: Queue.Ticket?) -> Place {
+        var place = Place(.out(nil))
+        place.holder = queue.holder?.name ?? ""
+        place.participants = queue.count
+        guard let ticket else { return place }
+        place.session = queue[ticket]?.session ?? 0
+        place.standing =
+            ticket == Queue.holderTicket
+            ? .holding(token: fencingToken, term: term)
+            : .queued(position: queue.position(of: ticket))
+        return place
+    }
+}
+
+extension LatchMachine {
+    /// The place of a participant.
+    ///
+    /// The ledger tells why a participant is out, so the cause is unknown for one that only waited.
+    /// A hand-over is no such cause, because the old holder stays in line.
+    ///
+    /// - Parameter joinedAt: The index of the join. Terms that ended before it belong to an earlier
+    ///   stay.
+    package func place(
+        of key: ParticipantKey, named participant: String, in name: PrimitiveName,
+        joinedAt: UInt64 = 0
+    ) -> Place {
+        let primitive = state.primitives[name]?.value
+        let ticket = primitive?.queue.ticket(of: key, named: participant)
+        var place = primitive?.place(ticket) ?? Place(.out(.deleted))
+        guard ticket == nil else { return place }
+        place.isOwnerOver =
+            key.isOfLease ? state.leases[key.owner] == nil : !isOpen(session: key.owner, of: name)
+        let last = primitive?.ledger.closed.last {
+            $0.session == key.owner && $0.holder.hasSameBytes(as: participant)
+        }
+        if let ended = last?.ended, ended.index > joinedAt, ended.cause != .handedOver {
+            place.standing = .out(ended.cause)
+        }
+        return place
+    }
+
+    /// The owners of the holder and of the next participant, or of all participants in their order.
+    package func owners(in name: PrimitiveName, all: Bool) -> [ParticipantKey] {
+        guard let queue = state.primitives[name]?.value.queue else { return [] }
+        return all ? queue.map(\.key) : [queue.holder?.key, queue.next?.key].compactMap { $0 }
+    }
+}

@@ -1,0 +1,143 @@
+/// Values in the order of their keys, stored in small chunks.
+///
+/// A search, insertion or removal costs a binary search and a change of one chunk. Copies share all
+/// chunks, and the first change after a copy copies only one chunk and the list of chunks. So a
+/// snapshot image can keep a copy. The order never depends on hashing.
+struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendable, Sequence {
+    typealias Element = (key: Key, value: Value)
+
+    /// The largest number of rows in a chunk. A full chunk is split.
+    private static var capacity: Int { 256 }
+
+    /// Invariant: no chunk is empty; keys ascend strictly within and across chunks.
+    private var chunks: [[Element]] = []
+    /// One key between each two chunks: above all keys before it, and not above any key after it.
+    private var borders: [Key] = []
+    private(set) var count = 0
+
+    init() {}
+
+    var isEmpty: Bool { count == 0 }
+    var first: Element? { chunks.first?.first }
+
+    subscript(key: Key) -> Value? {
+        let place = position(of: key)
+        return has(key, at: place) ? chunks[place.chunk][place.offset].value : nil
+    }
+
+    /// Changes a value in place. Returns nil if there is no such key.
+    @discardableResult
+    mutating func update<Result>(_ key: Key, _ change: (inout Value) -> Result) -> Result? {
+        let place = position(of: key)
+        return has(key, at: place) ? change(&chunks[place.chunk][place.offset].value) : nil
+    }
+
+    /// Adds a row. Returns false, and changes nothing, if the key is there already.
+    @discardableResult
+    mutating func insert(_ value: Value, for key: Key) -> Bool {
+        guard let last = chunks.last?.last?.key, !(last < key) else {
+            append((key, value))
+            return true
+        }
+        var place = position(of: key)
+        guard !has(key, at: place) else { return false }
+        if chunks[place.chunk].count == Self.capacity {
+            split(place.chunk)
+            place = position(of: key)
+        }
+        chunks[place.chunk].insert((key, value), at: place.offset)
+        count += 1
+        return true
+    }
+
+    /// Removes a row and returns its value.
+    @discardableResult
+    mutating func remove(_ key: Key) -> Value? {
+        let place = position(of: key)
+        guard has(key, at: place) else { return nil }
+        let row = chunks[place.chunk].remove(at: place.offset)
+        count -= 1
+        mergeIfSmall(place.chunk)
+        return row.value
+    }
+
+    /// The number of keys below `key`. Takes one step for each chunk before it.
+    func rank(of key: Key) -> Int {
+        let place = position(of: key)
+        return chunks.prefix(place.chunk).reduce(place.offset) { $0 + $1.count }
+    }
+
+    /// Iterates in ascending order.
+    func makeIterator() -> Iterator {
+        Iterator(chunks: chunks, place: Position(chunk: 0, offset: 0))
+    }
+
+    /// The rows whose keys are not less than `key`, ascending.
+    func from(_ key: Key) -> Iterator {
+        Iterator(chunks: chunks, place: position(of: key))
+    }
+
+    struct Iterator: IteratorProtocol {
+        fileprivate let chunks: [[Element]]
+        fileprivate var place: Position
+
+        mutating func next() -> Element? {
+            if place.chunk < chunks.count, place.offset == chunks[place.chunk].count {
+                place = Position(chunk: place.chunk + 1, offset: 0)
+            }
+            guard place.chunk < chunks.count else { return nil }
+            defer { place.offset += 1 }
+            return chunks[place.chunk][place.offset]
+        }
+    }
+
+    fileprivate struct Position {
+        var chunk: Int
+        var offset: Int
+    }
+
+    /// The position at which `key` stands or belongs. It may be the end of its chunk.
+    private func position(of key: Key) -> Position {
+        guard !chunks.isEmpty else { return Position(chunk: 0, offset: 0) }
+        let chunk = borders.lowerBound { !(key < $0) }
+        return Position(chunk: chunk, offset: chunks[chunk].lowerBound { $0.key < key })
+    }
+
+    private func has(_ key: Key, at place: Position) -> Bool {
+        place.chunk < chunks.count && place.offset < chunks[place.chunk].count
+            && chunks[place.chunk][place.offset].key == key
+    }
+
+    /// Appends a row whose key is greater than all others. This is the common case, and it keeps
+    /// chunks full instead of splitting them.
+    private mutating func append(_ row: Element) {
+        if let last = chunks.indices.last, chunks[last].count < Self.capacity {
+            chunks[last].append(row)
+        } else {
+            if !chunks.isEmpty { borders.append(row.key) }
+            chunks.append([row])
+        }
+        count += 1
+    }
+
+    /// Both halves get new memory, because one of them may never grow again.
+    private mutating func split(_ index: Int) {
+        let full = chunks[index]
+        let half = full.count / 2
+        chunks[index] = Array(full[..<half])
+        chunks.insert(Array(full[half...]), at: index + 1)
+        borders.insert(full[half].key, at: index)
+    }
+
+    private mutating func mergeIfSmall(_ index: Int) {
+        if chunks[index].isEmpty {
+            chunks.remove(at: index)
+            if !borders.isEmpty { borders.remove(at: Swift.max(index - 1, 0)) }
+        } else if index + 1 < chunks.count,
+            chunks[index].count + chunks[index + 1].count <= Self.capacity / 2
+        {
+            chunks[index] += chunks.remove(at: index + 1)
+            borders.remove(at: index)
+        }
+    }
+}

@@ -1,0 +1,151 @@
+import HeapModule
+import LatchMachine
+import RaftCore
+
+/// The participants whose clients wait for news on this node.
+///
+/// A change of a latch wakes only those that it concerns: the holder, the next in line, and those
+/// that have lost their place. The others learn their position from one pass over the queue, at
+/// most once a second. So a hand-off costs the same however long the queue is.
+struct Contenders {
+    private struct Entry {
+        let sink: any PlaceSink
+        /// The index of the join.
+        let joinedAt: UInt64
+        var shown: Place
+    }
+
+    /// The entries of one latch.
+    private struct Line {
+        var sinks = 0
+        /// The sinks that want every position.
+        var curious = 0
+        /// The earliest moment for the next pass.
+        var nextPass = Instant(milliseconds: 0)
+        var isPassPlanned = false
+    }
+
+    private struct Pass: Comparable {
+        let due: Instant
+        let name: PrimitiveName
+
+        static func < (left: Self, right: Self) -> Bool {
+            left.due == right.due ? left.name < right.name : left.due < right.due
+        }
+    }
+
+    private static let passIntervalMilliseconds: UInt64 = 1_000
+
+    /// Never iterated over without a sort.
+    private var entries: [ParticipantKey: [Entry]] = [:]
+    /// Never iterated over.
+    private var lines: [PrimitiveName: Line] = [:]
+    private var passes = Heap<Pass>()
+    /// The news of this turn.
+    private var departed: [(key: ParticipantKey, departure: Departure?)] = []
+    private var changed: [PrimitiveName] = []
+    private(set) var count = 0
+
+    /// The moment of the next pass; nil if none is planned.
+    var nextPass: Instant? { passes.min?.due }
+
+    /// Adds a sink that was shown `place`.
+    mutating func add(_ sink: any PlaceSink, shown place: Place, joinedAt: UInt64) {
+        entries[sink.interest.key, default: []].append(
+            Entry(sink: sink, joinedAt: joinedAt, shown: place))
+        adjust(sink.interest, by: 1)
+    }
+
+    mutating func remove(_ sink: any PlaceSink) {
+        let key = sink.interest.key
+        guard let position = entries[key]?.firstIndex(where: { $0.sink === sink }) else { return }
+        entries[key]?.remove(at: position)
+        if entries[key]?.isEmpty == true { entries[key] = nil }
+        adjust(sink.interest, by: -1)
+    }
+
+    private mutating func adjust(_ interest: Interest, by change: Int) {
+        count += change
+        var line = lines[interest.latch] ?? Line()
+        line.sinks += change
+        if interest.reportsPosition { line.curious += change }
+        lines[interest.latch] = line.sinks > 0 ? line : nil
+    }
+
+    /// Notes that a participant has lost its place. `departure` is nil if the reason is unknown.
+    mutating func noteDeparture(of key: ParticipantKey, _ departure: Departure?) {
+        if count > 0, entries[key] != nil { departed.append((key, departure)) }
+    }
+
+    /// Notes that an entry changed this latch.
+    mutating func latchChanged(_ name: PrimitiveName) {
+        if count > 0, changed.last != name, lines[name] != nil { changed.append(name) }
+    }
+
+    /// Notes that a snapshot replaced the machine. Any participant may have moved.
+    mutating func machineRestored() {
+        for key in entries.keys.sorted() {
+            departed.append((key, nil))
+            for entry in entries[key] ?? [] { latchChanged(entry.sink.interest.latch) }
+        }
+    }
+
+    /// Shows the news of this turn, and the positions that are due.
+    mutating func show(from machine: LatchMachine, at now: Instant, into outbox: inout Outbox) {
+        for (key, departure) in departed.takeAll() {
+            show(key, departure, isPass: false, machine, &outbox)
+        }
+        for name in changed.takeAll() {
+            for key in machine.owners(in: name, all: false) {
+                show(key, nil, isPass: false, machine, &outbox)
+            }
+            guard let line = lines[name], line.curious > 0, !line.isPassPlanned else { continue }
+            lines[name]?.isPassPlanned = true
+            passes.insert(Pass(due: line.nextPass, name: name))
+        }
+        while let pass = passes.min, pass.due <= now {
+            passes.removeMin()
+            guard lines[pass.name]?.isPassPlanned == true else { continue }
+            lines[pass.name]?.isPassPlanned = false
+            lines[pass.name]?.nextPass = now.advanced(byMilliseconds: Self.passIntervalMilliseconds)
+            // A session with several participants stands in the queue several times.
+            var seen: Set<ParticipantKey> = []
+            for key in machine.owners(in: pass.name, all: true)
+            where entries[key] != nil && seen.insert(key).inserted {
+                show(key, nil, isPass: true, machine, &outbox)
+            }
+        }
+    }
+
+    private mutating func show(
+        _ key: ParticipantKey, _ departure: Departure?, isPass: Bool, _ machine: LatchMachine,
+        _ outbox: inout Outbox
+    ) {
+        guard var listed = entries[key] else { return }
+        var finished: [any PlaceSink] = []
+        for (position, entry) in listed.enumerated() {
+            let interest = entry.sink.interest
+            // A participant that waits only for its grant has no news while it waits.
+            guard interest.reportsPosition || !isPass else { continue }
+            var place = machine.place(
+                of: key, named: interest.participant, in: interest.latch, joinedAt: entry.joinedAt)
+            if key.isOfLease, case .out = place.standing {
+                if case .out(let cause) = departure { place.standing = .out(cause) }
+                if departure == .timedOut { place.standing = .busy }
+            }
+            let isLast = interest.isLast(place)
+            let isNews = isPass ? place != entry.shown : place.standing != entry.shown.standing
+            guard isLast || isNews && interest.reportsPosition else { continue }
+            outbox.show(place, index: machine.lastApplied, to: entry.sink)
+            listed[position].shown = place
+            if isLast { finished.append(entry.sink) }
+        }
+        entries[key] = listed
+        for sink in finished { remove(sink) }
+    }
+
+    mutating func removeAll() -> [any PlaceSink] {
+        defer { self = Contenders() }
+        return entries.keys.sorted().flatMap { entries[$0]?.map(\.sink) ?? [] }
+    }
+}

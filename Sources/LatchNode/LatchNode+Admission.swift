@@ -1,0 +1,112 @@
+import LatchMachine
+import RaftCore
+import Sockets
+
+// The way of a command or a keep-alive into the table of calls. Under overload, holders keep their
+// latches: renewals pass all other calls, and new work is refused before it has waited long.
+extension LatchNode {
+    /// Adds a client's command, or refuses it.
+    func admit(_ command: Command, _ waiter: Waiter, at now: Instant, _ deadline: Instant) {
+        if let reason = overload(for: command, of: waiter, at: now) {
+            return fail(waiter, .overloaded(reason))
+        }
+        calls.add(atClusterLevel(command), waiter: waiter, deadline: deadline)
+    }
+
+    /// The limit that keeps a command out; nil if there is none.
+    private func overload(for command: Command, of waiter: Waiter, at now: Instant) -> String? {
+        let waiting = calls.count + calls.early.count
+        if waiting >= tuning.maximumPendingCalls { return "this node has \(waiting) calls waiting" }
+        // Any failure is final for an Atomix client, so its calls wait instead (AC1).
+        guard waiter.canAskElsewhere else { return nil }
+        let work = command.work
+        if work == .newLease, machine.renewalsPerSecond >= settings.maximumRenewalsPerSecond {
+            return "the leases of the cluster need \(settings.maximumRenewalsPerSecond) renewals a "
+                + "second, which is the limit; use fewer leases, or a longer TTL"
+        }
+        guard work != .other, let oldest = calls.deadlineOfOldestBlocked() else { return nil }
+        let waited = (now.advanced(byMilliseconds: settings.requestTimeoutMilliseconds))
+            .milliseconds(since: oldest)
+        guard waited > settings.longestQueueMilliseconds else { return nil }
+        return "calls wait for more than \(settings.longestQueueMilliseconds) ms on this node"
+    }
+
+    /// A brief command needs level 2. Below it, the full form does the same.
+    private func atClusterLevel(_ command: Command) -> Command {
+        if case .by(let caller, let inner) = command, case .brief = inner {
+            return .by(caller, atClusterLevel(inner))
+        }
+        guard case .brief(let name, let session, let requestID, let inner) = command,
+            raft.log.configuration(at: raft.commitIndex).level < 2
+        else { return command }
+        return .sequenced(name, session, requestID: requestID, inner)
+    }
+
+    // MARK: Keep-alives
+
+    func admit(
+        _ renewal: Renewal, _ sink: any ReplySink, of caller: Caller, at now: Instant,
+        _ deadline: Instant
+    ) {
+        let ownership = ownership(of: renewal.session, for: caller.name)
+        if let who = caller.name {
+            guard ownership.isSettled else {
+                return admit(.by(who, .renew([renewal])), ([renewal], [[sink]]), deadline)
+            }
+            for command in withdrawals(from: renewal, of: who) {
+                calls.add(command, waiter: .nobody, deadline: deadline)
+            }
+        }
+        let isCrowded = calls.renewals.noteArrival(of: renewal.session, at: now)
+        let delay = isCrowded ? renewalDelay(of: ownership) : 0
+        calls.renewals.add(renewal, sink, due: now.advanced(byMilliseconds: delay))
+    }
+
+    /// Renewals have a limit of their own, so that other calls cannot take their room.
+    private func admit(_ command: Command, _ batch: RenewalBuffer.Batch, _ deadline: Instant) {
+        guard calls.count < 2 * tuning.maximumPendingCalls else {
+            return fail(.renewals(batch), .overloaded("this node has \(calls.count) calls waiting"))
+        }
+        calls.add(command, waiter: .renewals(batch), deadline: deadline)
+    }
+
+    /// The time for which a keep-alive in a crowd waits for others, because each entry costs every
+    /// node a write.
+    ///
+    /// The client counts its TTL from the moment it sent the keep-alive, and the cluster from the
+    /// entry. So this delay only makes the session live longer. Near its end, a session gets the
+    /// shortest delay.
+    private func renewalDelay(of session: LatchMachine.Ownership) -> UInt64 {
+        let bounds = settings.renewalDelayMilliseconds
+        guard case .own(let left) = session else { return bounds.lowerBound }
+        return min(max(left / 20, bounds.lowerBound), bounds.upperBound)
+    }
+
+    func flushRenewals(at now: Instant) {
+        guard let due = calls.renewals.due, due <= now || calls.renewals.isFull else { return }
+        let deadline = now.advanced(byMilliseconds: settings.requestTimeoutMilliseconds)
+        for batch in calls.renewals.takeAll() { admit(.renew(batch.renewals), batch, deadline) }
+    }
+}
+
+extension Command {
+    fileprivate enum Work {
+        case newLease
+        /// A session or a participant comes.
+        case arrival
+        /// The command frees something, or serves a holder or an operator.
+        case other
+    }
+
+    fileprivate var work: Work {
+        switch self {
+        case .grantLease: .newLease
+        case .openSession, .acquire, .sequenced(_, _, _, .join), .brief(_, _, _, .join): .arrival
+        case .by(_, let command): command.work
+        case .sequenced, .brief, .release, .withdraw, .leaderElected, .renew, .closeSession,
+            .delete,
+            .closeGap, .expire, .handOverByOperator, .evict, .restore, .changeRules:
+            .other
+        }
+    }
+}

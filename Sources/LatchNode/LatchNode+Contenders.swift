@@ -1,0 +1,53 @@
+import LatchMachine
+import RaftCore
+
+// The participants and leases whose clients wait for news on this node.
+extension LatchNode {
+    /// Shows a participant its place after its command, and from then on if it wants more.
+    func follow(_ sink: any PlaceSink, after answer: Answer) {
+        let interest = sink.interest
+        let place: Place
+        let joinedAt = answer.appliedAt ?? 0
+        if case .placed(let reported) = answer {
+            place = reported
+        } else if answer.appliedAt != nil {
+            place = machine.place(
+                of: interest.key, named: interest.participant, in: interest.latch,
+                joinedAt: joinedAt)
+        } else {
+            return
+        }
+        outbox.show(place, index: machine.lastApplied, to: sink)
+        guard !interest.isLast(place) else { return }
+        if let failure = objection(toStreams: contenders.count, of: "participants") {
+            return outbox.run(on: sink.loop) { sink.end(failure) }
+        }
+        contenders.add(sink, shown: place, joinedAt: joinedAt)
+    }
+
+    /// Answers the read that begins the watch of a lease.
+    func watch(_ lease: LeaseID, _ sink: any LeaseSink, for caller: String?) -> NodeResult {
+        guard case .own = ownership(of: lease, for: caller), machine.losses(of: lease) != nil else {
+            return .lease(.over(at: machine.lastApplied))
+        }
+        if let failure = objection(toStreams: leaseWatchers.count, of: "watches of leases") {
+            return .failed(failure)
+        }
+        leaseWatchers.add(sink, to: lease)
+        return .lease(machine.report(of: lease))
+    }
+
+    private func objection(toStreams count: Int, of kind: String) -> NodeFailure? {
+        if life.isStopping { return .shuttingDown }
+        guard count >= settings.maximumContenders else { return nil }
+        return .overloaded("this node serves \(count) \(kind)")
+    }
+
+    /// Shows the news of this turn.
+    func showContenders(at now: Instant) {
+        if contenders.count > 0 || contenders.nextPass != nil {
+            contenders.show(from: machine, at: now, into: &outbox)
+        }
+        if leaseWatchers.count > 0 { leaseWatchers.show(from: machine, into: &outbox) }
+    }
+}

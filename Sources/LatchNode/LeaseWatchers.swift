@@ -1,0 +1,65 @@
+package import LatchMachine
+
+/// The clients on this node that want to know of a lease's losses and of its end at once.
+struct LeaseWatchers {
+    /// Never iterated over without a sort.
+    private var sinks: [LeaseID: [any LeaseSink]] = [:]
+    /// The leases with news in this turn.
+    private var changed: [LeaseID] = []
+    private(set) var count = 0
+
+    mutating func add(_ sink: any LeaseSink, to lease: LeaseID) {
+        sinks[lease, default: []].append(sink)
+        count += 1
+    }
+
+    mutating func remove(_ sink: any LeaseSink, from lease: LeaseID) {
+        guard let position = sinks[lease]?.firstIndex(where: { $0 === sink }) else { return }
+        sinks[lease]?.remove(at: position)
+        if sinks[lease]?.isEmpty == true { sinks[lease] = nil }
+        count -= 1
+    }
+
+    mutating func leaseChanged(_ lease: LeaseID) {
+        if changed.last != lease, sinks[lease] != nil { changed.append(lease) }
+    }
+
+    /// Notes that a snapshot replaced the machine. Any lease may have news.
+    mutating func machineRestored() { changed = sinks.keys.sorted() }
+
+    /// Shows the news of this turn. The end of a lease ends its watches.
+    mutating func show(from machine: LatchMachine, into outbox: inout Outbox) {
+        for lease in changed.takeAll() {
+            let report = machine.report(of: lease)
+            for sink in sinks[lease] ?? [] { outbox.show(report, to: sink) }
+            if report.losses == nil { count -= sinks.removeValue(forKey: lease)?.count ?? 0 }
+        }
+    }
+
+    mutating func removeAll() -> [any LeaseSink] {
+        defer { self = LeaseWatchers() }
+        return sinks.keys.sorted().flatMap { sinks[$0] ?? [] }
+    }
+}
+
+/// A lease as one node has applied it.
+package struct LeaseReport: Sendable {
+    /// Nil if the lease is over.
+    package let losses: Losses?
+    /// The log time for which the lease lives after a renewal.
+    package let timeoutMilliseconds: UInt64
+    package let index: UInt64
+
+    /// The report for a lease that is over, or that the caller may not know.
+    static func over(at index: UInt64) -> Self {
+        LeaseReport(losses: nil, timeoutMilliseconds: 0, index: index)
+    }
+}
+
+extension LatchMachine {
+    func report(of lease: LeaseID) -> LeaseReport {
+        LeaseReport(
+            losses: losses(of: lease), timeoutMilliseconds: timeoutMilliseconds(of: lease) ?? 0,
+            index: lastApplied)
+    }
+}

@@ -1,0 +1,105 @@
+import GRPCEdge
+import LatchAPI
+import LatchMachine
+import LatchNode
+import SwiftProtobuf
+
+extension LatchService {
+    @Sendable func join(_ call: Call, _ request: Latchd_V1_JoinRequest) throws(Failure) {
+        let (name, session) = try request.checkedSession()
+        let participant = try LatchRequest.participant(request.participant)
+        let command = Command.join(
+            name, session, requestID: request.requestID, participant: participant)
+        let interest = Interest(
+            name, ParticipantKey(session: session), participant: participant, isOnce: request.noWait
+        )
+        let stream = PlaceStream(call, node: node, interest)
+        node.submit(.join(command.briefly, stream), from: call.caller)
+    }
+
+    @Sendable func acquire(_ call: Call, _ request: Latchd_V1_AcquireRequest) throws(Failure) {
+        let key = try LatchRequest.acquisition(lease: request.leaseID, requestID: request.requestID)
+        let name = try LatchRequest.name(request.latch, isPresent: request.hasLatch)
+        let participant = try LatchRequest.participant(request.participant)
+        try LatchRequest.check(request.value, "value")
+        let acquisition = Acquisition(
+            name, lease: key.owner, requestID: key.requestID, participant: participant,
+            value: request.value,
+            waitMilliseconds: request.hasWaitMs ? request.waitMs : Acquisition.withoutLimit)
+        let interest = Interest(
+            name, key, participant: participant, reportsPosition: request.reportPosition)
+        let stream = PlaceStream(call, node: node, interest)
+        node.submit(.join(.acquire(acquisition), stream), from: call.caller)
+    }
+}
+
+/// One Join or Acquire call. It gets the answer to its command, and then reports the participant's
+/// place as this node applies it.
+final class PlaceStream: ViewStream, PlaceSink, @unchecked Sendable {
+    let interest: Interest
+    private var last: (place: Place, index: UInt64)?
+
+    init(_ call: Call, node: LatchNode, _ interest: Interest) {
+        self.interest = interest
+        super.init(call, node: node)
+    }
+
+    var canAskElsewhere: Bool { true }
+
+    override var farewell: NodeRequest? { .stopFollowing(self) }
+
+    private var subject: Subject {
+        Subject(
+            name: interest.latch, session: interest.key.owner, isLease: interest.key.isOfLease,
+            participant: interest.participant)
+    }
+
+    /// The command is decided. If it is applied, the node shows the place next.
+    func complete(_ result: NodeResult) {
+        if case .answer(.placed, _) = result { return }
+        if case .answer(let answer, _) = result, answer.appliedAt != nil { return }
+        call.fail(subject.failure(result))
+    }
+
+    func show(_ place: Place, index: UInt64) {
+        guard interest.isLast(place) else {
+            guard call.isOpen else { return stop() }
+            if last == nil { call.onCancel = { [self] in stop() } }
+            last = (place, index)
+            return whenRead { [self] in
+                call.send(response(place, index))
+                noteSent()
+            }
+        }
+        fallSilent()
+        call.send(response(place, index))
+        place.isOwnerOver ? call.fail(subject.unknownSession) : call.finish()
+    }
+
+    override func end(_ failure: NodeFailure) {
+        // The participant has joined, so the text of `failure`, "nothing was done", would be wrong.
+        let method = interest.key.isOfLease ? "Acquire" : "Join"
+        call.fail(
+            Failure(
+                .outcomeUnknown,
+                "the participant has joined, but this node no longer reports its place; "
+                    + "call \(method) again with the same request id, on any node"))
+    }
+
+    override var heartbeat: (any SwiftProtobuf.Message)? {
+        last.map { response($0.place, $0.index, isHeartbeat: true) }
+    }
+
+    private func response(
+        _ place: Place, _ index: UInt64, isHeartbeat: Bool = false
+    ) -> any SwiftProtobuf.Message {
+        guard interest.key.isOfLease else {
+            var response = Latchd_V1_JoinResponse(place, index: index)
+            response.heartbeat = isHeartbeat
+            return response
+        }
+        var response = Latchd_V1_AcquireResponse(place, index: index)
+        response.heartbeat = isHeartbeat
+        return response
+    }
+}

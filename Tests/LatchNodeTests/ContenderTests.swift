@@ -1,0 +1,172 @@
+import LatchMachine
+import NIOCore
+import NIOEmbedded
+import RaftCore
+import Testing
+
+@testable import LatchNode
+
+/// Records what a node tells one participant.
+final class PlaceRecorder: PlaceSink, @unchecked Sendable {
+    let loop: any EventLoop
+    let interest: Interest
+    let canAskElsewhere = true
+    private(set) var standings: [Place.Standing] = []
+    private(set) var failure: NodeFailure?
+    private(set) var isAnswered = false
+
+    init(_ loop: any EventLoop, _ interest: Interest) {
+        self.loop = loop
+        self.interest = interest
+    }
+
+    var holds: Bool { if case .holding? = standings.last { true } else { false } }
+
+    func complete(_ result: NodeResult) {
+        isAnswered = true
+        if case .failed(let failure) = result { self.failure = failure }
+    }
+    func show(_ place: Place, index: UInt64) { standings.append(place.standing) }
+    func end(_ failure: NodeFailure) { self.failure = failure }
+}
+
+extension NodeStage {
+    /// A started node of a new cluster.
+    static func atNewestLevel(_ change: (inout NodeSettings) -> Void = { _ in }) throws -> Self {
+        let stage = try NodeStage { settings in
+            settings.introduction = Member(id: ServerID(1), disk: 7)
+            change(&settings)
+        }
+        stage.node.startOnLoop()
+        stage.apply(.delete([]))
+        return stage
+    }
+
+    /// Returns 0 if the lease was refused.
+    func grantLease(timeout: UInt64 = 600_000) -> LeaseID {
+        let sink = ResultSink(loop: loop, canAskElsewhere: true)
+        node.submit(.command(.grantLease(timeoutMilliseconds: timeout), sink))
+        wait { sink.result != nil }
+        guard case .answer(.leaseGranted(let lease), _)? = sink.result else { return 0 }
+        return lease
+    }
+
+    func submitAcquire(
+        _ name: PrimitiveName, _ lease: LeaseID, _ number: UInt64,
+        wait: UInt64 = Acquisition.withoutLimit
+    ) -> PlaceRecorder {
+        let request = Acquisition(
+            name, lease: lease, requestID: number, participant: "p\(number)", waitMilliseconds: wait
+        )
+        let sink = PlaceRecorder(
+            loop, Interest(name, request.key, participant: "p\(number)", reportsPosition: false))
+        node.submit(.join(.acquire(request), sink))
+        return sink
+    }
+
+    func acquire(
+        _ name: PrimitiveName, _ lease: LeaseID, _ number: UInt64,
+        wait limit: UInt64 = Acquisition.withoutLimit
+    ) -> PlaceRecorder {
+        let sink = submitAcquire(name, lease, number, wait: limit)
+        wait { sink.isAnswered }
+        return sink
+    }
+
+    func join(_ session: SessionID, _ requestID: UInt64) -> PlaceRecorder {
+        let sink = PlaceRecorder(
+            loop, Interest(.demo, ParticipantKey(session: session), participant: "p\(session)"))
+        let command = Command.join(.demo, session, requestID: requestID, participant: "p\(session)")
+        node.submit(.join(command.briefly, sink))
+        wait { sink.isAnswered }
+        return sink
+    }
+}
+
+@Suite("The participants that wait on a node")
+struct ContenderTests {
+    @Test(
+        "a hand-off by Leave sends three messages, however long the queue is; positions follow (I25)",
+        arguments: [10, 1_000])
+    func joins(count: Int) throws {
+        let stage = try NodeStage.atNewestLevel()
+        let sessions = (0..<count).map { _ in stage.open(timeout: 600_000) }
+        let sinks = sessions.map { stage.join($0, 1) }
+        func messages() -> Int { sinks.reduce(0) { $0 + $1.standings.count } }
+        let before = messages()
+        for (position, session) in sessions.prefix(5).enumerated() {
+            stage.apply(
+                Command.leave(.demo, session, requestID: 2, participant: "p\(session)").briefly)
+            #expect(sinks[position].standings.last == .out(.resigned))
+            #expect(sinks[position + 1].holds)
+            #expect(sinks[position + 2].standings.last == .queued(position: 1))
+        }
+        #expect(messages() - before == 5 * 3)
+        #expect(sinks[count - 1].standings.last == .queued(position: count - 1))
+        stage.loop.advanceTime(by: .seconds(1))
+        #expect(sinks[count - 1].standings.last == .queued(position: count - 6))
+        #expect(messages() - before == 5 * 3 + count - 5)
+        stage.loop.advanceTime(by: .seconds(3))
+        #expect(messages() - before == 5 * 3 + count - 5)
+    }
+
+    @Test(
+        "a hand-off by Release is one entry and one message, however long the queue is",
+        arguments: [10, 1_000])
+    func acquisitions(count: UInt64) throws {
+        let stage = try NodeStage.atNewestLevel()
+        let lease = stage.grantLease()
+        let sinks = (1...count).map { stage.acquire(.demo, lease, $0) }
+        let index = stage.node.machine.lastApplied
+        for number in 1...5 as ClosedRange<UInt64> {
+            stage.apply(.release(ParticipantKey(lease: lease, requestID: number)))
+            #expect(sinks[Int(number)].holds)
+        }
+        #expect(stage.node.machine.lastApplied == index + 5)
+        stage.loop.advanceTime(by: .seconds(3))
+        #expect(sinks.reduce(0) { $0 + $1.standings.count } == Int(count) + 5)
+        // Holders need no stream.
+        #expect(stage.node.contenders.count == Int(count) - 6)
+    }
+
+    @Test("a waiter learns why it is out: its time, an eviction, or the end of its lease")
+    func departures() throws {
+        let stage = try NodeStage.atNewestLevel()
+        let (lease, other) = (stage.grantLease(), stage.grantLease())
+        #expect(stage.acquire(.demo, lease, 1).holds)
+        let hasty = stage.acquire(.demo, lease, 2, wait: 250)
+        let evicted = stage.acquire(.demo, lease, 3)
+        let revoked = stage.acquire(.demo, other, 1)
+        stage.loop.advanceTime(by: .milliseconds(200))
+        #expect(hasty.standings == [.queued(position: 1)])
+        for _ in 0..<55 { stage.loop.advanceTime(by: .milliseconds(1)) }
+        #expect(hasty.standings.last == .busy)
+        stage.apply(.evict(.demo, participant: "p3", session: 0, fencingToken: 0))
+        #expect(evicted.standings.last == .out(.evicted))
+        stage.apply(.revokeLease(other))
+        #expect(revoked.standings.last == .out(.closed))
+        #expect(stage.node.contenders.count == 0)
+    }
+
+    private final class Watcher: LeaseSink, @unchecked Sendable {
+        let loop: any EventLoop
+        private(set) var counts: [UInt64?] = []
+        init(_ loop: any EventLoop) { self.loop = loop }
+        func show(_ report: LeaseReport) { counts.append(report.losses?.count) }
+        func end(_ failure: NodeFailure) {}
+    }
+
+    @Test("the watch of a lease hears of an eviction and of the end in the same turn")
+    func watching() throws {
+        let stage = try NodeStage.atNewestLevel()
+        let lease = stage.grantLease()
+        _ = stage.acquire(.demo, lease, 1)
+        let watcher = Watcher(stage.loop)
+        _ = stage.call { .read(.lease(lease, watcher), $0) }
+        stage.apply(.evict(.demo, participant: "p1", session: 0, fencingToken: 0))
+        #expect(watcher.counts == [1])
+        stage.apply(.revokeLease(lease))
+        #expect(watcher.counts == [1, nil])
+        #expect(stage.node.leaseWatchers.count == 0)
+    }
+}
