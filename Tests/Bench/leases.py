@@ -95,11 +95,14 @@ def flood(run: Run, cluster: Latchd, **flags: object) -> dict[str, float]:
     return {what: count / result["seconds"] for what, count in {"sent": result["sent"], **result["outcomes"]}.items()}
 
 
+def listed(outcomes: dict[str, float]) -> str:
+    return ", ".join(f"{figure(count)} {what}" for what, count in sorted(outcomes.items()))
+
+
 def too_many_calls(run: Run, cluster: Latchd, capacity: float) -> str:
     rates = flood(run, cluster, rate=10 * capacity, connections=192, duration=f"{5 * run.seconds}s")
     sent = rates.pop("sent")
-    outcomes = ", ".join(f"{figure(rate)} {what}" for what, rate in sorted(rates.items(), reverse=True))
-    return f"a second: {figure(sent)} sent ({sent / capacity:.1f} ×), {outcomes}"
+    return f"a second: {figure(sent)} sent ({sent / capacity:.1f} ×), {listed(rates)}"
 
 
 def too_many_leases(run: Run, cluster: Latchd, count: int) -> str:
@@ -111,7 +114,7 @@ def too_many_leases(run: Run, cluster: Latchd, count: int) -> str:
         result = load.read()
     if result["lost"]:
         run.fault(f"{result['lost']} leases were granted and then lost")
-    return ", ".join(f"{figure(result[what])} {what}" for what in ("granted", "overloaded", "lost"))
+    return f"{listed(result['outcomes'])}; {figure(result['lost'])} lost"
 
 
 def overload(run: Run) -> None:
@@ -165,6 +168,7 @@ def backup(run: Run) -> None:
         )) as load:
             load.read()
             hand_offs = load.read()["all_cycles"]
+            await_participants(cluster, contenders)
             each = cluster.backup() / contenders
         rows.append([SYSTEMS[system], figure(hand_offs), figure(each), verdict(each <= goal)])
     table(

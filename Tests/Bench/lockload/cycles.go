@@ -31,8 +31,6 @@ func (g *guard) use(token uint64, work time.Duration) error {
 // A race is the state that the clients of one run share.
 type race struct {
 	shared guard
-	// Counts the clients that have neither queued nor held yet.
-	starting sync.WaitGroup
 	// The time for which a holder keeps the lock, in nanoseconds.
 	work    atomic.Int64
 	done    atomic.Int64
@@ -41,9 +39,10 @@ type race struct {
 	parked chan struct{}
 }
 
-func (r *race) run(number int, c client) {
+// run closes started when the client has queued or held for the first time.
+func (r *race) run(number int, c client, started chan struct{}) {
 	var once sync.Once
-	queued := func() { once.Do(r.starting.Done) }
+	queued := func() { once.Do(func() { close(started) }) }
 	own := prefix + "order-" + strconv.Itoa(number)
 	lock, resource := own, &guard{}
 	if *names == "one" {
@@ -75,14 +74,20 @@ func cycles() {
 	r := race{parked: make(chan struct{}, len(all))}
 	// Holders stay for a moment at first. Otherwise a second holder would hardly ever meet one.
 	r.work.Store(int64(time.Millisecond))
-	r.starting.Add(len(all))
-	for number, c := range all {
-		go r.run(number, c)
-	}
-	time.Sleep(*warmUp / 2)
-	r.work.Store(0)
+	time.AfterFunc(*warmUp/2, func() { r.work.Store(0) })
 	limit := time.AfterFunc(2*time.Minute, func() { log.Fatal("some clients have not queued after 2 minutes") })
-	r.starting.Wait()
+	// A larger crowd queues bit by bit, because a node may refuse it as overload.
+	width := len(all)
+	if width > 1000 {
+		width = 64
+	}
+	warm := time.After(*warmUp / 2)
+	each(len(all), width, func(number int) {
+		started := make(chan struct{})
+		go r.run(number, all[number], started)
+		<-started
+	})
+	<-warm
 	limit.Stop()
 	time.Sleep(*warmUp / 2)
 

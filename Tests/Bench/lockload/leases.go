@@ -127,7 +127,9 @@ func holders() {
 
 // leases asks for many leases, and renews those that it gets for the time of the measurement.
 func leases() {
-	var granted, refused, lost atomic.Int64
+	var lost atomic.Int64
+	var mutex sync.Mutex
+	outcomes := map[string]int{}
 	nodes := make([]*node, *connections)
 	for number := range nodes {
 		nodes[number] = dialLatchd(endpoint(number))
@@ -135,14 +137,18 @@ func leases() {
 	}
 	begin()
 	each(*clients, 128, func(number int) {
-		if _, err := nodes[number%len(nodes)].keptLease(); isRefusal(err, "overloaded") {
-			refused.Add(1)
+		outcome := "granted"
+		_, err := nodes[number%len(nodes)].keptLease()
+		if why, ok := err.(refusal); ok {
+			outcome = why.reason
 		} else {
 			check(err)
-			granted.Add(1)
 		}
+		mutex.Lock()
+		outcomes[outcome]++
+		mutex.Unlock()
 	})
 	time.Sleep(*duration)
-	report(figures{"granted": granted.Load(), "overloaded": refused.Load(), "lost": lost.Load()})
+	report(figures{"outcomes": outcomes, "lost": lost.Load()})
 	awaitEndOfInput()
 }
