@@ -5,7 +5,6 @@ Old and new clients hold latches and take turns all the time. After each step ev
 """
 import argparse
 import os
-import re
 import sys
 import time
 from pathlib import Path
@@ -76,7 +75,7 @@ class Story:
     def expect_no_finish(self):
         for kind in KINDS:
             answer = self.cluster.latchctl(kind, "upgrade", "--finish", code=1)
-            expect(f"the refusal names the level: {answer}", re.search(r"knows only level 1", answer))
+            expect(f"the refusal names the level: {answer}", "knows only level 1" in answer)
 
     def back_up(self, kind, name):
         file = f"{self.cluster.folder}/{name}.latch"
@@ -135,9 +134,10 @@ class Story:
         file = Path(cluster.folder, "empty.yaml")
         file.write_text(Path(cluster.folder, "node3.yaml").read_text().replace("/data3\n", "/empty\n"))
         answer = cluster.latchd("old", "--config", str(file), "--join", code=67)
-        expect(f"the cluster names the reason: {answer}", "level" in answer)
+        expect(f"the cluster names the reason: {answer}", "knows only level 1" in answer)
         cluster.resume(3)
         answer = cluster.latchd("old", "verify", self.back_up("old", "level-2"), code=65)
+        expect(f"the old latchd names the remedy: {answer}", "newer latchd" in answer)
         self.passed("the old latchd refuses the data, the cluster and the backup of level 2", level=2)
 
     def restore(self, backup, last_token):
@@ -146,6 +146,7 @@ class Story:
             cluster.kill(n)
         cluster.latchd("new", "restore", backup, "--config", f"{cluster.folder}/node1.yaml")
         cluster.resume(1)
+        expect("the cluster has the level of its backup", cluster.ask("new", "upgrade")["level"] == 1)
         for kind, holder in zip(KINDS, self.holders):
             terms = cluster.ask(kind, "history", holder.name)["terms"]
             expect(f"the restore has ended the one term of {holder.name}: {terms}",
