@@ -31,7 +31,7 @@ extension LatchNode {
         committed.entries.append(contentsOf: effects.apply)
         let couldSend = calls.hasWaiting
         guard applyCommitted() else { return }
-        if !couldSend, calls.hasWaiting { queueTurn() }
+        if !couldSend, calls.hasWaiting { schedule.leaveWork() }
         if hasAppliedInTerm { committed.freshness.settle(lastApplied: machine.lastApplied) }
         followRules()
         if gate.earlyCount > 0, isCurrent(at: now) { queueTurn() }

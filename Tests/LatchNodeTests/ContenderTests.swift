@@ -93,21 +93,25 @@ struct ContenderTests {
         let sessions = (0..<count).map { _ in stage.open(timeout: 600_000) }
         let sinks = sessions.map { stage.join($0, 1) }
         func messages() -> Int { sinks.reduce(0) { $0 + $1.standings.count } }
-        let before = messages()
-        for (position, session) in sessions.prefix(5).enumerated() {
+        func leave(_ position: Int) {
+            let session = sessions[position]
             stage.apply(
                 Command.leave(.demo, session, requestID: 2, participant: "p\(session)").briefly)
             #expect(sinks[position].standings.last == .out(.resigned))
             #expect(sinks[position + 1].holds)
             #expect(sinks[position + 2].standings.last == .queued(position: 1))
         }
+        // After a quiet second, everybody learns of a change at once.
+        for _ in 0..<2 { stage.loop.advanceTime(by: .seconds(1)) }
+        leave(0)
+        #expect(sinks[count - 1].standings.last == .queued(position: count - 2))
+        let before = messages()
+        for position in 1...5 { leave(position) }
         #expect(messages() - before == 5 * 3)
-        #expect(sinks[count - 1].standings.last == .queued(position: count - 1))
         stage.loop.advanceTime(by: .seconds(1))
-        #expect(sinks[count - 1].standings.last == .queued(position: count - 6))
-        #expect(messages() - before == 5 * 3 + count - 5)
+        #expect(sinks[count - 1].standings.last == .queued(position: count - 7))
         stage.loop.advanceTime(by: .seconds(3))
-        #expect(messages() - before == 5 * 3 + count - 5)
+        #expect(messages() - before == 5 * 3 + count - 8)
     }
 
     @Test(

@@ -41,28 +41,30 @@ struct FloodTests {
         #expect(stage.apply(join(session, 1_000)) != nil)
     }
 
-    /// Lets the disk finish its writes once in 100 ms, so that the node serves 20,000 calls a second.
+    /// Lets the disk finish its writes once, after 300 ms.
     private func tick(_ stage: NodeStage) {
         stage.disk.isBusy = true
-        stage.loop.advanceTime(by: .milliseconds(100))
+        stage.loop.advanceTime(by: .milliseconds(300))
         stage.disk.isBusy = false
         stage.disk.isBusy = true
-        stage.loop.run()
+        for _ in 0..<5 { stage.loop.advanceTime(by: .milliseconds(1)) }
     }
 
     @Test("under lasting overload a renewal passes the queue, and new work is refused early")
     func renewalsFirst() throws {
         let stage = try NodeStage.atNewestLevel()
-        let lease = stage.grantLease(timeout: 600)
+        let lease = stage.grantLease(timeout: 1_000)
         _ = stage.acquire(.demo, lease, 1)
         var (number, refused): (UInt64, Int) = (1, 0)
-        for _ in 0..<9 {
-            let flood = (0..<6_000).map { _ in
+        for _ in 0..<5 {
+            stage.disk.isBusy = true
+            let flood = (0..<10_000).map { _ in
                 number += 1
                 return stage.submitAcquire(.demo, lease, number, wait: 0)
             }
             let renewal = ResultSink(loop: stage.loop)
             stage.node.submit(.renew(Renewal(lease: lease), renewal))
+            stage.loop.run()
             tick(stage)
             guard case .lease(let report)? = renewal.result, report.losses != nil else {
                 Issue.record("the renewal got \(String(describing: renewal.result))")
@@ -72,7 +74,7 @@ struct FloodTests {
                 $0.failure == .overloaded("calls wait for more than 500 ms on this node")
             }
         }
-        #expect(refused == 6_000)
+        #expect(refused == 10_000)
         #expect(stage.node.machine.latchState(.demo)?.holder == "p1")
         let release = ResultSink(loop: stage.loop, canAskElsewhere: true)
         stage.node.submit(.command(.release(ParticipantKey(lease: lease, requestID: 1)), release))
