@@ -22,14 +22,6 @@ enum Waiter {
         case .subscriber, .renewals, .nobody, .probe: false
         }
     }
-
-    /// Whether the command passes those of clients that wait.
-    fileprivate var isUrgent: Bool {
-        switch self {
-        case .renewals, .probe: true
-        case .reply, .participant, .subscriber, .nobody: false
-        }
-    }
 }
 
 /// One command from its acceptance to its answer.
@@ -44,6 +36,8 @@ struct PendingCall {
     let number: UInt64
     let encodedCommand: [UInt8]
     let level: UInt8
+    /// Whether the call passes those of clients that wait.
+    let isUrgent: Bool
     let waiter: Waiter
     /// The session and request id of a sequenced command. The answer to an early command comes
     /// under them.
@@ -116,9 +110,10 @@ struct CallTable {
         let number = takeNumber()
         calls[number] = PendingCall(
             number: number, encodedCommand: command.encoded(), level: level(command),
+            isUrgent: command.isUrgent,
             waiter: waiter,
             request: command.request, deadline: deadline)
-        if waiter.isUrgent { urgent.append(number) } else { waiting.append(number) }
+        if command.isUrgent { urgent.append(number) } else { waiting.append(number) }
         // Nearly always the newest call is the last one. Only calls that had to wait for the rules
         // have less time left.
         var place = deadlines.count
@@ -163,7 +158,7 @@ struct CallTable {
         guard calls[number]?.state == .inFlight(term) else { return }
         calls[number]?.state = .waiting
         inFlight -= 1
-        if calls[number]?.waiter.isUrgent == true {
+        if calls[number]?.isUrgent == true {
             urgent.append(number)
         } else {
             waiting.append(number)
@@ -253,6 +248,18 @@ struct CallTable {
 }
 
 extension Command {
+    /// Renewals keep holders alive. A withdrawal must not fall behind the renewal that found it.
+    fileprivate var isUrgent: Bool {
+        switch self {
+        case .renew, .withdraw: true
+        case .by(_, let command): command.isUrgent
+        case .leaderElected, .openSession, .closeSession, .delete, .sequenced, .closeGap, .expire,
+            .handOverByOperator, .evict, .restore, .changeRules, .brief, .grantLease, .acquire,
+            .release:
+            false
+        }
+    }
+
     /// The session and request id of a numbered command (AQ1–AQ4).
     fileprivate var request: (session: SessionID, id: UInt64)? {
         if case .by(_, let command) = self { return command.request }
