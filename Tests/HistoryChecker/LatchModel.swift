@@ -9,7 +9,7 @@ struct LatchModel: Hashable, Sendable {
         let session: Int
         /// The lease of a participant that came by Acquire. Its session is the acquisition.
         var lease: Int?
-        /// The number of the value that each of its grants publishes.
+        /// The number of the value that its first grant publishes.
         var value = 0
         /// Whether it enters only a free latch.
         var isTry = false

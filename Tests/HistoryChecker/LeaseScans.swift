@@ -89,9 +89,20 @@ struct LeaseScans {
         acquisition.attempts.filter { history[$0].acquireAnswer?.session != nil }
     }
 
-    /// Checks that all attempts of an Acquire are told about the same participant.
+    /// Checks that all attempts of an Acquire are told about the same participant, and that it
+    /// does not hold and wait at one log index.
     private func isOneParticipant(_ acquisition: Leases.Acquisition) -> Report? {
         let places = places(of: acquisition)
+        var byIndex: [UInt64: Int] = [:]
+        for place in places {
+            guard let index = history[place].index, index > 0,
+                let first = byIndex.updateValue(place, forKey: index),
+                history[first].shownHead != history[place].shownHead
+            else { continue }
+            return fail(
+                "a participant has one place at one index: \(describe(acquisition.key))",
+                [first, place])
+        }
         let other = places.first { history[$0].acquireAnswer?.session != acquisition.id }
         return other.map {
             fail(

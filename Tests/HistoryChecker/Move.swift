@@ -58,6 +58,7 @@ extension LatchModel {
         case .handOver(let session, let token, let target):
             guard !isElsewhere(session), let position = waiting(target), hasToken(token)
             else { return false }
+            members[0].value = 0
             members.insert(members.remove(at: position), at: 0)
             members.append(members.remove(at: 1))
             grant()

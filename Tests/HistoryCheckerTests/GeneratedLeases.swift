@@ -19,7 +19,7 @@ struct GeneratedLeases {
         let call: Call
         let lease: Int
         let request: UInt64
-        let value: String
+        var value: String
         let timeout: UInt64?
         /// The sending time of its open stream.
         var stream: UInt64?
@@ -136,6 +136,7 @@ struct GeneratedLeases {
             latches[name]?.token = index
             latches[name]?.isTokenDue = false
             latches[name]?.value = participants[latch.members[0].session]?.value ?? ""
+            participants[latch.members[0].session]?.value = ""
         }
         for (id, participant) in participants.sorted(by: { $0.key < $1.key }) {
             let answer = place(of: id, in: participant.call.latch)
