@@ -131,7 +131,7 @@ struct LatchV1Caller {
         }
     }
 
-    private func during<Result: Sendable>(
+    func during<Result: Sendable>(
         _ stream: @escaping @Sendable () async throws -> Void,
         ended: @escaping @Sendable (Swift.Result<Void, any Error>) -> Void,
         run body: () async throws -> Result

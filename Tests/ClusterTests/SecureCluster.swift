@@ -220,12 +220,12 @@ actor SecureCluster {
         }
     }
 
-    /// Runs `body` with a connection to node 1 that repeats no call.
+    /// Runs `body` with a connection to one node that repeats no call.
     nonisolated func withConnection(
-        as identity: String, _ body: (NodeConnection) async throws -> Void
+        as identity: String, to id: Int = 1, _ body: (NodeConnection) async throws -> Void
     ) async throws {
         let directory = folder.appendingPathComponent(identity).path
-        try await NodeConnection.with(endpoint: endpoints[0], tls: directory, body)
+        try await NodeConnection.with(endpoint: endpoints[id - 1], tls: directory, body)
     }
 
     /// Holds an Events stream of the Atomix service open while `body` runs. The nodes end it, and
