@@ -22,6 +22,17 @@ struct DamageTests {
         11 c2 n3 18ms..19ms read "a" => state term=2 token=9 holder="q" participants="q" \
         value="here" @12
         12 c2 n3 20ms..21ms read "a" session=7 => state term=2 holder="q" participants="q" @12
+        13 c3 n1 22ms..23ms grant-lease ttl=4s => opened session=13 @13
+        14 c3 n1 24ms..25ms acquire "b" lease=13 request=1 participant="s" => holding session=14 \
+        term=1 token=14 @14
+        15 c3 n2 26ms..27ms release lease=13 request=1 => done @15
+        16 c3 n1 28ms..29ms acquire "b" lease=13 request=2 participant="t" => holding session=16 \
+        term=2 token=16 @16
+        17 c4 n1 30ms..31ms evict "b" participant="t" token=16 => done
+        18 c3 n3 32ms..33ms renew-lease lease=13 known=0 => renewed losses=1 evicted request=2 \
+        token=16 @18
+        19 c3 n3 34ms..35ms revoke-lease lease=13 => closed
+        20 c4 n3 36ms..37ms read "b" => state term=2 token=16 @19
         """
 
     private func history() throws -> [ClientOperation] { try HistoryText.parse(Self.good) }

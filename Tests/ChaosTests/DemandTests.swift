@@ -50,10 +50,25 @@ struct DemandTests {
     func shortfalls() {
         var plan = ChaosRun.Plan(
             cluster: .init(latchd: URL(fileURLWithPath: "/nowhere")), seed: 1)
-        #expect(plan.shortfalls(acknowledgedPerSecond: 0, skipped: ["full-disk"]) == [])
+        func shortfalls(_ rate: Int, _ skipped: [String]) -> [String] {
+            plan.shortfalls(acknowledgedPerSecond: rate, skipped: skipped, leaseEvents: Self.all)
+        }
+        #expect(shortfalls(0, ["full-disk"]) == [])
         plan.demandsAllKinds = true
         plan.leastAcknowledgedPerSecond = 500
-        #expect(plan.shortfalls(acknowledgedPerSecond: 500, skipped: []) == [])
-        #expect(plan.shortfalls(acknowledgedPerSecond: 499, skipped: ["full-disk"]).count == 2)
+        #expect(shortfalls(500, []) == [])
+        #expect(shortfalls(499, ["full-disk"]).count == 2)
     }
+
+    @Test("a run is bad if its clients with leases missed a kind of event")
+    func withoutLeases() {
+        let plan = ChaosRun.Plan(cluster: .init(latchd: URL(fileURLWithPath: "/nowhere")), seed: 1)
+        var events = Self.all
+        events[.lateCopy] = nil
+        #expect(
+            plan.shortfalls(acknowledgedPerSecond: 500, skipped: [], leaseEvents: events)
+                == ["the clients with leases had no late copy"])
+    }
+
+    private static let all = Dictionary(uniqueKeysWithValues: LeaseEvent.allCases.map { ($0, 1) })
 }

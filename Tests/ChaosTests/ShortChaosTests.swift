@@ -24,7 +24,8 @@ struct ShortChaosTests {
             folder.map { URL(fileURLWithPath: $0) }
             ?? FileManager.default.temporaryDirectory.appendingPathComponent("latchd-chaos-kept")
         // A debug build shares two cores with the other tests.
-        plan.mix.privateWorkers = 12
+        plan.mix.privateWorkers = 8
+        plan.mix.leaseWorkers = 4
         return plan
     }
 
@@ -35,7 +36,8 @@ struct ShortChaosTests {
         #expect(report.isGood, "LATCH_SEED=\(seed)\n\(report)")
         #expect(report.figures.acknowledged > 1_000)
         #expect(report.done.count >= 12)
-        for verb in ["join", "leave", "hand-over", "publish", "evict", "delete"] {
+        let ofLeases = ["acquire", "release", "lease's hand-over", "lease's publish"]
+        for verb in ["join", "leave", "hand-over", "publish", "evict", "delete"] + ofLeases {
             #expect(report.figures.done[verb] ?? 0 > 0, "\(verb)")
         }
     }

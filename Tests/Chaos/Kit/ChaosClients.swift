@@ -13,6 +13,8 @@ package final class ChaosClients: Sendable {
         package var contendersPerLatch = 4
         package var sharedLatches = 3
         package var watchersPerLatch = 1
+        package var leaseWorkers = 8
+        package var leaseContendersPerLatch = 2
         /// The pause between two calls of one client.
         package var pause: Duration = .milliseconds(20)
 
@@ -70,7 +72,14 @@ package final class ChaosClients: Sendable {
             for worker in 0..<mix.privateWorkers {
                 group.addTask { await self.workAlone(client: worker) }
             }
+            for worker in 0..<mix.leaseWorkers {
+                group.addTask { await self.leaseAlone(client: 4_000 + worker) }
+            }
             for number in 0..<mix.sharedLatches {
+                for contender in 0..<mix.leaseContendersPerLatch {
+                    let client = 5_000 + number * 100 + contender
+                    group.addTask { await self.contendWithLease(client: client, for: number) }
+                }
                 for contender in 0..<mix.contendersPerLatch {
                     let client = 1_000 + number * 100 + contender
                     group.addTask { await self.contend(client: client, for: number) }

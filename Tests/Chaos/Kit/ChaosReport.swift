@@ -44,6 +44,8 @@ package struct ChaosReport: Sendable, CustomStringConvertible {
             "  history: \(Self.text(verdict)), checked in \(Int(checking / .seconds(1))) s",
         ]
         lines.append("  done: " + Self.list(figures.done))
+        let events = LeaseEvent.allCases.map { "\($0.rawValue) \(figures.leaseEvents[$0] ?? 0)" }
+        lines.append("  leases: " + events.joined(separator: ", "))
         lines.append("  \(selfCheck)")
         if killCycles > 0 { lines.append("  kill -9 cycles: \(killCycles)") }
         if !done.isEmpty {

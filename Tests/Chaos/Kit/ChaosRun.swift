@@ -30,8 +30,12 @@ package struct ChaosRun: Sendable {
         }
 
         /// Returns the unmet demands of the plan, apart from broken promises.
-        package func shortfalls(acknowledgedPerSecond rate: Int, skipped: [String]) -> [String] {
-            var shortfalls: [String] = []
+        package func shortfalls(
+            acknowledgedPerSecond rate: Int, skipped: [String], leaseEvents: [LeaseEvent: Int]
+        ) -> [String] {
+            var shortfalls = LeaseEvent.allCases.filter { leaseEvents[$0, default: 0] == 0 }.map {
+                "the clients with leases had no \($0.rawValue)"
+            }
             if demandsAllKinds, !skipped.isEmpty {
                 shortfalls.append(
                     "\(skipped.count) kinds of faults were skipped, and the whole was demanded")
@@ -81,7 +85,7 @@ package struct ChaosRun: Sendable {
             let left = plan.kills == nil ? skipped : []
             problems += plan.shortfalls(
                 acknowledgedPerSecond: recorder.figures.acknowledgedPerSecond(over: working),
-                skipped: left)
+                skipped: left, leaseEvents: recorder.figures.leaseEvents)
             let report = judge(nemesis, skipped: left, cycles, working, problems)
             if !report.isGood, let keep {
                 try save(report, in: keep)
@@ -126,6 +130,10 @@ package struct ChaosRun: Sendable {
                 }
             } catch {
                 problems.append("liveness: \(error)")
+            }
+            // A short run on a slow machine gets more time. The report names any that stay missing.
+            _ = try? await eventually("all events of leases", within: 60) {
+                recorder.figures.leaseEvents.count == LeaseEvent.allCases.count ? true : nil
             }
             return cycles
         }

@@ -17,16 +17,24 @@ package enum Damage: String, CaseIterable, Sendable {
     case staysAfterLeave = "in the latch after its leave"
     /// The latch shows a value that no holder has published.
     case inventedValue = "a value that nobody published"
+    /// A late copy of an Acquire holds the latch.
+    case holdsAfterRelease = "held after its release"
+    /// All renewals of a lease are silent about a grant that an operator has evicted.
+    case concealedLoss = "a concealed loss"
+    /// A holder is still in its latch after its lease was revoked.
+    case outlivesLease = "held after its lease"
 
-    /// Returns one latch's operations with this damage, or nil if the history does not allow it.
+    /// Returns the operations of one latch and its leases with this damage, or nil if the history
+    /// does not allow it.
     package func done(to history: [ClientOperation]) -> [ClientOperation]? {
-        let latches = Dictionary(grouping: history, by: \.call.latch)
+        let latches = Dictionary(
+            grouping: history.filter { !$0.call.namesOnlyLease }, by: \.call.latch)
+        let leases = Dictionary(grouping: history.filter(\.call.namesOnlyLease), by: \.lease)
         for latch in latches.keys.sorted().reversed() {
             // After a delete the terms start again, so some of these errors could be true.
-            guard let operations = latches[latch], !operations.contains(where: \.isDelete),
-                let damaged = damage(operations)
-            else { continue }
-            return damaged
+            guard let own = latches[latch], !own.contains(where: \.isDelete) else { continue }
+            let ids = Set(own.compactMap(\.call.lease)).sorted()
+            if let damaged = damage(own + ids.flatMap { leases[$0] ?? [] }) { return damaged }
         }
         return nil
     }
@@ -42,6 +50,9 @@ package enum Damage: String, CaseIterable, Sendable {
         case .staysAfterLeave: staysAfterLeave(operations)
         case .inventedValue:
             change(operations, where: { $0.value?.isEmpty == false }) { $0.value = "nobody's" }
+        case .holdsAfterRelease: holdsAfterRelease(operations)
+        case .concealedLoss: concealedLoss(operations)
+        case .outlivesLease: outlivesLease(operations)
         }
     }
 
@@ -132,6 +143,60 @@ package enum Damage: String, CaseIterable, Sendable {
         return nil
     }
 
+    // MARK: Leases
+
+    private func holdsAfterRelease(_ operations: [ClientOperation]) -> [ClientOperation]? {
+        let released = Set(operations.filter { $0.outcome == .done }.map(\.call))
+        for held in operations {
+            guard case .acquire(_, let lease, let request, _, _, _) = held.call,
+                let outcome = held.outcome, case .acquired(.holding) = outcome,
+                released.contains(.release(lease: lease, requestID: request))
+            else { continue }
+            return operations + [operations.next(held.call, outcome, index: nil)]
+        }
+        return nil
+    }
+
+    private func concealedLoss(_ operations: [ClientOperation]) -> [ClientOperation]? {
+        for held in operations {
+            guard case .acquire(_, let lease, let request, let name, _, _) = held.call,
+                case .acquired(.holding(_, _, let token)) = held.outcome,
+                let evicted = operations.first(where: {
+                    $0.call
+                        == .evict(
+                            latch: held.call.latch, participant: name, session: nil, token: token)
+                        && $0.outcome == .done
+                })?.returned,
+                !operations.contains(where: {
+                    $0.call == .release(lease: lease, requestID: request) && $0.invoked <= evicted
+                }),
+                operations.contains(where: { $0.renews(lease) && $0.invoked > evicted })
+            else { continue }
+            return operations.map { operation in
+                var silent = operation
+                if operation.renews(lease) { silent.outcome = .renewed(RenewalAnswer()) }
+                return silent
+            }
+        }
+        return nil
+    }
+
+    /// Repeats the last read after all other operations, with the holder of a revoked lease in it.
+    private func outlivesLease(_ operations: [ClientOperation]) -> [ClientOperation]? {
+        let revoked = Set(operations.filter { $0.outcome == .closed }.compactMap(\.call.lease))
+        for held in operations.reversed() {
+            guard case .acquire(let latch, let lease, _, let name, _, _) = held.call,
+                case .acquired(.holding) = held.outcome, revoked.contains(lease),
+                var view = operations.last(where: { $0.isRead && $0.view?.token != nil })?.view
+            else { continue }
+            view.participants.append(name)
+            view.holder = view.participants.first
+            let read = Call.read(latch: latch, session: nil)
+            return operations + [operations.next(read, .state(view), index: nil)]
+        }
+        return nil
+    }
+
     // MARK: Tools
 
     /// Changes the last view that fulfils `isFit`.
@@ -157,6 +222,15 @@ package enum Damage: String, CaseIterable, Sendable {
 extension ClientOperation {
     fileprivate var view: LatchView? {
         if case .state(let view) = outcome { view } else { nil }
+    }
+
+    /// The lease that the call names, or that it was granted.
+    fileprivate var lease: UInt64? {
+        if case .opened(let id) = outcome { id } else { call.lease }
+    }
+
+    fileprivate func renews(_ lease: UInt64) -> Bool {
+        if case .renewed = outcome { call.lease == lease } else { false }
     }
 
     fileprivate var isRead: Bool {

@@ -11,6 +11,7 @@ package final class Recorder: Sendable {
         var unknown = 0
         var refused = 0
         var done: [String: Int] = [:]
+        var leaseEvents: [LeaseEvent: Int] = [:]
         /// The failures and acknowledgements since the last reading, for the timeline.
         var recentFailures = 0
         var recentAcknowledged = 0
@@ -88,19 +89,28 @@ package final class Recorder: Sendable {
             }
             return (answer, result)
         } catch {
-            switch Failure(error) {
-            case .notSent:
-                state.withLock { $0.recentFailures += 1 }
-                return (nil, nil)
-            case .outcome(let result):
-                record(call, client, node, invoked, now(), result, nil)
-                return (nil, result)
-            case .unknown:
-                record(call, client, node, invoked, nil, nil, nil)
-                return (nil, nil)
-            }
+            return (nil, record(error, of: call, client, node, invoked))
         }
     }
+
+    /// Records a failed attempt. Returns its outcome, if it is known.
+    func record(
+        _ error: any Error, of call: Call, _ client: Int, _ node: Int, _ invoked: UInt64
+    ) -> Outcome? {
+        switch Failure(error) {
+        case .notSent:
+            state.withLock { $0.recentFailures += 1 }
+            return nil
+        case .outcome(let result):
+            record(call, client, node, invoked, now(), result, nil)
+            return result
+        case .unknown:
+            record(call, client, node, invoked, nil, nil, nil)
+            return nil
+        }
+    }
+
+    func count(_ event: LeaseEvent) { state.withLock { $0.leaseEvents[event, default: 0] += 1 } }
 
     func record(
         _ call: Call, _ client: Int, _ node: Int, _ invoked: UInt64, _ returned: UInt64?,
@@ -123,6 +133,8 @@ package final class Recorder: Sendable {
                     index: index == 0 ? nil : index))
             if case .state(let view) = outcome {
                 state.highestToken = max(state.highestToken, view.token ?? 0)
+            } else if case .acquired(.holding(_, _, let token)) = outcome {
+                state.highestToken = max(state.highestToken, token)
             }
         }
     }
@@ -145,6 +157,7 @@ package final class Recorder: Sendable {
             Figures(
                 operations: $0.operations.count, acknowledged: $0.acknowledged,
                 unknown: $0.unknown, refused: $0.refused, done: $0.done,
+                leaseEvents: $0.leaseEvents,
                 longestSilenceMilliseconds: Int($0.longestSilence / 1_000_000))
         }
     }
@@ -157,6 +170,7 @@ package final class Recorder: Sendable {
         package let refused: Int
         /// The number of successful calls of each kind.
         package let done: [String: Int]
+        package let leaseEvents: [LeaseEvent: Int]
         package let longestSilenceMilliseconds: Int
 
         package func acknowledgedPerSecond(over working: Duration) -> Int {

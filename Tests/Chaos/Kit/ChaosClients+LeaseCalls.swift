@@ -1,0 +1,272 @@
+import ClusterHarness
+import GRPCCore
+import HistoryChecker
+import LatchAPI
+import LatchClient
+import SwiftProtobuf
+import Synchronization
+
+/// A lease from its client's point of view.
+struct OwnLease: Sendable {
+    let id: UInt64
+    let ttlMilliseconds: Int
+    let client: Int
+    var requestID: UInt64 = 0
+    var knownLosses: UInt64 = 0
+    var lastRenewed = ContinuousClock.now
+    var isOver = false
+
+    /// Returns the next acquisition. No other one has its participant's name.
+    mutating func next(_ latch: String, wait: UInt64?, hasValue: Bool) -> OwnAcquisition {
+        requestID += 1
+        let participant = "l\(id)-\(requestID)"
+        return OwnAcquisition(
+            latch: latch, requestID: requestID, participant: participant,
+            value: hasValue ? "at \(participant)" : "", wait: wait)
+    }
+
+    func owns(_ participant: String) -> Bool { participant.hasPrefix("l\(id)-") }
+}
+
+/// An Acquire from its client's point of view.
+struct OwnAcquisition: Sendable {
+    let latch: String
+    let requestID: UInt64
+    let participant: String
+    let value: String
+    let wait: UInt64?
+}
+
+// The calls of leases. Each attempt is recorded.
+extension ChaosClients {
+    /// Gets a lease. Returns nil if the run ends first.
+    func grantLease(client: Int) async -> OwnLease? {
+        let ttl = 1_500 + random(below: 2_000)
+        while continues {
+            let node = pickNode()
+            let call = Call.grantLease(ttlMilliseconds: UInt64(ttl))
+            let (answer, _) = await recorder.attempt(call, client: client, node: node + 1) {
+                try await connections[node].latchV1.grantLease(
+                    .with { $0.ttlMs = UInt64(ttl) }, options: attempt(at: node).options)
+            } outcome: {
+                (.opened(session: $0.leaseID), $0.leaseID)
+            }
+            if let answer {
+                return OwnLease(id: answer.leaseID, ttlMilliseconds: ttl, client: client)
+            }
+            avoid(node)
+            await pause()
+        }
+        return nil
+    }
+
+    func renewIfDue(_ lease: inout OwnLease) async {
+        let age = ContinuousClock.now - lease.lastRenewed
+        if age > .milliseconds(lease.ttlMilliseconds / 4) { await renew(&lease) }
+    }
+
+    /// Renews a lease. Tries other nodes if one does not answer.
+    func renew(_ lease: inout OwnLease) async {
+        // Sometimes the client asks for its old losses again.
+        let (id, known) = (lease.id, random(below: 4) == 0 ? 0 : lease.knownLosses)
+        for _ in 0..<3 where continues && !lease.isOver {
+            let (node, sent) = (pickNode(), ContinuousClock.now)
+            let call = Call.renewLease(lease: id, knownLosses: known)
+            let result = await recorder.attempt(call, client: lease.client, node: node + 1) {
+                try await beat(id, knownLosses: known, at: node)
+            } outcome: {
+                (.renewed(RenewalAnswer($0)), $0.index)
+            }
+            if let state = result.answer {
+                if state.lossCount > lease.knownLosses { recorder.count(.loss) }
+                (lease.lastRenewed, lease.knownLosses) = (sent, state.lossCount)
+                return
+            }
+            lease.isOver = result.outcome == .unknownSession
+            if lease.isOver { return }
+            avoid(node)
+            await pause()
+        }
+    }
+
+    /// Sends one beat on a new stream.
+    private func beat(
+        _ lease: UInt64, knownLosses: UInt64, at node: Int
+    ) async throws -> Latchd_V1_LeaseState {
+        let renewal = Latchd_V1_LeaseRenewal.with {
+            $0.leaseID = lease
+            $0.knownLosses = knownLosses
+        }
+        let state: Latchd_V1_LeaseState? = try await connections[node].latchV1.keepAlive(
+            options: attempt(at: node).options
+        ) { writer in
+            try await writer.write(.with { $0.leases = [renewal] })
+        } onResponse: { response in
+            for try await answer in response.messages { return answer.leases.first }
+            return nil
+        }
+        if let state, state.state == .alive { return state }
+        let reason = state?.state == .lost ? "unknown-session" : "outcome-unknown"
+        throw AtomixFailure(reason: reason, message: "not renewed")
+    }
+
+    func revoke(_ lease: OwnLease) async {
+        await repeatUntilAnswered(.revokeLease(lease: lease.id), lease) { stub, options in
+            _ = try await stub.revokeLease(.with { $0.leaseID = lease.id }, options: options)
+            recorder.count(.revoke)
+            return (.closed, nil)
+        }
+    }
+
+    func release(_ acquisition: OwnAcquisition, _ lease: OwnLease) async {
+        let request = Latchd_V1_ReleaseRequest.with {
+            $0.leaseID = lease.id
+            $0.requestID = acquisition.requestID
+        }
+        let call = Call.release(lease: lease.id, requestID: acquisition.requestID)
+        await repeatUntilAnswered(call, lease) { stub, options in
+            (.done, try await stub.release(request, options: options).index)
+        }
+    }
+
+    /// Makes a call that is safe to repeat, on up to six nodes.
+    private func repeatUntilAnswered(
+        _ call: Call, _ lease: OwnLease,
+        _ body: (Latchd_V1_LatchService.Client<NodeTransport>, CallOptions) async throws -> (
+            Outcome, index: UInt64?
+        )
+    ) async {
+        for _ in 0..<6 where continues {
+            let node = pickNode()
+            let result = await recorder.attempt(call, client: lease.client, node: node + 1) {
+                try await body(connections[node].latchV1, attempt(at: node).options)
+            } outcome: {
+                $0
+            }
+            if result.answer != nil { return }
+            avoid(node)
+            await pause()
+        }
+    }
+
+    // MARK: Acquire
+
+    /// Makes one attempt on any node, and records each response. Returns the last one.
+    ///
+    /// - Parameter follows: whether the client listens after `QUEUED`. It does so for less than a
+    ///   third of the TTL, because it must renew its lease.
+    func acquire(
+        _ acquisition: OwnAcquisition, _ lease: OwnLease, follows: Bool
+    ) async -> AcquireAnswer? {
+        let node = pickNode()
+        let call = Call.acquire(
+            latch: acquisition.latch, lease: lease.id, requestID: acquisition.requestID,
+            participant: acquisition.participant, value: acquisition.value, wait: acquisition.wait)
+        let request = Latchd_V1_AcquireRequest.with {
+            $0.leaseID = lease.id
+            $0.requestID = acquisition.requestID
+            $0.latch = Self.name(acquisition.latch)
+            $0.participant = acquisition.participant
+            $0.value = acquisition.value
+            if let wait = acquisition.wait { $0.waitMs = wait }
+            $0.reportPosition = random(below: 2) == 0
+        }
+        var options = attempt(at: node).options
+        if follows { options.timeout = .milliseconds(lease.ttlMilliseconds / 3) }
+        let last = Mutex<AcquireAnswer?>(nil)
+        let invoked = recorder.now()
+        do {
+            try await connections[node].latchV1.acquire(request, options: options) { response in
+                for try await message in response.messages where !message.heartbeat {
+                    let answer = try AcquireAnswer(message)
+                    self.recorder.record(
+                        call, lease.client, node + 1, invoked, self.recorder.now(),
+                        .acquired(answer), message.index)
+                    last.withLock { $0 = answer }
+                    if !follows { return }
+                }
+            }
+        } catch {
+            // After a response, only the end of the lease is news.
+            if last.withLock({ $0 }) == nil || (error as? RPCError)?.reason == "unknown-session",
+                recorder.record(error, of: call, lease.client, node + 1, invoked) == nil
+            {
+                avoid(node)
+            }
+        }
+        return last.withLock { $0 }
+    }
+
+    // MARK: Holders
+
+    // A holder makes only one attempt, because a second one is a new command.
+
+    func publish(_ value: String, on latch: String, token: UInt64, _ lease: OwnLease) async {
+        let node = pickNode()
+        let request = Latchd_V1_PublishRequest.with {
+            $0.leaseID = lease.id
+            $0.latch = Self.name(latch)
+            $0.fencingToken = token
+            $0.value = value
+        }
+        let call = Call.publishUnderLease(latch: latch, lease: lease.id, token: token, value: value)
+        let (_, outcome) = await recorder.attempt(call, client: lease.client, node: node + 1) {
+            try await connections[node].latchV1.publish(request, options: attempt(at: node).options)
+        } outcome: {
+            (.done, $0.index)
+        }
+        if outcome == nil { avoid(node) }
+    }
+
+    func handOver(_ latch: String, token: UInt64, to target: String, _ lease: OwnLease) async {
+        let node = pickNode()
+        let request = Latchd_V1_HandOverRequest.with {
+            $0.leaseID = lease.id
+            $0.latch = Self.name(latch)
+            $0.fencingToken = token
+            $0.to = target
+        }
+        let call = Call.handOverUnderLease(latch: latch, lease: lease.id, token: token, to: target)
+        let (_, outcome) = await recorder.attempt(call, client: lease.client, node: node + 1) {
+            try await connections[node].latchV1.handOver(
+                request, options: attempt(at: node).options)
+        } outcome: { _ in
+            (.done, nil)
+        } shown: {
+            (LatchView($0.state), $0.index)
+        }
+        if outcome == nil { avoid(node) }
+    }
+}
+
+extension AcquireAnswer {
+    fileprivate init(_ response: Latchd_V1_AcquireResponse) throws {
+        switch response.state {
+        case .queued:
+            self = .queued(
+                session: response.sessionID, position: UInt64(response.position),
+                holder: response.holder)
+        case .holding:
+            self = .holding(
+                session: response.sessionID, term: response.term, token: response.fencingToken)
+        case .busy: self = .busy(holder: response.holder.isEmpty ? nil : response.holder)
+        case .out: self = .out
+        case .unspecified, .UNRECOGNIZED: throw HarnessError("a response without a state")
+        }
+    }
+}
+
+extension RenewalAnswer {
+    /// A loss with another cause is left out, so the checker finds the list incomplete.
+    fileprivate init(_ state: Latchd_V1_LeaseState) {
+        let causes: [Latchd_V1_Cause: ReportedLoss.Cause] = [
+            .evicted: .evicted, .handedOver: .handedOver, .deleted: .deleted,
+        ]
+        let losses = state.losses.compactMap { loss in
+            causes[loss.cause].map {
+                ReportedLoss(requestID: loss.requestID, token: loss.fencingToken, cause: $0)
+            }
+        }
+        self.init(lossCount: state.lossCount, losses: losses, isReset: state.reset)
+    }
+}

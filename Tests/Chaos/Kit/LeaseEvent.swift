@@ -1,0 +1,19 @@
+/// A thing that clients with leases go through. A run must have each of them, because its verdict
+/// would otherwise say nothing about it.
+package enum LeaseEvent: String, CaseIterable, Sendable {
+    case grant
+    /// A grant while the lease holds another latch.
+    case secondLatch = "second latch"
+    /// A grant after a wait in a shared latch.
+    case grantAfterWait = "grant after a wait"
+    case failedTry = "failed try"
+    case timeout
+    /// An answered repetition of an Acquire, on any node.
+    case repetition
+    /// An answered copy of an Acquire after its release.
+    case lateCopy = "late copy"
+    /// A renewal that reports a new loss.
+    case loss
+    case revoke
+    case expiry
+}
