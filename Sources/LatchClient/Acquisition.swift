@@ -46,20 +46,29 @@ final class Acquisition: Participation {
 
     func run() async throws {
         defer { abandon() }
-        try await follow { _ in false }
+        try await follow(untilGrant: false)
     }
 
     func waitForGrant() async throws {
-        try await follow(until: \.hasBegun)
+        try await follow(untilGrant: true)
     }
 
     /// Takes the place, and asks for it again whenever a stream breaks or a hand-over moves it.
-    private func follow(until isDone: (ParticipantTracker) -> Bool) async throws {
+    private func follow(untilGrant: Bool) async throws {
         defer { state.withLock { $0.waitLimit.take() }?.cancel() }
         try await takePlace()
-        while case let last = tracker.current, last.end == nil, !isDone(last), !Task.isCancelled {
+        while case let last = tracker.current, last.end == nil, !Task.isCancelled {
+            if untilGrant {
+                if last.hasBegun { return }
+                // The time limit also applies to a grant that waits for a renewal.
+                state.withLock { startWaitLimit(&$0) }
+            }
             if last.awaitsGrant { await askAgain() } else { await tracker.alarm.wait() }
         }
+    }
+
+    private func startWaitLimit(_ state: inout State) {
+        if state.waitLimit == nil { state.waitLimit = limitWait(delay: Self.waitDelay) }
     }
 
     /// Repeats the Acquire until a node reports a place, and reads that stream to its end.
@@ -175,9 +184,7 @@ final class Acquisition: Participation {
             if response.state == .out, !state.isPlaced {
                 throw Refusal(.limit, "the request was refused or over before an answer came")
             }
-            if !state.isPlaced, response.state == .queued, !state.isGivenUp {
-                state.waitLimit = limitWait(delay: Self.waitDelay)
-            }
+            if !state.isPlaced, response.state == .queued { startWaitLimit(&state) }
             state.isPlaced = true
             if response.sessionID != 0 { state.report.sessionID = response.sessionID }
             if response.state != .holding { state.report.holder = response.holder }

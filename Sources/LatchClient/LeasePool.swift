@@ -37,13 +37,16 @@ final class LeasePool: Sendable {
     ) async throws -> Acquisition? {
         let start = ContinuousClock.now
         while true {
-            for lease in state.withLock({ $0.leases[request.ttl] ?? [] }) {
+            let known = state.withLock { $0.leases[request.ttl] ?? [] }
+            for lease in known {
                 if let member = lease.admit(request, isNew: false, listener: listener) {
                     return member
                 }
             }
             try Task.checkCancellation()
-            guard let (granting, isOwn) = grant(ttl: request.ttl) else { return nil }
+            guard let (granting, isOwn) = grant(ttl: request.ttl, after: known.last) else {
+                return nil
+            }
             do {
                 guard let lease = try await granting.getUnlessCancelled() else { return nil }
                 if let member = lease.admit(request, isNew: true, listener: listener) {
@@ -59,11 +62,19 @@ final class LeasePool: Sendable {
     }
 
     /// Returns the GrantLease that runs for `ttl`, and starts one if there is none.
-    private func grant(ttl: Duration) -> (EventLoopFuture<SharedLease?>, isOwn: Bool)? {
-        state.withLock { state in
+    /// - Parameter known: The newest lease that the caller has tried. A newer one is returned too.
+    private func grant(
+        ttl: Duration, after known: SharedLease?
+    ) -> (EventLoopFuture<SharedLease?>, isOwn: Bool)? {
+        let loop = MultiThreadedEventLoopGroup.singleton.next()
+        return state.withLock { state in
+            if let newest = state.leases[ttl]?.last, newest !== known {
+                return (loop.makeSucceededFuture(newest), false)
+            }
             guard state.refusedUntil <= .now else { return nil }
             if let granting = state.granting[ttl] { return (granting, false) }
-            let granting = MultiThreadedEventLoopGroup.singleton.next().makeFutureWithTask {
+            let granting = loop.makeFutureWithTask {
+                // This comes before the result, so a caller that cannot use it starts a new call.
                 defer { self.state.withLock { $0.granting[ttl] = nil } }
                 let lease = try await self.askForLease(ttl: ttl)
                 lease?.start()

@@ -33,6 +33,8 @@ final class NodeLink: Sendable {
 
     private struct State {
         var openCalls = 0
+        /// A connection has only 2³⁰ stream ids, and NIO traps when they are used up.
+        var callsLeft = 1 << 29
         /// Whether the node or the client wants no more calls on this connection.
         var isRetired = false
     }
@@ -129,6 +131,8 @@ final class NodeLink: Sendable {
         return state.withLock { state in
             guard !state.isRetired, state.openCalls < Self.maximumCalls else { return false }
             state.openCalls += 1
+            state.callsLeft -= 1
+            state.isRetired = state.callsLeft == 0
             return true
         }
     }

@@ -48,9 +48,9 @@ struct SharedLeaseTests {
     func late() async throws {
         try await ScriptedLeases.with { leases, _, client in
             leases.change { $0.undecided = [1] }
-            let first = try await client.hold("a", ttl: .seconds(3))
-            try await eventually("it is late") { first.deadline - .now < .milliseconds(1_500) }
-            let second = try await client.hold("b", ttl: .seconds(3))
+            let first = try await client.hold("a", ttl: .seconds(6))
+            try await eventually("it is late") { first.deadline - .now < .seconds(3) }
+            let second = try await client.hold("b", ttl: .seconds(6))
             #expect(leases.seen.acquires.map(\.leaseID) == [1, 2])
             #expect(second.deadline > first.deadline + .seconds(1))
         }
@@ -159,19 +159,22 @@ struct LeaseLossTests {
             $0 <= 2
                 ? .holding(token: UInt64($0) * 10) : .refused(.permissionDenied, reason: "denied")
         } _: { leases, _, client in
-            let lost = try await client.hold("a", ttl: .seconds(3))
-            let kept = try await client.hold("b", ttl: .seconds(3))
-            let (grant, deadline) = (try #require(lost.grant), lost.deadline)
+            let lost = try await client.hold("a", ttl: .seconds(6))
+            let kept = try await client.hold("b", ttl: .seconds(6))
+            let grant = try #require(lost.grant)
             try await eventually("a watch is open") { !leases.seen.watches.isEmpty }
             leases.lose(1, token: 10, .expired)
+            // Only a renewal that reports the loss can give a later deadline.
+            let deadline = ContinuousClock.now + lost.ttl
             try await eventually("it is in jeopardy") { lost.state == .jeopardy(grant) }
             try await eventually("the loss is known") {
                 leases.seen.renewals.last?.knownLosses == 1
             }
-            #expect(lost.deadline == deadline && kept.deadline > deadline)
+            try await eventually("the other is renewed") { kept.deadline > deadline }
+            #expect(lost.deadline < deadline)
             try await eventually("it is released") { leases.seen.released == [1] }
             #expect(lost.state == .lost(.failed("the right to hold the latch was withdrawn")))
-            #expect(leases.seen.releases[0].at > deadline && kept.grant != nil)
+            #expect(leases.seen.releases[0].at > lost.deadline && kept.grant != nil)
         }
     }
 
@@ -295,8 +298,8 @@ struct AbandonedAcquisitionTests {
     @Test("a dropped hold is released after the last deadline of its grant")
     func dropped() async throws {
         try await ScriptedLeases.with { leases, _, client in
-            let kept = try await client.hold("kept", ttl: .seconds(3))
-            let grant = try #require(try await client.hold("dropped", ttl: .seconds(3)).grant)
+            let kept = try await client.hold("kept", ttl: .seconds(6))
+            let grant = try #require(try await client.hold("dropped", ttl: .seconds(6)).grant)
             try await eventually("it is released") { leases.seen.released == [2] }
             #expect(leases.seen.releases[0].at > grant.deadline && !grant.isValid)
             #expect(kept.grant != nil && leases.seen.grantCalls == 1)
@@ -307,7 +310,7 @@ struct AbandonedAcquisitionTests {
     func stubbornWork() async throws {
         try await ScriptedLeases.with { leases, _, client in
             var configuration = Latch.Configuration()
-            (configuration.ttl, configuration.shutdownPatience) = (.seconds(3), .milliseconds(50))
+            (configuration.ttl, configuration.shutdownPatience) = (.seconds(6), .milliseconds(50))
             let (mayEnd, endWork) = AsyncStream<Void>.makeStream()
             defer { endWork.finish() }
             let isWorking = Atomic(false)
