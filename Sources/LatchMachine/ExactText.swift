@@ -23,6 +23,7 @@ extension String {
     }
 
     /// Negative if this text's bytes come before those of `other`, 0 if they are the same.
+    @inline(__always)
     func compareBytes(with other: String) -> Int {
         withBytes { mine in other.withBytes { theirs in compare(mine, theirs) } }
     }

@@ -100,7 +100,15 @@ struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendable, Seque
     private func position(of key: Key) -> Position {
         guard !chunks.isEmpty else { return Position(chunk: 0, offset: 0) }
         let chunk = borders.lowerBound { !(key < $0) }
-        return Position(chunk: chunk, offset: chunks[chunk].lowerBound { $0.key < key })
+        // `lowerBound` would copy each row that it looks at, and so touch the memory of its value.
+        return chunks[chunk].withUnsafeBufferPointer { rows in
+            var (low, high) = (0, rows.count)
+            while low < high {
+                let middle = (low + high) / 2
+                if rows[middle].key < key { low = middle + 1 } else { high = middle }
+            }
+            return Position(chunk: chunk, offset: low)
+        }
     }
 
     private func has(_ key: Key, at place: Position) -> Bool {

@@ -77,6 +77,12 @@ package struct LatchView: Sendable {
         primitive.value.openTerm ?? primitive.value.ledger.closed.last
     }
 
+    /// Whether participants wait, and the holder's term began at this log time or later.
+    package func hasQueueThatMoved(since milliseconds: UInt64) -> Bool {
+        primitive.value.queue.count > 1
+            && newestTerm?.began.logTimeMilliseconds ?? 0 >= milliseconds
+    }
+
     /// The token and term under which the session holds the latch; nil if it does not.
     package func grant(of session: SessionID) -> (token: UInt64, term: UInt64)? {
         guard primitive.value.queue.holder?.session == session else { return nil }

@@ -9,6 +9,8 @@ struct Arrivals {
     /// Commands for the log of `term`, each under the number that `origin` gave it.
     var proposals:
         [(origin: ServerID, number: UInt64, term: Term, level: UInt8, command: [UInt8])] = []
+    /// The moment until which `proposals` wait for a release; nil if they do not.
+    var awaitsReleaseUntil: Instant?
 }
 
 extension Array {

@@ -95,7 +95,7 @@ extension LatchNode {
         if raft.role == .leader {
             if acceptsCommands {
                 if !raft.isTransferring { proposeWaiting() }
-                stepProposals(at: now)
+                if !awaitsRelease(at: now) { stepProposals(at: now) }
             }
             guard !raft.isTransferring, reads.canBegin else { return }
             raft.step(.read(ReadID(reads.begin(at: now))), at: now, into: &effects)
@@ -177,6 +177,29 @@ extension LatchNode {
         refuse(unknown, .notACommand, term, to: server)
     }
 
+    /// Whether the proposals may wait a moment, so that they share the write of the next release.
+    ///
+    /// That holds if they are a few acquisitions of latches that change hands quickly and have a
+    /// queue. They can only queue behind the others, so no grant comes later. A hand-off then takes
+    /// one write instead of two.
+    private func awaitsRelease(at now: Instant) -> Bool {
+        let patience = settings.releasePatienceMilliseconds
+        let until = arrivals.awaitsReleaseUntil ?? now.advanced(byMilliseconds: patience)
+        guard (1...4).contains(arrivals.proposals.count), now < until, duties.clock.isRunning
+        else { return false }
+        let logTime = duties.clock.advance(to: now)
+        for proposal in arrivals.proposals {
+            guard var command = try? Command(decoding: proposal.command) else { return false }
+            if case .by(_, let signed) = command { command = signed }
+            guard case .acquire(let request) = command, request.waitMilliseconds > 0,
+                view(of: request.latch)?.hasQueueThatMoved(since: logTime - min(logTime, patience))
+                    == true
+            else { return false }
+        }
+        arrivals.awaitsReleaseUntil = until
+        return true
+    }
+
     /// Proposes all commands of this turn in one step, each with the leader's log time. If this
     /// node stopped leading within the turn, it refuses them all, and nothing was appended.
     ///
@@ -185,6 +208,7 @@ extension LatchNode {
         let term = raft.currentTerm
         let level = raft.configuration.level
         let proposals = arrivals.proposals.takeAll()
+        arrivals.awaitsReleaseUntil = nil
         let batch = proposals.filter { $0.term == term && $0.level <= level }
         if batch.count < proposals.count {
             for proposal in proposals {

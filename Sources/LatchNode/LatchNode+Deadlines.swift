@@ -58,6 +58,7 @@ extension LatchNode {
         // A gap may be overdue and stay open, because there is no leader.
         let deadline = isBlocked ? soon : max(soon, min(calls.nextDeadline, reads.nextDeadline))
         next = min(next, deadline)
+        if let until = arrivals.awaitsReleaseUntil, until > now { next = min(next, until) }
         if let pass = contenders.nextPass { next = min(next, pass) }
         if let work = nextDuty(at: now) { next = min(next, work) }
         return next

@@ -29,7 +29,7 @@ extension LatchNode {
         var view: LatchView?
         var last: PrimitiveName?
         for (name, loop, sinks) in observers.takeShows(lastApplied: machine.lastApplied) {
-            if name != last { view = machine.view(name) }
+            if name != last { view = self.view(of: name) }
             last = name
             outbox.show(view, index: machine.lastApplied, to: sinks, on: loop)
         }
@@ -40,12 +40,17 @@ extension LatchNode {
     func handleChange(of name: PrimitiveName, at index: UInt64) {
         observers.latchChanged(name)
         contenders.latchChanged(name)
-        guard let termObserver, let newest = machine.view(name)?.newestTerm else { return }
+        guard let termObserver, let newest = view(of: name)?.newestTerm else { return }
         if let ended = newest.ended {
             if ended.index == index { termObserver.termEnded(newest, of: name) }
         } else if newest.began.index == index {
             termObserver.termBegan(newest, of: name)
         }
+    }
+
+    /// Asks the machine through a pointer. Swift would otherwise copy it for each question.
+    func view(of name: PrimitiveName) -> LatchView? {
+        withUnsafePointer(to: &machine) { $0.pointee.view(name) }
     }
 
     /// The latch in the state that this node has applied, without the leader.

@@ -21,6 +21,8 @@ package struct NodeSettings: Sendable {
     /// The time for which a keep-alive in a crowd waits for others to share its entry: a twentieth of the
     /// session's remaining time, within these bounds.
     package var renewalDelayMilliseconds: ClosedRange<UInt64> = 5...500
+    /// The longest time for which an acquisition of a busy latch waits for the next release.
+    package var releasePatienceMilliseconds: UInt64 = 5
     /// The largest number of observers of latches on this node.
     package var maximumObservers = 20_000
     /// The largest number of participants that follow their place on this node, and of watches of

@@ -133,6 +133,35 @@ struct ContenderTests {
         #expect(stage.node.contenders.count == Int(count) - 6)
     }
 
+    @Test("an acquisition of a busy latch shares the write of the next release, or waits 5 ms")
+    func sharedWrite() throws {
+        let stage = try NodeStage.atNewestLevel()
+        let lease = stage.grantLease()
+        for number in 1...3 as ClosedRange<UInt64> {
+            stage.apply(
+                .acquire(Acquisition(.demo, lease: lease, requestID: number, participant: "p")))
+        }
+        stage.apply(.release(ParticipantKey(lease: lease, requestID: 1)))
+        let next = stage.submitAcquire(.demo, lease, 4)
+        stage.loop.run()
+        #expect(!next.isAnswered)
+        stage.node.submit(
+            .command(
+                .release(ParticipantKey(lease: lease, requestID: 2)), ResultSink(loop: stage.loop)))
+        stage.loop.run()
+        #expect(next.standings == [.queued(position: 2)])
+        let lone = stage.submitAcquire(.demo, lease, 5)
+        stage.loop.run()
+        #expect(!lone.isAnswered)
+        stage.loop.advanceTime(by: .milliseconds(5))
+        #expect(lone.isAnswered)
+        // The latch has not changed hands for a while, so nothing is gained by waiting.
+        stage.loop.advanceTime(by: .milliseconds(1))
+        let cold = stage.submitAcquire(.demo, lease, 6)
+        stage.loop.run()
+        #expect(cold.isAnswered)
+    }
+
     @Test("a waiter learns why it is out: its time, an eviction, or the end of its lease")
     func departures() throws {
         let stage = try NodeStage.atNewestLevel()
