@@ -8,7 +8,8 @@ extension LatchMachine {
         _ command: SessionCommand, _ requestID: UInt64, of id: SessionID, _ name: PrimitiveName,
         isBrief: Bool, _ step: inout Step
     ) -> Answer {
-        if isBrief, requestID == 0, command.isOfHolder, state.leases[id] != nil {
+        // A node that is behind may not know of level 2 yet, and then sends the full form.
+        if requestID == 0, command.isOfHolder, state.leases[id] != nil {
             return change(name, command, of: id, isBrief: true, &step).answer
         }
         guard let session = state.session(id, of: name), !session.isLease else {
