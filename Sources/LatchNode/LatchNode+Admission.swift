@@ -53,7 +53,9 @@ extension LatchNode {
             guard ownership.isSettled else {
                 return admit(.by(who, .renew([renewal])), ([renewal], [[sink]]), deadline)
             }
-            for command in withdrawals(from: renewal, of: who) {
+            // A withdrawal shares the room of renewals. Without room, the next renewal brings it.
+            for command in withdrawals(from: renewal, of: who)
+            where calls.count < 2 * tuning.maximumPendingCalls {
                 calls.add(command, waiter: .nobody, deadline: deadline)
             }
         }
