@@ -29,14 +29,17 @@ struct ReplayTests {
     }
 
     @Test(
-        "the corpus has snapshots of the present layout", arguments: [FuzzTarget.snapshot, .backup])
+        "the corpus has snapshots of both layouts", arguments: [FuzzTarget.snapshot, .backup])
     func layout(target: FuzzTarget) throws {
         // A snapshot of another version is refused after these ten bytes, and tests nothing.
-        let beginning = Data(try #require(FuzzTarget.snapshot.seeds.first).prefix(10))
+        let beginnings = Set(FuzzTarget.snapshot.seeds.map { Data($0.prefix(10)) })
+        #expect(beginnings.count == 2)
         let files = try Self.cases(of: target).map { try Data(contentsOf: $0) }
-        #expect(
-            files.contains { $0.range(of: beginning) != nil },
-            "run Tests/Fuzz/fuzz for \(target.rawValue), and merge")
+        for beginning in beginnings {
+            #expect(
+                files.contains { $0.range(of: beginning) != nil },
+                "run Tests/Fuzz/fuzz for \(target.rawValue), and merge")
+        }
     }
 
     @Test("every seed, cut anywhere and with bytes changed", arguments: FuzzTarget.allCases)

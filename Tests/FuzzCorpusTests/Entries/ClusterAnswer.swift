@@ -30,7 +30,7 @@ enum ClusterAnswer {
 
     /// A latch with a ledger of four terms: session 3 holds it as "beta", session 2 waits.
     static let view: LatchView = {
-        guard let view = machine.view(name), view.participantSessions == [3, 2],
+        guard let view = withSessions.view(name), view.participantSessions == [3, 2],
             view.ledger.count == 4
         else {
             fatalError("the story of the latch went another way")
@@ -40,9 +40,7 @@ enum ClusterAnswer {
 
     private static let name = PrimitiveName(namespace: "apps", name: "demo")
 
-    private static let machine: LatchMachine = {
-        var machine = LatchMachine(limits: .standard)
-        var outcomes: [Outcome] = []
+    private static let withSessions: LatchMachine = {
         let story: [Command] = [
             .leaderElected(graceMilliseconds: 50),
             .openSession(name, timeoutMilliseconds: 10_000),
@@ -55,12 +53,7 @@ enum ClusterAnswer {
             .evict(name, participant: "alpha", session: 0, fencingToken: 0),
             .join(name, 2, requestID: 0, participant: "alpha"),
         ]
-        for (index, command) in story.enumerated() {
-            let record = LogRecord(
-                origin: 1, number: 1, logTimeMilliseconds: 10, command: command)
-            machine.apply(record, at: UInt64(index) + 1, raftTerm: 1, into: &outcomes)
-        }
-        return machine
+        return machine(after: story)
     }()
 
     private var view: LatchView? { if case .absent = self { nil } else { Self.view } }
@@ -72,6 +65,8 @@ enum ClusterAnswer {
             let shown = NodeResult.view(Self.view, index: Self.view.index)
             sink.complete(result(sink.shownLatch == nil ? decidedResult(command) : shown))
         case .read(let query, let sink): sink.complete(result(decidedResult(query)))
+        case .renew(let renewal, let sink) where renewal.primitive == .lease:
+            sink.complete(Self.renewed(lease: renewal.session))
         case .renew(let renewal, let sink): sink.complete(Self.renewed(renewal.session))
         case .localView(_, let reply):
             reply.complete(
@@ -79,9 +74,11 @@ enum ClusterAnswer {
         case .join(let command, let sink):
             sink.complete(result(decidedResult(command)))
             switch self {
+            case .decided where sink.interest.key.isOfLease:
+                sink.show(Self.place(of: sink.interest.key), index: Self.view.index)
             case .decided, .absent:
                 let interest = sink.interest
-                let place = (view == nil ? LatchMachine() : Self.machine).place(
+                let place = (view == nil ? LatchMachine() : Self.withSessions).place(
                     of: interest.key, named: interest.participant, in: Self.name)
                 sink.show(place, index: Self.view.index)
             case .refused, .unknownSession, .failed: break
@@ -111,7 +108,7 @@ enum ClusterAnswer {
         case .closeSession, .release: .answer(.closed, index: index)
         case .grantLease: .answer(.leaseGranted(Self.session), index: index)
         case .brief: .answer(.applied(index: 5), index: index)
-        case .acquire: .answer(.placed(Place(.busy)), index: index)
+        case .acquire(let request): .answer(.placed(Self.place(of: request.key)), index: index)
         case .delete(let names, _):
             .answer(.deleted(names.map { _ in view == nil ? .missing : .spared }), index: index)
         case .sequenced, .handOverByOperator, .evict:
@@ -129,7 +126,7 @@ enum ClusterAnswer {
         case .list(_, _, _, let limit):
             let count = view == nil ? 0 : limit
             return .latches(Array(repeating: Self.view, count: count), index: index)
-        case .lease: return .lease(.over(at: index))
+        case .lease: return .lease(view == nil ? .over(at: index) : Self.lease)
         case .primitives: return .primitives([Self.view.name])
         case .history: return .history(view, deletedBy: "oncall")
         case .access: return .access(LatchMachine().access, index: index)
@@ -146,5 +143,42 @@ enum ClusterAnswer {
         default:  // default: open set (numbers)
             .renewed(true, timeoutMilliseconds: 86_400_000, view)
         }
+    }
+
+    /// A lease with a TTL of a second. Its acquisitions 1 and 2 were evicted (tokens 2 and 4).
+    private static let lease: LeaseReport = {
+        let evictions = [1, 2].flatMap { (requestID: UInt64) -> [Command] in
+            [
+                .acquire(Acquisition(name, lease: 1, requestID: requestID, participant: "alpha")),
+                .evict(name, participant: "alpha", session: 0, fencingToken: 0),
+            ]
+        }
+        return machine(after: [.grantLease(timeoutMilliseconds: 1_000)] + evictions).report(of: 1)
+    }()
+
+    /// Returns the result of a renewal, which depends on the number of the lease.
+    private static func renewed(lease id: LeaseID) -> NodeResult {
+        [.lease(lease), .lease(.over(at: view.index)), .failed(.noLeader)][Int(id % 3)]
+    }
+
+    /// Returns the place of an acquisition, which depends on its request id.
+    private static func place(of key: ParticipantKey) -> Place {
+        let standings: [Place.Standing] = [
+            .holding(token: 9, term: 4), .queued(position: 2), .busy, .out(.evicted), .out(nil),
+        ]
+        var place = Place(standings[Int(key.requestID % 5)])
+        (place.session, place.holder) = (key.requestID % 5 < 2 ? 7 : 0, "beta")
+        return place
+    }
+
+    private static func machine(after story: [Command]) -> LatchMachine {
+        var machine = LatchMachine(limits: .standard)
+        var outcomes: [Outcome] = []
+        for (index, command) in story.enumerated() {
+            let record = LogRecord(
+                origin: 1, number: 1, logTimeMilliseconds: 10, command: command)
+            machine.apply(record, at: UInt64(index) + 1, raftTerm: 1, into: &outcomes)
+        }
+        return machine
     }
 }

@@ -22,7 +22,8 @@ extension ServiceCall {
             if case .decided = answer { return try checkJoin(stage) }
             if case .absent = answer { return try checkJoin(stage) }
         case .openSession, .closeSession, .leave, .handOver, .publish, .evict, .delete, .history,
-            .checkToken, .listLatches, .keepAlive, .reflect:
+            .checkToken, .listLatches, .keepAlive, .reflect, .grantLease, .revokeLease, .watchLease,
+            .acquire, .release:
             break
         }
         switch answer {
@@ -49,7 +50,11 @@ extension ServiceCall {
                     == Question(.openSession(name, timeoutMilliseconds: request.timeout))
             else { throw FuzzFinding("\(reply) does not fit its request") }
         case .closeSession: _ = try only(Latchd_V1_CloseSessionResponse.self, stage)
-        case .leave: _ = try only(Latchd_V1_LeaveResponse.self, stage)
+        case .leave:
+            let reply = try only(Latchd_V1_LeaveResponse.self, stage)
+            guard reply.hasState != request.omitsState else {
+                throw FuzzFinding("\(reply) does not follow omit_state")
+            }
         case .handOver: _ = try only(Latchd_V1_HandOverResponse.self, stage)
         case .publish: _ = try only(Latchd_V1_PublishResponse.self, stage)
         case .evict: _ = try only(Latchd_V1_EvictResponse.self, stage)
@@ -81,12 +86,14 @@ extension ServiceCall {
             guard reply.latches.count == (isAbsent ? 0 : request.pageSize),
                 reply.nextPageToken == (isAbsent ? "" : ClusterAnswer.view.name.pageToken)
             else { throw FuzzFinding("a page of \(request.pageSize) has \(reply.latches.count)") }
+        case .grantLease, .revokeLease, .watchLease, .acquire, .release:
+            try checkLeaseReply(stage, request, isOver: isAbsent)
         case .join, .observe, .keepAlive, .reflect: break
         }
     }
 
     /// Returns the messages that the client has not read yet.
-    private func messages<Message: SwiftProtobuf.Message & Equatable>(
+    func messages<Message: SwiftProtobuf.Message & Equatable>(
         _ type: Message.Type, _ stage: ServiceStage
     ) throws(FuzzFinding) -> [Message] {
         var messages: [Message] = []
@@ -100,7 +107,7 @@ extension ServiceCall {
     }
 
     /// Returns the only answer of a call that succeeded.
-    private func only<Message: SwiftProtobuf.Message & Equatable>(
+    func only<Message: SwiftProtobuf.Message & Equatable>(
         _ type: Message.Type, _ stage: ServiceStage
     ) throws(FuzzFinding) -> Message {
         let messages = try messages(type, stage)
@@ -159,8 +166,8 @@ extension ServiceCall {
 
     // MARK: - KeepAlive
 
-    /// Checks that every valid beat requests the renewals of its sessions in order, and gets their
-    /// results in order. The first invalid beat ends the call.
+    /// Checks that every valid beat requests the renewals of its sessions and leases in order, and
+    /// gets their results in order. The first invalid beat ends the call.
     ///
     /// - Parameter option: bit 0: the cluster answers after the last beat. Bit 1: it never answers.
     func runKeepAlive(
@@ -184,7 +191,8 @@ extension ServiceCall {
         }
         for part in parts where refused == nil {
             let beat = try message(Latchd_V1_KeepAliveRequest.self, part)
-            if let beat, beat.sessions.count <= 1_000,
+            if let beat, beat.sessions.count + beat.leases.count <= 1_000,
+                beat.leases.allSatisfy({ $0.leaseID != 0 }),
                 beat.sessions.allSatisfy({ Self.session($0, true) != nil })
             {
                 beats.append(beat)
@@ -214,7 +222,7 @@ extension ServiceCall {
                     Renewal(
                         primitive: $0.name, session: $0.id, acknowledgedRequestID: 0, streams: [])
                 }
-            }
+            } + beat.leases.map { Renewal(lease: $0.leaseID) }
         }
         guard asked.elementsEqual(expected.prefix(asked.count)),
             isWhole ? asked.count == expected.count : asked.count <= expected.count
@@ -229,7 +237,8 @@ extension ServiceCall {
                     session: $0.sessionID, state: $0.state, validFor: $0.validForMs,
                     token: $0.fencingToken)
             }
-            guard reply.sequence == beat.sequence, told == lives else {
+            let leases = beat.leases.map { expectedState(after: $0, isSilent) }
+            guard reply.sequence == beat.sequence, told == lives, reply.leases == leases else {
                 throw FuzzFinding("beat \(beat.sequence) is answered with \(reply)")
             }
         }

@@ -13,6 +13,7 @@ enum ServiceCall: UInt8, CaseIterable {
     case openSession = 208
     case closeSession, join, leave, handOver, publish, evict, observe, history, checkToken
     case listLatches, getLatch, keepAlive, reflect, delete
+    case grantLease, revokeLease, watchLease, acquire, release
 
     private var path: String {
         switch self {
@@ -31,6 +32,11 @@ enum ServiceCall: UInt8, CaseIterable {
         case .keepAlive: "/latchd.v1.LatchService/KeepAlive"
         case .reflect: "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo"
         case .delete: "/latchd.v1.LatchService/Delete"
+        case .grantLease: "/latchd.v1.LatchService/GrantLease"
+        case .revokeLease: "/latchd.v1.LatchService/RevokeLease"
+        case .watchLease: "/latchd.v1.LatchService/WatchLease"
+        case .acquire: "/latchd.v1.LatchService/Acquire"
+        case .release: "/latchd.v1.LatchService/Release"
         }
     }
 
@@ -46,7 +52,8 @@ enum ServiceCall: UInt8, CaseIterable {
             case .keepAlive: try runKeepAlive(stage, option, reader.parts())
             case .reflect: try runReflection(stage, reader.parts())
             case .openSession, .closeSession, .join, .leave, .handOver, .publish, .evict, .delete,
-                .observe, .history, .checkToken, .listLatches, .getLatch:
+                .observe, .history, .checkToken, .listLatches, .getLatch, .grantLease, .revokeLease,
+                .watchLease, .acquire, .release:
                 try runOne(stage, ClusterAnswer(option), reader.remaining())
             }
             try stage.end()
@@ -66,6 +73,9 @@ enum ServiceCall: UInt8, CaseIterable {
                 throw FuzzFinding("a request past a limit was accepted")
             }
             return try stage.expectRefusal(isMessage: request.isMessage)
+        }
+        if case .join(_, let sink)? = asked.first, request.follows?(sink.interest) != true {
+            throw FuzzFinding("the call follows \(sink.interest)")
         }
         guard stage.call.isOpen, asked.map(Question.init) == [question] else {
             throw FuzzFinding("a request is understood as \(asked), not \(question)")
@@ -93,6 +103,7 @@ enum ServiceCall: UInt8, CaseIterable {
         case localView(PrimitiveName)
         case list(namespace: [UInt8]?, prefix: [UInt8], after: PrimitiveName?, limit: Int)
         case observe(PrimitiveName, minimumIndex: UInt64)
+        case watch(LeaseID)
         /// No call of this port makes this request for its first message.
         case other
 
@@ -110,6 +121,7 @@ enum ServiceCall: UInt8, CaseIterable {
                     .list(
                         namespace: namespace.map { Array($0.utf8) }, prefix: Array(prefix.utf8),
                         after: after, limit: limit)
+                case .read(.lease(let lease, _), _): .watch(lease)
                 case .localView(let name, _): .localView(name)
                 case .observe(let name, let index, _):
                     .observe(name, minimumIndex: index)
@@ -133,6 +145,12 @@ enum ServiceCall: UInt8, CaseIterable {
         var token: UInt64 = 0
         var timeout: UInt64 = 0
         var pageSize = 0
+        /// The lease and the request id. The id is 0 unless the call is an Acquire.
+        var key = ParticipantKey(session: 0)
+        var knownLosses: UInt64 = 0
+        var omitsState = false
+        /// Whether the node is asked to follow the right participant.
+        var follows: ((Interest) -> Bool)?
 
         /// Sets the command. Nil if the request lacks a part of it.
         mutating func ask(_ command: Command?) { question = command.map { Question($0.briefly) } }
@@ -146,8 +164,13 @@ enum ServiceCall: UInt8, CaseIterable {
     }
 
     /// Whether a text is within the limit of 1,024 bytes.
-    private static func fits(_ text: String, from least: Int = 1) -> Bool {
+    static func fits(_ text: String, from least: Int = 1) -> Bool {
         (least...1_024).contains(text.utf8.count)
+    }
+
+    /// The TTL is brought into the range from 10 ms to 24 h. 0 means 30 s.
+    static func timeout(_ milliseconds: UInt64) -> UInt64 {
+        milliseconds == 0 ? 30_000 : min(max(milliseconds, 10), 86_400_000)
     }
 
     static func name(_ latch: Latchd_V1_LatchName, _ isPresent: Bool) -> PrimitiveName? {
@@ -173,19 +196,11 @@ enum ServiceCall: UInt8, CaseIterable {
             read.isMessage = true
             let session = Self.session(request.session, request.hasSession)
             read.ask(session.map { .closeSession($0.name, $0.id) })
-        case .join:
-            guard let request = try message(Latchd_V1_JoinRequest.self, bytes) else { break }
-            read.isMessage = true
-            let session = Self.session(request.session, request.hasSession)
-            read.number(session, request.requestID)
-            guard let session, Self.fits(request.participant) else { break }
-            read.ask(
-                .join(
-                    session.name, session.id, requestID: request.requestID,
-                    participant: request.participant))
+        case .join: try Self.readJoin(bytes, &read)
         case .leave:
             guard let request = try message(Latchd_V1_LeaveRequest.self, bytes) else { break }
             read.isMessage = true
+            read.omitsState = request.omitState
             let session = Self.session(request.session, request.hasSession)
             read.number(session, request.requestID)
             guard let session, Self.fits(request.participant) else { break }
@@ -194,17 +209,7 @@ enum ServiceCall: UInt8, CaseIterable {
                     session.name, session.id, requestID: request.requestID,
                     participant: request.participant))
         case .handOver: try Self.readHandOver(bytes, &read)
-        case .publish:
-            guard let request = try message(Latchd_V1_PublishRequest.self, bytes) else { break }
-            read.isMessage = true
-            let session = Self.session(request.session, request.hasSession)
-            read.number(session, request.requestID)
-            guard let session, request.fencingToken != 0, Self.fits(request.value, from: 0)
-            else { break }
-            read.ask(
-                .publish(
-                    session.name, session.id, requestID: request.requestID,
-                    fencingToken: request.fencingToken, value: request.value))
+        case .publish: try Self.readPublish(bytes, &read)
         case .evict:
             guard let request = try message(Latchd_V1_EvictRequest.self, bytes) else { break }
             read.isMessage = true
@@ -223,6 +228,8 @@ enum ServiceCall: UInt8, CaseIterable {
             read.ask(.delete(names, evenIfHeld: request.evenIfHeld))
         case .observe, .history, .checkToken, .listLatches, .getLatch:
             try readQuestion(bytes, &read)
+        case .grantLease, .revokeLease, .watchLease, .acquire, .release:
+            try readLeaseRequest(bytes, &read)
         case .keepAlive, .reflect: break
         }
         return read
@@ -233,10 +240,41 @@ enum ServiceCall: UInt8, CaseIterable {
     ) throws(FuzzFinding) {
         guard let request = try message(Latchd_V1_OpenSessionRequest.self, bytes) else { return }
         read.isMessage = true
-        // The timeout is brought into the range from 10 ms to 24 h. 0 means 30 s.
-        read.timeout = request.ttlMs == 0 ? 30_000 : min(max(request.ttlMs, 10), 86_400_000)
+        read.timeout = timeout(request.ttlMs)
         let name = name(request.latch, request.hasLatch)
         read.ask(name.map { .openSession($0, timeoutMilliseconds: read.timeout) })
+    }
+
+    private static func readJoin(_ bytes: [UInt8], _ read: inout Request) throws(FuzzFinding) {
+        guard let request = try message(Latchd_V1_JoinRequest.self, bytes) else { return }
+        read.isMessage = true
+        let session = session(request.session, request.hasSession)
+        read.number(session, request.requestID)
+        guard let session, fits(request.participant) else { return }
+        read.ask(
+            .join(
+                session.name, session.id, requestID: request.requestID,
+                participant: request.participant))
+        read.follows = {
+            $0.latch == session.name && $0.key == ParticipantKey(session: session.id)
+                && $0.participant == request.participant && $0.isOnce == request.noWait
+        }
+    }
+
+    private static func readPublish(_ bytes: [UInt8], _ read: inout Request) throws(FuzzFinding) {
+        guard let request = try message(Latchd_V1_PublishRequest.self, bytes) else { return }
+        read.isMessage = true
+        var party = session(request.session, request.hasSession)
+        read.number(party, request.requestID)
+        if request.leaseID != 0 {
+            guard !request.hasSession, request.requestID == 0 else { return }
+            party = name(request.latch, request.hasLatch).map { ($0, request.leaseID) }
+        }
+        guard let party, request.fencingToken != 0, fits(request.value, from: 0) else { return }
+        read.ask(
+            .publish(
+                party.name, party.id, requestID: request.requestID,
+                fencingToken: request.fencingToken, value: request.value))
     }
 
     private static func readHandOver(_ bytes: [UInt8], _ read: inout Request) throws(FuzzFinding) {
@@ -247,9 +285,9 @@ enum ServiceCall: UInt8, CaseIterable {
         if request.hasSession {
             party = session(request.session, true)
             read.number(party, request.requestID)
-            if request.hasLatch, name != party?.name { party = nil }
+            if request.hasLatch && name != party?.name || request.leaseID != 0 { party = nil }
         } else if request.requestID == 0 {
-            party = name.map { ($0, 0) }
+            party = name.map { ($0, request.leaseID) }
         }
         guard let party, request.fencingToken != 0, fits(request.to) else { return }
         read.ask(
@@ -306,7 +344,7 @@ enum ServiceCall: UInt8, CaseIterable {
             let name = PrimitiveName(namespace: request.namespace, name: request.name)
             read.question = request.stale ? .localView(name) : .view(name)
         case .openSession, .closeSession, .join, .leave, .handOver, .publish, .evict, .keepAlive,
-            .reflect, .delete:
+            .reflect, .delete, .grantLease, .revokeLease, .watchLease, .acquire, .release:
             break
         }
     }

@@ -5,7 +5,7 @@ import SwiftProtobuf
 extension ServiceCall {
     /// Calls of each method with all the fields of their requests.
     static var seeds: [[UInt8]] {
-        singleSeeds + [
+        singleSeeds + leaseSeeds + [
             keepAlive.seed(0, beats), keepAlive.seed(1, beats), keepAlive.seed(2, beats),
             keepAlive.seed(1, Array(repeating: beats[0], count: 40)),
             keepAlive.seed(0, [tooManySessions]), reflect.seed(0, reflections),
@@ -127,6 +127,43 @@ extension ServiceCall {
             openSession.seed(0, open), openSession.seed(12, open), self.observe.seed(0, observe),
             self.observe.seed(1, observe), self.history.seed(0, history),
             checkToken.seed(0, check), listLatches.seed(0, list), getLatch.seed(0, get),
+        ]
+    }
+
+    private static var leaseSeeds: [[UInt8]] {
+        // The request id chooses the place.
+        let acquires = (1...5).map { (number: UInt64) in
+            Latchd_V1_AcquireRequest.with {
+                ($0.leaseID, $0.requestID, $0.latch) = (3, number, latch)
+                ($0.participant, $0.value, $0.reportPosition) = ("beta", "host:1", number == 1)
+                if number < 3 { $0.waitMs = 200 * (2 - number) }
+            }
+        }
+        let watch = Latchd_V1_WatchLeaseRequest.with { ($0.leaseID, $0.knownLosses) = (3, 1) }
+        let grant = Latchd_V1_GrantLeaseRequest.with { $0.ttlMs = 5_000 }
+        let handOver = Latchd_V1_HandOverRequest.with {
+            ($0.latch, $0.leaseID, $0.fencingToken, $0.to) = (latch, 3, 9, "alpha")
+        }
+        let publish = Latchd_V1_PublishRequest.with {
+            ($0.latch, $0.leaseID, $0.fencingToken, $0.value) = (latch, 3, 9, "host:1")
+        }
+        let leave = Latchd_V1_LeaveRequest.with {
+            ($0.session, $0.participant, $0.omitState) = (session(3), "beta", true)
+        }
+        let beat = Latchd_V1_KeepAliveRequest.with {
+            $0.sessions = [session(3)]
+            $0.leases = (3...6).map { (id: UInt64) in
+                .with { ($0.leaseID, $0.knownLosses) = (id, id / 6) }
+            }
+        }
+        return acquires.map { acquire.seed(0, $0) } + [
+            acquire.seed(1, acquires[0]), acquire.seed(3, acquires[0]),
+            grantLease.seed(0, grant), grantLease.seed(17, grant),
+            revokeLease.seed(0, Latchd_V1_RevokeLeaseRequest.with { $0.leaseID = 3 }),
+            release.seed(0, Latchd_V1_ReleaseRequest.with { ($0.leaseID, $0.requestID) = (3, 1) }),
+            watchLease.seed(0, watch), watchLease.seed(1, watch), self.handOver.seed(0, handOver),
+            self.publish.seed(0, publish), self.leave.seed(0, leave),
+            keepAlive.seed(0, [beat, beat]), keepAlive.seed(2, [beat]),
         ]
     }
 

@@ -16,8 +16,8 @@ func fuzzSnapshot(_ input: [UInt8]) throws(FuzzFinding) {
     try expectSound(machine, "after a snapshot")
     guard machine.lastApplied < 1 << 62 else { return }
     var outcomes: [Outcome] = []
-    for session in [1, 2, 3] as [UInt64] {
-        for command in commands(session) {
+    for session in [1, 2, 3, number(2), number(3)] {
+        for command in commands(session) + (session > 3 ? leaseCommands(session) : []) {
             let record = LogRecord(
                 origin: 1, number: 1, logTimeMilliseconds: machine.logTimeMilliseconds,
                 command: command)
@@ -26,6 +26,10 @@ func fuzzSnapshot(_ input: [UInt8]) throws(FuzzFinding) {
     }
     _ = machine.expiredSessions(at: .max)
     try expectSound(machine, "after commands on a snapshot")
+    guard
+        restored(machine.encodeSnapshot()) != nil
+            || machine.lastApplied > LatchMachine.highestSnapshotIndex
+    else { throw FuzzFinding("commands on a snapshot lead to a state that is refused as one") }
 }
 
 /// Input: the header of a backup after its length (16 bits), then its state. The bytes alone and
@@ -147,6 +151,48 @@ private let story: [Command] =
         .leave(name, 3, requestID: 0, participant: "last"),
     ]
 
+/// The number that the entry at `index` gives out in the seeds.
+private func number(_ index: UInt64) -> UInt64 { 1 << 48 | index }
+
+private func acquire(
+    _ latch: PrimitiveName, _ lease: LeaseID, _ requestID: UInt64, _ participant: String,
+    wait: UInt64 = Acquisition.withoutLimit
+) -> Command {
+    .acquire(
+        Acquisition(
+            latch, lease: lease, requestID: requestID, participant: participant, value: "v",
+            waitMilliseconds: wait))
+}
+
+private func leaseCommands(_ lease: LeaseID) -> [Command] {
+    [
+        acquire(name, lease, 1, "alpha"), acquire(name, lease, 6, "late", wait: 1),
+        .release(ParticipantKey(lease: lease, requestID: 1)), .withdraw(lease, requestIDs: [3, 5]),
+        .renew([Renewal(lease: lease)]), .expire([]),
+    ]
+}
+
+/// Two leases and a session on one latch: waits, a try, gaps in the request ids, and losses.
+private let leaseStory: [Command] = {
+    let (first, second, session) = (number(2), number(3), number(4))
+    let other = PrimitiveName(namespace: "", name: "other")
+    return [
+        .leaderElected(graceMilliseconds: 50), .grantLease(timeoutMilliseconds: 1_000),
+        .by("team", .grantLease(timeoutMilliseconds: 9_000)),
+        .openSession(name, timeoutMilliseconds: 9_000),
+        acquire(name, first, 1, "alpha"), acquire(name, second, 1, "beta", wait: 500),
+        Command.join(name, session, requestID: 1, participant: "gamma").briefly,
+        Command.leave(name, session, requestID: 3, participant: "gamma").briefly,
+        acquire(other, first, 3, "alpha"), acquire(name, first, 4, "try", wait: 0),
+        Command.publish(name, first, requestID: 0, fencingToken: number(5), value: "here").briefly,
+        .release(ParticipantKey(lease: second, requestID: 7)),
+        .handOverByOperator(name, fencingToken: number(5), to: "beta"),
+        .withdraw(second, requestIDs: [1]),
+        .evict(other, participant: "alpha", session: 0, fencingToken: 0),
+        .renew([Renewal(lease: first)]), acquire(name, first, 5, "delta", wait: 100),
+    ]
+}()
+
 private func record(_ command: Command, at time: UInt64) -> [UInt8] {
     LogRecord(origin: 1, number: 1, logTimeMilliseconds: time, command: command).encoded()
 }
@@ -156,16 +202,22 @@ let logRecordSeeds: [[UInt8]] = {
         .delete([name]), .closeSession(name, 3),
         .expire([Expiry(session: 3, deadlineMilliseconds: 9_000)]),
     ]
-    return ends.map { end in
-        (story + [end]).enumerated().flatMap { number, command in
+    let endsOfLeases: [Command] = [
+        .delete([name]), .revokeLease(number(3)), .expire([]), .restore(incarnation: 2),
+        .expire([Expiry(session: number(2), deadlineMilliseconds: 16_000)]),
+    ]
+    return (ends.map { story + [$0] } + endsOfLeases.map { leaseStory + [$0] }).map { commands in
+        commands.enumerated().flatMap { number, command in
             let bytes = record(command, at: UInt64(number) * 1_000)
             return bigEndianBytes(UInt16(bytes.count)) + bytes
         }
     }
 }()
 
-/// The state after each step of a short history.
-let snapshotSeeds: [[UInt8]] = {
+/// The state after each step of two short histories. The first has layout 6, the second layout 7.
+let snapshotSeeds: [[UInt8]] = states(of: story) + states(of: leaseStory).dropFirst(2)
+
+private func states(of story: [Command]) -> [[UInt8]] {
     var machine = LatchMachine(incarnation: 1)
     var outcomes: [Outcome] = []
     return ([nil] + story.map(Optional.some)).map { command in
@@ -176,7 +228,7 @@ let snapshotSeeds: [[UInt8]] = {
         }
         return Array(machine.encodeSnapshot().dropLast(4))
     }
-}()
+}
 
 let backupSeeds: [[UInt8]] = snapshotSeeds.map { state in
     let state = state + bigEndianBytes(CRC32C.checksum(state))
