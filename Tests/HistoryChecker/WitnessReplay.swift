@@ -78,7 +78,7 @@ struct WitnessReplay {
             case .command: (0, 1, step.requestID)
             case .frame(let view): (view.participants.count, 2, 0)
             case .read(_, let view): (view.participants.count, 3, 0)
-            case .standing: (0, 3, 0)
+            case .standing: (Int.max, 3, 0)
             case .open, .alive, .unknown, .close, .delete: (0, 0, 0)
             }
         }

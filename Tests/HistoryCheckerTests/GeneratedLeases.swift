@@ -261,6 +261,7 @@ struct GeneratedLeases {
         if cause == .deleted { outcome = .closed }
         if call.lease != nil, lease.isOver { outcome = .unknownSession }
         let hasIndex = outcome == .done && draw(2) == 0
+        if hasIndex, draw(2) == 0 { outcome = view(name) }
         record(call, invoked, outcome, hasIndex: hasIndex)
     }
 }
