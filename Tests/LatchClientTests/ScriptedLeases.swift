@@ -58,8 +58,19 @@ final class ScriptedLeases: Sendable {
         let leases = ScriptedLeases(script)
         try await ScriptedNode.with(leases: leases) { _ in
             .holding(token: 5)
-        } _: { node, client in
-            try await body(leases, node, client)
+        } _: { node, _ in
+            // All scripted nodes share a few threads, so quick repetitions would delay other tests.
+            var settings = LatchSettings()
+            settings.timeout = .seconds(5)
+            settings.maximumBackoff = .milliseconds(200)
+            let client = try LatchCluster(endpoints: [node.endpoint], settings: settings)
+            do {
+                try await body(leases, node, client)
+            } catch {
+                await client.shutdown()
+                throw error
+            }
+            await client.shutdown()
         }
     }
 
