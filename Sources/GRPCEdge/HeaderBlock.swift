@@ -52,6 +52,13 @@ struct HeaderBlock {
     }
 
     private mutating func appendPercentEncoded(_ value: String) {
+        // Most values need no change. An overloaded node writes thousands of them a second.
+        let text = value.utf8
+        if text.count < Self.maximumValueBytes / 2, text.first != 0x20, text.last != 0x20,
+            text.allSatisfy({ (0x20...0x7E).contains($0) && $0 != UInt8(ascii: "%") })
+        {
+            return bytes.append(contentsOf: text)
+        }
         let hex: StaticString = "0123456789ABCDEF"
         let limit = bytes.count + Self.maximumValueBytes
         let last = value.utf8.count - 1

@@ -77,7 +77,7 @@ struct CallTable {
 
     /// The number of calls in flight at which only urgent ones follow. A renewal cannot pass an
     /// entry in the log, so this bounds its wait there.
-    private static let window = LatchNode.callsPerTurn
+    private static let window = 1_024
 
     /// - Parameter firstNumber: A random number for each process. So an entry from an earlier
     ///   process of this server never answers a call of this one.

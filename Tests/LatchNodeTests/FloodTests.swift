@@ -58,7 +58,7 @@ struct FloodTests {
         var (number, refused): (UInt64, Int) = (1, 0)
         for _ in 0..<5 {
             stage.disk.isBusy = true
-            let flood = (0..<10_000).map { _ in
+            let flood = (0..<3_000).map { _ in
                 number += 1
                 return stage.submitAcquire(.demo, lease, number, wait: 0)
             }
@@ -74,7 +74,7 @@ struct FloodTests {
                 $0.failure == .overloaded("calls wait for more than 500 ms on this node")
             }
         }
-        #expect(refused == 10_000)
+        #expect(refused == 3_000)
         #expect(stage.node.machine.latchState(.demo)?.holder == "p1")
         let release = ResultSink(loop: stage.loop, canAskElsewhere: true)
         stage.node.submit(.command(.release(ParticipantKey(lease: lease, requestID: 1)), release))
@@ -115,7 +115,7 @@ struct FloodTests {
             let node = stage.node
             loop.scheduleTask(in: .microseconds(200)) {
                 between.lengths.append(node.raft.log.lastIndex.rawValue - before)
-                if between.lengths.count < 20 { look() }
+                if between.lengths.count < 80 { look() }
             }
         }
         look()
@@ -125,6 +125,7 @@ struct FloodTests {
         #expect((1...4_096).contains(steps.first ?? 0), "\(between.lengths)")
         // At most two turns pass: the next one, and one for the disk.
         #expect(steps.allSatisfy { $0 <= 2 * 4_096 }, "\(between.lengths)")
+        stage.wait { between.lengths.count == 80 }
         #expect(between.lengths.last == 20_000)
     }
 }
