@@ -67,6 +67,8 @@ groups:
       - alert: LatchdNearLimit
         expr: >-
           latchd_sessions{job="latchd"} / latchd_sessions_limit > 0.8
+          or latchd_acquisitions{job="latchd"} / latchd_acquisitions_limit > 0.8
+          or latchd_renewal_demand{job="latchd"} / latchd_renewal_demand_limit > 0.8
           or latchd_pending_calls{job="latchd"} / latchd_pending_calls_limit > 0.8
           or latchd_event_streams{job="latchd"} / latchd_event_streams_limit > 0.8
           or latchd_client_connections{job="latchd"} / latchd_client_connections_limit > 0.8

@@ -7,8 +7,8 @@ import HashTreeCollections
 /// index of its entry (I14). Its terms could, and Atomix clients use terms as tokens. So the
 /// machine keeps the highest forgotten term, one number for all latches.
 extension LatchMachine {
-    /// Notes that a session or an acquisition comes, and creates the latch if it is new. Returns the
-    /// reason if it cannot.
+    /// Notes that a session or an acquisition comes, and creates the latch if it is new. Returns
+    /// the reason if it cannot.
     mutating func use(_ name: PrimitiveName, _ step: inout Step) -> Rejection? {
         if let unusedSince = state.change(name, { $0.beginUse() }) {
             if let unusedSince {

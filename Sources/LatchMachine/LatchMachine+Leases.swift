@@ -217,6 +217,11 @@ extension LatchMachine {
     /// The number of leases.
     package var leaseCount: Int { state.leases.count }
 
+    /// The number of acquisitions of all leases.
+    package var acquisitionCount: Int { state.acquisitions }
+
+    package func acquisitionCount(of id: LeaseID) -> Int { state.leases[id]?.latches.count ?? 0 }
+
     /// The renewals that all leases need in a second.
     package var renewalsPerSecond: Int { state.renewalsPerKilosecond / 1_000 }
 

@@ -20,7 +20,7 @@ extension LatchMachine {
         return found.lastRequestID < requestID ? .notYet : .found(latch)
     }
 
-    /// The latch, without a session; nil if it does not exist. Takes time in proportion to its queue.
+    /// The latch, without a session; nil if it does not exist. Takes linear time.
     package func latchState(_ primitive: PrimitiveName) -> LatchState? {
         state.primitives[primitive]?.value.latch
     }

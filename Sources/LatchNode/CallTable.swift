@@ -122,8 +122,8 @@ struct CallTable {
         return number
     }
 
-    /// Passes waiting calls to `body`, urgent ones and old ones first, and marks them as sent to the leader of
-    /// `term`. Stops at `limit` calls or about `bytes` of commands.
+    /// Passes waiting calls to `body`, urgent ones and old ones first, and marks them as sent to
+    /// the leader of `term`. Stops at `limit` calls or about `bytes` of commands.
     mutating func takeWaiting(
         limit: Int, bytes: Int, term: Term, _ body: (PendingCall) -> Void
     ) {

@@ -118,8 +118,8 @@ final class Inbox: Sendable {
         state.withLock { $0.isCollecting = true }
     }
 
-    /// Takes everything, but at most `limit` keep-alives and as many other requests. If none remain, the next offer wakes the
-    /// node again.
+    /// Takes everything, but at most `limit` keep-alives and as many other requests. If none
+    /// remain, the next offer wakes the node again.
     func drain(limit: Int = .max) -> Contents {
         state.withLock { state in
             state.isCollecting = false

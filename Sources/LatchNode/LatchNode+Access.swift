@@ -83,6 +83,11 @@ struct AccessGate {
             && reported[denial.caller, default: []].insert(denial).inserted
     }
 
+    /// The large leases whose latches were judged a moment ago, with the caller and the first latch
+    /// that it may not hold. So many renewals of one lease cost one search.
+    var searched: [LeaseID: (caller: String, forbidden: PrimitiveName?)] = [:]
+    var searchedUntil = Instant(milliseconds: 0)
+
     var earlyCount: Int { early.count }
 
     /// Makes a request wait for the current rules.
@@ -138,7 +143,7 @@ struct AccessGate {
     mutating func dismiss(
         by rules: AccessRules
     ) -> [(sink: any ObserverSink, denial: Denial)] {
-        reported = [:]
+        (reported, searched) = ([:], [:])
         let gone = guests.values.filter { !rules.allows($0.caller, .observe, on: $0.name) }
         for guest in gone { forget(guest.sink) }
         return gone.sorted { $0.number < $1.number }.map { guest in
@@ -158,7 +163,7 @@ extension LatchNode {
     }
 
     /// Whether this node has once applied everything that was committed.
-    private var knowsRules: Bool { committed.freshness.moment != nil }
+    var knowsRules: Bool { committed.freshness.moment != nil }
 
     /// Whether a request must wait while this node may still have old rules. Old rules can grant a
     /// right that was withdrawn. The node has the current rules once it has applied everything that
@@ -208,11 +213,11 @@ extension LatchNode {
         case .grantLease:
             machine.access.allowsAnywhere(who, .hold) ? .sign : deny(who, .hold, nil) ?? .sign
         case .acquire(let request):
-            refusal(who, .hold, request.latch) ?? use(request.key.owner, by: who)
+            refusal(who, .hold, request.latch) ?? refusal(who, ownerless: request.key.owner)
+                ?? use(request.key.owner, by: who)
         // An owner may always let go. A session from before the certificates has no owner.
         case .release(let key):
-            machine.isOwnerless(key.owner)
-                ? refusal(who, .hold, machine.latch(of: key)) ?? .pass : use(key.owner, by: who)
+            refusal(who, ownerless: key.owner) ?? use(key.owner, by: who)
         case .closeSession(.lease, let lease): refusal(who, ownerless: lease) ?? use(lease, by: who)
         case .closeSession(let name, let session), .sequenced(let name, let session, _, .leave),
             .brief(let name, let session, _, .leave):
@@ -228,33 +233,6 @@ extension LatchNode {
         case .renew, .leaderElected, .restore, .closeGap, .expire, .by, .withdraw:
             refusal(who, .admin, nil) ?? .pass
         }
-    }
-
-    /// Everybody may use a lease from before the certificates, but only with the right to all its
-    /// latches.
-    private func refusal(_ who: String, ownerless lease: LeaseID) -> Verdict? {
-        guard machine.isOwnerless(lease) else { return nil }
-        return forbidden(in: lease, for: who).first.flatMap { deny(who, .hold, $0.latch) }
-    }
-
-    /// The commands that end the acquisitions of a renewed lease for which its owner has no right
-    /// any more. A renewal names no latch, so nothing else would end them.
-    func withdrawals(from renewal: Renewal, of who: String) -> [Command] {
-        guard renewal.primitive == .lease, knowsRules, !machine.isOwnerless(renewal.session),
-            case let found = forbidden(in: renewal.session, for: who), let first = found.first,
-            deny(who, .hold, first.latch) != nil
-        else { return [] }
-        return stride(from: 0, to: found.count, by: Self.callsPerTurn).map { start in
-            let some = found[start...].prefix(Self.callsPerTurn)
-            return .withdraw(renewal.session, requestIDs: some.map(\.requestID))
-        }
-    }
-
-    private func forbidden(
-        in lease: LeaseID, for who: String
-    ) -> [(requestID: UInt64, latch: PrimitiveName)] {
-        guard !rules.allows(who, .hold, on: nil) else { return [] }
-        return machine.acquisitions(of: lease) { [rules] in !rules.allows(who, .hold, on: $0) }
     }
 
     private func use(_ session: SessionID, by who: String) -> Verdict {
@@ -279,7 +257,7 @@ extension LatchNode {
     }
 
     @inline(never)
-    private func deny(_ who: String, _ right: Right, _ name: PrimitiveName?) -> Verdict? {
+    func deny(_ who: String, _ right: Right, _ name: PrimitiveName?) -> Verdict? {
         let denial = Denial(caller: who, right: right, latch: name)
         return report(denial) ? nil : .refuse(denial)
     }

@@ -28,6 +28,10 @@ extension LatchNode {
         let waited = (now.advanced(byMilliseconds: settings.requestTimeoutMilliseconds))
             .milliseconds(since: oldest)
         guard waited > settings.longestQueueMilliseconds else { return nil }
+        // A waiter that repeats its call may hold the latch by now, and must be able to learn it.
+        if case .participant(let sink) = waiter, machine.latch(of: sink.interest.key) != nil {
+            return nil
+        }
         return "calls wait for more than \(settings.longestQueueMilliseconds) ms on this node"
     }
 

@@ -27,6 +27,7 @@ extension LatchNode {
     var currentStatus: NodeStatus {
         NodeStatus(
             raft: raft.status, sessions: machine.sessionCount, leases: machine.leaseCount,
+            acquisitions: machine.acquisitionCount, renewalsPerSecond: machine.renewalsPerSecond,
             primitives: machine.primitiveCount,
             subscribers: subscribers.count, pendingCalls: calls.count + reads.count,
             lastApplied: machine.lastApplied,

@@ -18,8 +18,8 @@ package struct NodeSettings: Sendable {
     package var tuning = NodeTuning()
     /// The time for which an early command waits for missing request ids of its session (AQ3).
     package var gapTimeoutMilliseconds: UInt64 = 1_000
-    /// The time for which a keep-alive in a crowd waits for others to share its entry: a twentieth of the
-    /// session's remaining time, within these bounds.
+    /// The time for which a keep-alive in a crowd waits for others to share its entry: a
+    /// twentieth of the session's remaining time, within these bounds.
     package var renewalDelayMilliseconds: ClosedRange<UInt64> = 5...500
     /// The longest time for which an acquisition of a busy latch waits for the next release.
     package var releasePatienceMilliseconds: UInt64 = 5

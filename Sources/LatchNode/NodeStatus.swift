@@ -5,6 +5,9 @@ package struct NodeStatus: Sendable {
     package var raft: Status
     package var sessions: Int
     package var leases = 0
+    /// The acquisitions of all leases. `sessions` includes them.
+    package var acquisitions = 0
+    package var renewalsPerSecond = 0
     package var primitives: Int
     package var subscribers: Int
     package var pendingCalls: Int

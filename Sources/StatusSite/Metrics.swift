@@ -153,7 +153,17 @@ enum Metrics {
         page.gauge("latchd_latches", "Latches.", status.primitives)
         page.gauge("latchd_latches_limit", "Limit of latches.", node.limits.primitives)
         page.gauge("latchd_leases", "Leases.", status.leases)
-        page.gauge("latchd_sessions", "Open sessions, and acquisitions of leases.", status.sessions)
+        page.gauge("latchd_acquisitions", "Acquisitions that hold or wait.", status.acquisitions)
+        page.gauge("latchd_acquisitions_limit", "Limit of acquisitions.", node.limits.acquisitions)
+        page.gauge(
+            "latchd_renewal_demand", "Renewals a second that all leases need.",
+            status.renewalsPerSecond)
+        page.gauge(
+            "latchd_renewal_demand_limit", "Limit of renewals a second.",
+            node.maximumRenewalsPerSecond)
+        page.gauge(
+            "latchd_sessions", "Open sessions and leases.",
+            status.sessions - status.acquisitions + status.leases)
         page.gauge("latchd_sessions_limit", "Limit of open sessions.", node.limits.sessions)
         page.counter("latchd_sessions_opened_total", "Sessions opened.", meters.sessionsOpened)
         page.counter(

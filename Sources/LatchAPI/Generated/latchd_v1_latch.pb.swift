@@ -526,7 +526,7 @@ package nonisolated struct Latchd_V1_LeaseState: Sendable {
   package init() {}
 }
 
-/// A grant that an operator has ended.
+/// A grant that an operator has ended. It may arrive before the HOLDING with its token, and counts all the same.
 package nonisolated struct Latchd_V1_Loss: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -540,7 +540,7 @@ package nonisolated struct Latchd_V1_Loss: Sendable {
   /// EVICTED or DELETED: the participant is out. HANDED_OVER: it waits at the end of the queue, and a repetition of its
   /// Acquire follows it there. EXPIRED: the caller's right to hold the latch was withdrawn. Renewals no longer keep this
   /// latch, and it passes on at the deadline that the lease had then, or with a Release. If the right returns before, a
-  /// repetition of the Acquire answers HOLDING, and renewals keep the latch again.
+  /// repetition of the Acquire that is sent after this loss answers HOLDING, and renewals keep the latch again.
   package var cause: Latchd_V1_Cause = .unspecified
 
   /// The log entry that ended the grant.
