@@ -41,6 +41,7 @@ final class Acquisition: Participation {
     var calls: Calls { lease.calls }
     var owner: ParticipationOwner { .lease(lease.id) }
     var report: ParticipationReport { state.withLock { $0.report } }
+    private var isPlaced: Bool { state.withLock { $0.isPlaced } }
 
     // MARK: Taking part
 
@@ -73,22 +74,23 @@ final class Acquisition: Participation {
 
     /// Repeats the Acquire until a node reports a place, and reads that stream to its end.
     private func takePlace() async throws {
-        let broken: Endpoint?
+        var plan = calls.plan
+        // Only the keep-alives notice a frozen node soon, and they move the streams of their node.
+        plan.wanted = lease.keeper.endpoint
         do {
-            broken = try await calls.perform(calls.plan) { attempt -> Endpoint? in
+            try await calls.perform(plan) { attempt in
                 do {
                     try await self.acquire(in: attempt)
-                    return nil
-                } catch  where self.state.withLock({ $0.isPlaced }) {
+                } catch  where self.isPlaced {
+                    if self.tracker.end == nil, !Task.isCancelled {
+                        self.calls.recordOutcome(of: attempt.endpoint, failed: true)
+                    }
                     // The time limit of a call does not apply to a participant that waits.
-                    return attempt.endpoint
+                    throw CancellationError()
                 }
             }
-        } catch  where tracker.end != nil && !Task.isCancelled {
+        } catch  where isPlaced || (tracker.end != nil && !Task.isCancelled) {
             return
-        }
-        if let broken, tracker.end == nil, !Task.isCancelled {
-            calls.recordOutcome(of: broken, failed: true)
         }
     }
 
@@ -201,13 +203,7 @@ final class Acquisition: Participation {
     func receive(_ loss: Latchd_V1_Loss) {
         switch loss.cause {
         case .handedOver: update { $0.passOn(loss.fencingToken, at: $1) }
-        case .expired:
-            var isNew = false
-            update { tracker, now in
-                isNew = loss.index > tracker.withdrawalIndex
-                return tracker.withdraw(index: loss.index, at: now)
-            }
-            if isNew { Task { await self.outlast(withdrawal: loss.index) } }
+        case .expired: withdraw { $0.withdraw(index: loss.index, at: $1) }
         case .evicted, .deleted:
             state.withLock { $0.needsRelease = false }
             endLocally(LossReason(loss.cause))
@@ -216,8 +212,27 @@ final class Acquisition: Participation {
         }
     }
 
-    /// Repeats the Acquire of a holder whose right was withdrawn, until the grant's deadline. If an
-    /// administrator gives the right back in that time, the grant goes on.
+    /// Notes that losses up to the log index `index` are missing.
+    func distrustGrants(upTo index: UInt64) {
+        withdraw { $0.distrustGrants(upTo: index, at: $1) }
+    }
+
+    /// Changes the tracker, and asks for the grant again if that has frozen its deadline.
+    private func withdraw(
+        _ body: (inout ParticipantTracker, ContinuousClock.Instant) -> [ParticipantTracker.Change]
+    ) {
+        var newIndex: UInt64?
+        update { tracker, now in
+            let known = tracker.withdrawalIndex
+            let changes = body(&tracker, now)
+            if tracker.withdrawalIndex > known { newIndex = tracker.withdrawalIndex }
+            return changes
+        }
+        if let index = newIndex { Task { await self.outlast(withdrawal: index) } }
+    }
+
+    /// Repeats the Acquire of a holder whose right was withdrawn, or whose loss may be missing,
+    /// until the grant's deadline. If a node confirms the token in that time, the grant goes on.
     private func outlast(withdrawal index: UInt64) async {
         // This deadline is earlier than that of the lease, so it needs its own timer.
         let timer = Task {
@@ -229,7 +244,12 @@ final class Acquisition: Participation {
         plan.isOfSession = true
         while case let last = tracker.current, last.end == nil, last.withdrawalIndex == index {
             if (try? await calls.perform(plan) { try await self.acquire(in: $0) }) != nil {
-                return update { $0.mend(withdrawal: index, lifetime: lease.lifetime, at: $1) }
+                // The order matters: `abandon` plans the Release by this lifetime or a later one.
+                let lifetime = lease.lifetime
+                if !state.withLock({ $0.isGivenUp }) {
+                    update { $0.mend(withdrawal: index, lifetime: lifetime, at: $1) }
+                }
+                if !tracker.current.isWithdrawn || tracker.end != nil { return }
             }
             try? await Task.sleep(for: lease.schedule.backoff.maximum, clock: .continuous)
         }
@@ -272,7 +292,7 @@ final class Acquisition: Participation {
         guard needsRelease else { return lease.forget(requestID) }
         let last = tracker.current
         // A participant that has resigned sends its own Release now.
-        let isDue = last.end != nil && last.end != .resigned && !last.hasHeld
+        let isDue = last.end != nil && last.end != .resigned && !last.hasBegun
         lease.abandon(requestID, isDue: isDue)
     }
 

@@ -99,7 +99,7 @@ final class JoinedSession: Participation {
         // holder may still run, and no other participant may hold the latch before its end. So the
         // caller closes that session, or it ends after its TTL. After `leave` it is closed anyway.
         let last = tracker.current
-        if let end = last.end, end != .resigned, !last.lifetime.isOver, !last.hasHeld {
+        if let end = last.end, end != .resigned, !last.lifetime.isOver, !last.hasBegun {
             await tryToLeave()
         }
     }

@@ -9,6 +9,8 @@ import Synchronization
 final class LeasePool: Sendable {
     private struct State {
         var leases: [Duration: [SharedLease]] = [:]
+        /// The leases that were last left without members, the newest last. Some are in use again.
+        var idle: [SharedLease] = []
         /// The GrantLease calls that run, by TTL. Concurrent callers share one.
         var granting: [Duration: EventLoopFuture<SharedLease?>] = [:]
         /// The pool asks for no lease before this moment, because the cluster has refused one.
@@ -19,9 +21,11 @@ final class LeasePool: Sendable {
     private static let refusalTime: Duration = .seconds(5)
     /// The longest delay of a shutdown by a cluster that does not answer.
     private static let shutdownTime: Duration = .milliseconds(250)
+    /// The largest number of leases that wait for their next use.
+    private static let mostIdle: Int = 16
 
-    private let calls: Calls
-    private let keeper: SessionKeeper
+    let calls: Calls
+    let keeper: SessionKeeper
     private let state = Mutex(State())
 
     init(calls: Calls, keeper: SessionKeeper) {
@@ -44,7 +48,7 @@ final class LeasePool: Sendable {
                 }
             }
             try Task.checkCancellation()
-            guard let (granting, isOwn) = grant(ttl: request.ttl, after: known.last) else {
+            guard let (granting, isOwn) = grant(ttl: request.ttl, after: known) else {
                 return nil
             }
             do {
@@ -62,13 +66,13 @@ final class LeasePool: Sendable {
     }
 
     /// Returns the GrantLease that runs for `ttl`, and starts one if there is none.
-    /// - Parameter known: The newest lease that the caller has tried. A newer one is returned too.
+    /// - Parameter known: The leases that the caller has tried. A newer one is returned too.
     private func grant(
-        ttl: Duration, after known: SharedLease?
+        ttl: Duration, after known: [SharedLease]
     ) -> (EventLoopFuture<SharedLease?>, isOwn: Bool)? {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         return state.withLock { state in
-            if let newest = state.leases[ttl]?.last, newest !== known {
+            if let newest = state.leases[ttl]?.last, !known.contains(where: { $0 === newest }) {
                 return (loop.makeSucceededFuture(newest), false)
             }
             guard state.refusedUntil <= .now else { return nil }
@@ -89,10 +93,30 @@ final class LeasePool: Sendable {
     private func keep(_ lease: SharedLease?, ttl: Duration) {
         state.withLock { state in
             guard let lease else { return state.refusedUntil = .now + Self.refusalTime }
-            state.leases = state.leases.mapValues { $0.filter { !$0.isClosed } }
-                .filter { !$0.value.isEmpty }
-            state.leases[ttl, default: []].append(lease)
+            if !lease.isClosed { state.leases[ttl, default: []].append(lease) }
         }
+    }
+
+    /// Forgets a lease that is closed.
+    func remove(_ lease: SharedLease) {
+        let ttl = lease.schedule.ttl
+        state.withLock { state in
+            state.idle.removeAll { $0 === lease }
+            state.leases[ttl]?.removeAll { $0 === lease }
+            if state.leases[ttl]?.isEmpty == true { state.leases[ttl] = nil }
+        }
+    }
+
+    /// Notes that a lease has no members. If too many are idle, the oldest is revoked.
+    func noteIdle(_ lease: SharedLease) {
+        let oldest = state.withLock { state -> SharedLease? in
+            guard state.idle.last !== lease, !lease.isClosed else { return nil }
+            state.idle.removeAll { $0 === lease }
+            state.idle.append(lease)
+            return state.idle.count > Self.mostIdle ? state.idle.removeFirst() : nil
+        }
+        guard let oldest else { return }
+        Task { await oldest.revokeIfIdle(since: .now, within: calls.settings.attemptTimeout) }
     }
 
     /// If an answer is lost, that lease holds nothing, and it expires.
@@ -117,8 +141,7 @@ final class LeasePool: Sendable {
             let validFor = min(.milliseconds(response.validForMs), KeepAliveSchedule.longest)
             return SharedLease(
                 id: response.leaseID, ttl: ttl,
-                lifetime: Lifetime(validFor: validFor, sentAt: sentAt), calls: self.calls,
-                keeper: self.keeper)
+                lifetime: Lifetime(validFor: validFor, sentAt: sentAt), pool: self)
         }
     }
 

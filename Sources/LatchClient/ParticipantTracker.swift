@@ -47,9 +47,7 @@ package struct ParticipantTracker: Sendable {
     package private(set) var lifetime: Lifetime
     /// The current token. It stays here until its end is reported.
     package private(set) var held: UInt64?
-    /// Whether the participant ever had a token. Its work may still run.
-    package var hasHeld: Bool { held != nil || spent > 0 }
-    /// Whether a token has ever begun.
+    /// Whether a token has ever begun. Its work may still run.
     package private(set) var hasBegun = false
     /// The reason why the participation is over. Nil while it lasts.
     package private(set) var end: LossReason?
@@ -63,9 +61,9 @@ package struct ParticipantTracker: Sendable {
     /// The newest log index at which a beat showed that the session holds nothing, or up to which
     /// losses are missing.
     private var emptyIndex: UInt64 = 0
-    /// The log index at which the right to the latch was last withdrawn.
+    /// The log index at which the right to the latch was last withdrawn, or may have been.
     package private(set) var withdrawalIndex: UInt64 = 0
-    /// Whether renewals no longer keep the current token, because that right is missing.
+    /// Whether renewals no longer keep the current token, because that right may be missing.
     package private(set) var isWithdrawn = false
     private var toldPosition: Int?
     private var isInJeopardy = false
@@ -146,16 +144,15 @@ package struct ParticipantTracker: Sendable {
         return changes + endToken(.handedOver, at: now)
     }
 
-    /// Notes that any grant up to the log index `index` may be over. If one has begun, the
-    /// participation ends. Otherwise a node must report the place again.
+    /// Notes that any grant up to the log index `index` may be over. A node must report the place
+    /// again. A token that has begun counts as withdrawn until then.
     package mutating func distrustGrants(upTo index: UInt64, at now: Instant) -> [Change] {
         let changes = advance(to: now)
         emptyIndex = max(emptyIndex, index)
         guard case .holding = place, placeIndex <= index else { return changes }
+        guard held == nil else { return changes + withdraw(index: index, at: now) }
         place = nil
-        guard held != nil else { return changes }
-        let reason = "operators ended more grants of the lease than the servers can list"
-        return changes + endParticipation(.failed(reason), at: now)
+        return changes
     }
 
     /// Notes that the right to the latch was withdrawn at the log index `index`. A token that has
@@ -167,7 +164,8 @@ package struct ParticipantTracker: Sendable {
         return changes + advance(to: now)
     }
 
-    /// Lets renewals keep the token again, unless the right was withdrawn once more.
+    /// Lets renewals keep the token again, unless the right was withdrawn once more, or the report
+    /// of the token is not newer than the missing losses.
     /// - Parameters:
     ///   - index: ``withdrawalIndex`` before the request that the servers have accepted.
     ///   - lifetime: The lifetime of the lease now.
@@ -175,7 +173,9 @@ package struct ParticipantTracker: Sendable {
         withdrawal index: UInt64, lifetime: Lifetime, at now: Instant
     ) -> [Change] {
         let changes = advance(to: now)
-        guard end == nil, isWithdrawn, index == withdrawalIndex else { return changes }
+        guard end == nil, isWithdrawn, index == withdrawalIndex, placeIndex > emptyIndex else {
+            return changes
+        }
         isWithdrawn = false
         self.lifetime = lifetime
         return changes + advance(to: now)
@@ -191,7 +191,11 @@ package struct ParticipantTracker: Sendable {
         guard end == nil else { return [] }
         if lifetime.isOver { return endParticipation(.sessionEnded, at: now) }
         if isWithdrawn, held.map({ !holds($0, at: now) || !isPlace(of: $0) }) ?? true {
-            return endParticipation(.failed("the right to hold the latch was withdrawn"), at: now)
+            let reason =
+                withdrawalIndex > emptyIndex
+                ? "the right to hold the latch was withdrawn"
+                : "the grant was not confirmed after more losses than the servers can list"
+            return endParticipation(.failed(reason), at: now)
         }
         if held != nil, !lifetime.isCertain(at: now) {
             return endParticipation(.deadlinePassed, at: now)

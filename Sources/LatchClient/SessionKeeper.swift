@@ -82,6 +82,8 @@ final class SessionKeeper: Sendable {
             let end = await sendBeats(at: endpoint)
             let (sessions, wasUseful) = state.withLock { state in
                 state.book.streamEnded(at: .now)
+                // The streams that leave this node must not prefer it again.
+                state.endpoint = nil
                 return (Array(state.sessions.values), state.wasUseful)
             }
             switch end {
@@ -213,8 +215,12 @@ final class SessionKeeper: Sendable {
                 let answer: Lifetime.Answer
                 switch state.sessions[key] {
                 case .lease(let lease):
-                    guard let news = leases[lease.id],
-                        let known = Lifetime.Answer(news.state, validForMs: news.validForMs)
+                    guard let news = leases[lease.id] else {
+                        answer = .jeopardy
+                        deliveries.append { lease.noteOmission() }
+                        break
+                    }
+                    guard let known = Lifetime.Answer(news.state, validForMs: news.validForMs)
                     else { continue }
                     answer = known
                     deliveries.append { lease.receive(known, news, sentAt: beat.sentAt) }

@@ -37,16 +37,18 @@ final class SharedLease: Sendable {
     let schedule: KeepAliveSchedule
     let calls: Calls
     let keeper: SessionKeeper
+    private let pool: LeasePool
     /// The WatchLease stream.
     private let stream: StreamFollower
     private let state: Mutex<State>
     private let timeAlarm = Alarm()
     private let releaseAlarm = Alarm()
 
-    init(id: UInt64, ttl: Duration, lifetime: Lifetime, calls: Calls, keeper: SessionKeeper) {
+    init(id: UInt64, ttl: Duration, lifetime: Lifetime, pool: LeasePool) {
         self.id = id
-        self.calls = calls
-        self.keeper = keeper
+        self.pool = pool
+        calls = pool.calls
+        keeper = pool.keeper
         schedule = KeepAliveSchedule(ttl: ttl, longestAttempt: calls.settings.attemptTimeout)
         stream = StreamFollower(calls, patience: calls.settings.streamPatience)
         state = Mutex(State(lifetime: lifetime))
@@ -102,11 +104,13 @@ final class SharedLease: Sendable {
 
     /// Removes an acquisition that the servers no longer have.
     func forget(_ requestID: UInt64) {
-        state.withLock { state in
+        let isEmpty = state.withLock { state in
             state.members[requestID] = nil
             state.abandoned[requestID] = nil
             state.lastUse = .now
+            return state.members.isEmpty && state.abandoned.isEmpty
         }
+        if isEmpty { pool.noteIdle(self) }
     }
 
     /// Passes no more renewals on to a member, and releases it in the background.
@@ -166,10 +170,16 @@ final class SharedLease: Sendable {
         for loss in news.losses { state.withLock { $0.members[loss.requestID] }?.receive(loss) }
         // The count decides, not `reset`: the other stream may have reported the missing losses.
         if news.lossCount - known > news.losses.count {
-            for member in members { member.update { $0.distrustGrants(upTo: news.index, at: $1) } }
+            for member in members { member.distrustGrants(upTo: news.index) }
         }
         // Only now may a beat say that these losses are known.
         state.withLock { $0.knownLosses = max($0.knownLosses, news.lossCount) }
+    }
+
+    /// Notes that a node has answered a beat without this lease, as a release without leases does.
+    /// After its deadline the lease counts as ended: no node may ever report that end.
+    func noteOmission() {
+        if !lifetime.isCertain(at: .now) { noteEnd() }
     }
 
     /// Notes that the servers have ended the lease.
@@ -198,6 +208,7 @@ final class SharedLease: Sendable {
             return (Array(state.members.values), state.running.take())
         }
         running?.cancel()
+        pool.remove(self)
         return members
     }
 

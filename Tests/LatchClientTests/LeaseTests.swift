@@ -43,6 +43,33 @@ struct SharedLeaseTests {
         }
     }
 
+    @Test("only sixteen idle leases are kept, and a lease in use is not revoked")
+    func manyTTLs() async throws {
+        try await ScriptedLeases.with { leases, _, client in
+            try await client.withLatch("kept", ttl: long) { _ in }
+            let kept = try await client.hold("kept", ttl: long)
+            for extra in 1...18 {
+                try await client.withLatch("a", ttl: long + .seconds(extra)) { _ in }
+            }
+            try await eventually("the oldest are revoked") { leases.seen.revoked.count >= 2 }
+            #expect(leases.seen.revoked.sorted() == [2, 3] && kept.grant != nil)
+        }
+    }
+
+    @Test("a lease that the answers leave out ends after its deadline, and sessions take over")
+    func omitted() async throws {
+        try await ScriptedLeases.with { _ in
+            .queued(position: 1, index: 5)
+        } _: { leases, node, client in
+            let hold = try await client.hold("a", ttl: .seconds(2))
+            leases.change { ($0.omitsLeases, $0.grantRefusal) = (true, (.unimplemented, nil)) }
+            try await eventually("the wait ends") { hold.state == .lost(.sessionEnded) }
+            #expect(hold.participation.tracker.lifetime.deadline <= .now)
+            #expect(try await client.withLatch("a", ttl: .seconds(2)) { $0.fencingToken } == 5)
+            #expect(node.seen.sessions == 1)
+        }
+    }
+
     @Test("a lease whose renewal is late takes no new acquisition")
     func late() async throws {
         try await ScriptedLeases.with { leases, _, client in
@@ -227,9 +254,16 @@ struct LeaseLossTests {
         }
     }
 
-    @Test("missing losses end the grants up to their index, unless the other stream has told them")
-    func reset() async throws {
-        try await ScriptedLeases.with { leases, _, client in
+    @Test(
+        "after missing losses an older grant goes on only if a node confirms its token",
+        arguments: [
+            (.holding(token: 10, index: 50), true), (.holding(token: 50), false), (.out, false),
+            (.queued(position: 1, index: 50), false),
+        ] as [(ScriptedLeases.Answer, Bool)])
+    func reset(answer: ScriptedLeases.Answer, goesOn: Bool) async throws {
+        try await ScriptedLeases.with {
+            $0 <= 4 ? .holding(token: UInt64($0) * 10) : .silent
+        } _: { leases, _, client in
             let old = try await client.hold("a", ttl: long)
             let told = try await client.hold("b", ttl: long)
             let new = try await client.hold("c", ttl: long)
@@ -241,13 +275,25 @@ struct LeaseLossTests {
             leases.lose(4, token: 40, .evicted)
             try await leases.tellWatches()
             try await eventually("it is told") { last.state == .lost(.evicted) }
-            #expect(old.grant != nil && new.grant != nil)
+            // The other stream has told the loss that the node has forgotten.
+            let (grant, newGrant) = (try #require(old.grant), try #require(new.grant))
+            #expect(old.state == .holding(grant))
 
             leases.lose(9, token: 9, .evicted)
             leases.change { ($0.forgotten, $0.index) = (3, 25) }
             try await leases.tellWatches(after: 2)
-            try await eventually("the old grant ends") { old.grant == nil }
-            #expect(new.grant != nil && leases.seen.released == [])
+            try await eventually("it asks again") { !leases.seen.openAcquires.isEmpty }
+            #expect(old.state == .jeopardy(grant) && leases.seen.acquires.last?.requestID == 1)
+            // A report that is older than the missing losses confirms nothing.
+            var tracker = old.participation.tracker.current
+            #expect(tracker.receive(.holding(token: 10, term: 1), index: 25, at: .now) == [])
+            #expect(tracker.mend(withdrawal: 25, lifetime: tracker.lifetime, at: .now) == [])
+
+            leases.answerOpen(answer)
+            try await eventually("it is decided") { old.state != .jeopardy(grant) }
+            #expect(goesOn ? old.state == .holding(grant) : old.grant == nil)
+            #expect(grant.isValid == goesOn)
+            #expect(new.state == .holding(newGrant) && leases.seen.released == [])
         }
     }
 

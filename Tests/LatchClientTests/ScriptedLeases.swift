@@ -10,8 +10,8 @@ import Synchronization
 final class ScriptedLeases: Sendable {
     /// The node's answer to an Acquire.
     enum Answer: Sendable {
-        /// The token is also the index.
-        case holding(token: UInt64)
+        /// Without an index, the token is also the index.
+        case holding(token: UInt64, index: UInt64? = nil)
         case queued(position: UInt32, index: UInt64)
         case busy
         case out
@@ -34,6 +34,8 @@ final class ScriptedLeases: Sendable {
         var renewals: [Latchd_V1_LeaseRenewal] = []
         /// The leases whose renewals get the answer that the cluster cannot decide.
         var undecided: Set<UInt64> = []
+        /// Whether the answers to beats leave out all leases.
+        var omitsLeases = false
         /// The losses of every lease, and how many of the oldest the node has forgotten.
         var losses: [Latchd_V1_Loss] = []
         var forgotten = 0
@@ -108,9 +110,10 @@ final class ScriptedLeases: Sendable {
         for call in calls { call.loop.execute { self.give(answer, on: call) } }
     }
 
-    func renew(_ renewal: Latchd_V1_LeaseRenewal) -> Latchd_V1_LeaseState {
+    func renew(_ renewal: Latchd_V1_LeaseRenewal) -> Latchd_V1_LeaseState? {
         state.withLock { state in
             state.renewals.append(renewal)
+            if state.omitsLeases { return nil }
             var news = state.news(of: renewal.leaseID, after: renewal.knownLosses)
             news.validForMs = state.ttls[Int(renewal.leaseID) - 1]
             if state.undecided.contains(renewal.leaseID) { news.state = .jeopardy }
@@ -175,9 +178,9 @@ final class ScriptedLeases: Sendable {
     private func give(_ answer: Answer, on call: Call) {
         var response = Latchd_V1_AcquireResponse()
         switch answer {
-        case .holding(let token):
+        case .holding(let token, let index):
             (response.state, response.sessionID, response.term) = (.holding, 77, 1)
-            (response.fencingToken, response.index) = (token, token)
+            (response.fencingToken, response.index) = (token, index ?? token)
         case .queued(let position, let index):
             (response.state, response.sessionID, response.holder) = (.queued, 77, "other")
             (response.position, response.index) = (position, index)
