@@ -43,13 +43,25 @@ struct TimeBounds: Sendable {
 
     /// Returns the bounds for an index in an answer.
     func bounds(of index: UInt64) -> (notBefore: UInt64, notAfter: UInt64) {
+        let position = position(of: index)
+        guard position < indexes.count else { return (0, .max) }
+        return (notBefore[position], notAfter[position])
+    }
+
+    /// Returns the latest sending time of all calls with a lower index.
+    func lastSending(below index: UInt64) -> UInt64 {
+        let position = position(of: index)
+        return position > 0 ? notBefore[position - 1] : 0
+    }
+
+    /// Returns the number of known indexes below this one.
+    private func position(of index: UInt64) -> Int {
         var low = 0
         var high = indexes.count
         while low < high {
             let middle = (low + high) / 2
             if indexes[middle] < index { low = middle + 1 } else { high = middle }
         }
-        guard low < indexes.count else { return (0, .max) }
-        return (notBefore[low], notAfter[low])
+        return low
     }
 }

@@ -55,7 +55,12 @@ struct WitnessReplay {
                 return .undecided("the replay took more than \(budget.search)")
             }
             let bounds = times.bounds(of: step.index)
-            endSessions(before: bounds.notBefore)
+            if case .command = step.action {
+                // A read with this index may be sent after the command has ended an acquisition.
+                endSessions(before: max(times.lastSending(below: step.index), step.invoked))
+            } else {
+                endSessions(before: bounds.notBefore)
+            }
             deleteWhereDue(bounds.notBefore, bounds.notAfter)
             let before = states
             take(step, number, before: bounds.notAfter)
