@@ -30,14 +30,22 @@ extension Simulation {
             try require(
                 index > commit, "I18 no stale answer",
                 "\(command) shows \(name) at \(index), \(commit) was committed before it")
-            try truth.check(view, of: name, after: command, at: index)
-        case (.command(let command, .latch), .answer(.latched, _)):
+            try truth.check(view, of: name, after: command.plain, at: index)
+        case (.command(let command, .latch), .answer(.latched, _)),
+            (.command(let command, .latch), .answer(.applied, _)):
             throw Violation("I27 answers", "\(command) is answered without the latch")
         case (.command(let command, _), .answer(let answer, let index)):
-            try truth.check(answer, to: command, at: index)
+            try truth.check(answer, to: command.plain, at: index)
         case (.renew(let renewal), .renewed(let isAlive, let timeout, let view)):
             try truth.check(
                 renewal, isAlive: isAlive, timeoutMilliseconds: timeout, view, after: commit)
+        case (.renew(let renewal), .lease(let report)) where renewal.primitive == .lease:
+            try truth.check(report, ofRenewed: renewal.session, after: commit)
+        case (.watch(let lease, _), .lease(let report)):
+            try require(
+                report.index >= commit, "I18 no stale answer",
+                "a watch begins at \(report.index), \(commit) was committed before it")
+            try truth.queues.check(report, of: lease)
         case (.read(let query), _):
             try checkRead(result, of: query, notBefore: commit)
         case (.localView(let name), .view(let view, let index)):

@@ -8,13 +8,14 @@ extension Simulation {
     ///
     /// A node counts reads apart from calls. For each held call it also proposes to close the gap
     /// again and again, until one of these proposals is decided. Opening streams count as calls.
+    /// Keep-alives have as much room again.
     func checkBounds(
         _ status: NodeStatus, of process: SimulatedProcess
     ) throws(Violation) {
         let calls = process.maximumPendingCalls
         let asked = 1 + options.requestTimeoutMilliseconds / options.gapTimeoutMilliseconds
         try require(
-            status.pendingCalls <= calls * (2 + Int(asked)), "I19 bounds",
+            status.pendingCalls <= calls * (3 + Int(asked)), "I19 bounds",
             "\(process.id) keeps \(status.pendingCalls) calls and reads for a limit of \(calls)")
         let streams = options.maximumSubscribers
         try require(

@@ -1,5 +1,5 @@
-import HistoryChecker
+package import HistoryChecker
 
 /// The checker's types. The state machine has its own `Outcome` and `LatchView`.
-typealias CheckedOutcome = Outcome
+package typealias CheckedOutcome = Outcome
 typealias CheckedView = LatchView

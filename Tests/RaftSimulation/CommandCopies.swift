@@ -17,7 +17,7 @@ struct CommandCopies: Sendable {
 
     /// Notes that a client gives a command to a node.
     mutating func noteGiven(_ command: Command, to id: ServerID) {
-        copies[Name(origin: id.number, command: command), default: (0, 0)].allowed += 1
+        copies[Name(origin: id.number, command: command.plain), default: (0, 0)].allowed += 1
     }
 
     /// Notes that the node has answered a call with a failure.
@@ -25,7 +25,7 @@ struct CommandCopies: Sendable {
         _ failure: NodeFailure, of command: Command, by id: ServerID
     ) throws(Violation) {
         guard failure.isDefinite else { return }
-        let name = Name(origin: id.number, command: command)
+        let name = Name(origin: id.number, command: command.plain)
         copies[name, default: (0, 0)].allowed -= 1
         try check(name, "was refused with \(failure)")
     }
@@ -33,12 +33,12 @@ struct CommandCopies: Sendable {
     /// Notes an entry that was applied for the first time. Nodes put several keep-alives into one.
     mutating func noteApplied(_ record: LogRecord) throws(Violation) {
         switch record.command {
-        case .leaderElected, .restore, .closeGap, .expire:
+        case .leaderElected, .restore, .closeGap, .expire, .withdraw:
             return
         case .renew(let renewals):
             for renewal in renewals { try noteApplied(.renew([renewal]), record.origin) }
         case .openSession, .closeSession, .delete, .sequenced, .handOverByOperator, .evict,
-            .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw:
+            .changeRules, .by, .brief, .grantLease, .acquire, .release:
             try noteApplied(record.command, record.origin)
         }
     }
@@ -60,7 +60,7 @@ struct CommandCopies: Sendable {
 
 extension NodeFailure {
     /// Whether the node promises that nothing was done.
-    fileprivate var isDefinite: Bool {
+    var isDefinite: Bool {
         switch self {
         case .noLeader, .leftOut, .overloaded, .notUnderstood, .shuttingDown, .denied: true
         case .outcomeUnknown, .gap: false
@@ -69,10 +69,19 @@ extension NodeFailure {
 }
 
 extension Command {
+    /// The command without its caller, and in the full form. A node may choose either form.
+    var plain: Command {
+        if case .by(_, let command) = self { return command.plain }
+        guard case .brief(let name, let session, let requestID, let command) = self else {
+            return self
+        }
+        return .sequenced(name, session, requestID: requestID, command)
+    }
+
     /// The session and the request id of a session's command. The id is 0 if the command has no
     /// place in the session's order. Nil for all other commands.
     var request: StreamKey? {
-        guard case .sequenced(_, let session, let request, _) = self else { return nil }
+        guard case .sequenced(_, let session, let request, _) = plain else { return nil }
         return StreamKey(session: session, stream: request)
     }
 }

@@ -8,6 +8,10 @@ extension History {
 
     /// The search accepts this many operations of one latch. It may need exponential time.
     private static let searchedOperations = 300
+    /// The same for a history with leases, whose waits overlap with many other calls.
+    private static let searchedOperationsWithLeases = 60
+    /// A history with leases is judged until so many commands have an unknown outcome.
+    private static let unknownCommandsWithLeases = 25
 
     /// Checks that the answers to clients are linearizable, for each latch and its sessions.
     ///
@@ -18,17 +22,27 @@ extension History {
     ///   - tolerance: the milliseconds by which a fast clock may end a session early.
     ///   - ends: the time up to which a latch's history counts. It is set for latches that were
     ///     forgotten, or were created again after others were forgotten. Clients cannot know that.
+    ///   - withdrawnAt: the time of the first withdrawal of a right. The checker has no such event.
     func checkLinearizability(
-        tolerance: UInt64, until ends: [PrimitiveName: UInt64], _ marks: inout Marks
+        tolerance: UInt64, until ends: [PrimitiveName: UInt64], withdrawnAt: UInt64?,
+        _ marks: inout Marks
     ) throws(Violation) {
+        var history = forChecker
+        let hasLeases = history.contains(where: \.call.namesOnlyLease)
+        let searched = hasLeases ? Self.searchedOperationsWithLeases : Self.searchedOperations
         var budget = Budget.standard
         budget.expiryTolerance = tolerance * Self.nanoseconds
-        budget.searchedOperations = Self.searchedOperations
+        budget.searchedOperations = searched
         budget.searchBytes = 64 << 20
         budget.search = .seconds(3)
+        // A lease links its latches, so their histories end together.
+        let crowdedAt = unknownCommandTimes.dropFirst(Self.unknownCommandsWithLeases).first
+        if hasLeases, let end = (ends.values + [withdrawnAt, crowdedAt].compactMap { $0 }).min() {
+            history = Self.beginning(of: history, before: end * Self.nanoseconds)
+        }
         let ends = Dictionary(
             uniqueKeysWithValues: ends.map { ("\($0)", $1 * Self.nanoseconds) })
-        let history = Dictionary(grouping: forChecker, by: \.call.latch)
+        history = Dictionary(grouping: history, by: \.call.latch)
             .sorted { $0.key < $1.key }.flatMap { latch, operations in
                 ends[latch].map { Self.beginning(of: operations, before: $0) } ?? operations
             }
@@ -36,14 +50,27 @@ extension History {
         marks.latches += statistics.partitions
         marks.searchedLatches += statistics.searchedPartitions
         guard statistics.searchedPartitions < statistics.partitions else { return }
-        let latches = Dictionary(grouping: history, by: \.call.latch)
+        var latches = Dictionary(grouping: history, by: \.call.latch)
+        let ofLeases = latches.removeValue(forKey: "") ?? []
+        latches = latches.mapValues { $0 + ofLeases }
         for (_, operations) in latches.sorted(by: { $0.key < $1.key })
-        where operations.count > Self.searchedOperations {
+        where operations.count > searched {
             let ordered = operations.map(\.invoked).sorted()
             let beginning = Self.beginning(
-                of: operations, before: ordered[Self.searchedOperations - 1])
+                of: operations, before: ordered[searched - 1])
             marks.searchedBeginnings += try Self.judge(beginning, budget, &marks).searchedPartitions
         }
+    }
+
+    /// The sending time of each command of unknown outcome, in ascending order.
+    private var unknownCommandTimes: [UInt64] {
+        operations.compactMap { operation in
+            if case .ofLease(.renewLease) = operation.kind { return nil }
+            return switch operation.kind {
+            case .command, .ofLease: operation.result == nil ? operation.invoked : nil
+            case .renewal, .get, .frame: nil
+            }
+        }.sorted()
     }
 
     private static func judge(
@@ -77,7 +104,8 @@ extension History {
 
     /// All operations in the form of the checker.
     package var forChecker: [ClientOperation] {
-        operations.enumerated().map { number, operation in
+        operations.enumerated().compactMap { number, operation in
+            if case .dropped = operation.result { return nil }
             var outcome = operation.outcome
             var returned = operation.returned.map { $0 * Self.nanoseconds }
             if outcome == nil || returned == nil {
@@ -95,7 +123,8 @@ extension History {
 extension History.Operation {
     fileprivate var call: Call {
         switch kind {
-        case .command(let command): Self.call(of: command)
+        case .command(let command): Self.call(of: command.plain)
+        case .ofLease(let call): call
         case .renewal(let renewal):
             .keepAlive(latch: "\(renewal.primitive)", session: renewal.session)
         case .get(let name, let session): .read(latch: "\(name)", session: session)
@@ -147,15 +176,16 @@ extension History.Operation {
         // A repeated refusal has a different log index than the first one.
         if case .answer(.refused) = result { return nil }
         return switch kind {
-        case .command(.closeSession), .command(.delete), .renewal: nil
-        case .command, .get, .frame: index
+        case .command(.closeSession), .command(.delete), .renewal, .ofLease(.revokeLease): nil
+        case .command, .get, .frame, .ofLease: index
         }
     }
 
     fileprivate var outcome: CheckedOutcome? {
         switch (kind, result) {
         case (.frame(_, _, let frame), _): Self.outcome(of: frame)
-        case (_, nil): nil
+        case (_, nil), (_, .dropped): nil
+        case (_, .checked(let outcome)): outcome
         case (_, .answer(let answer)): Self.outcome(of: answer)
         case (_, .done): .done
         case (_, .renewed(let isAlive)): isAlive ? .alive : .unknownSession
@@ -174,7 +204,8 @@ extension History.Operation {
 
     private static func outcome(of answer: Answer) -> CheckedOutcome? {
         switch answer {
-        case .sessionOpened(let session): .opened(session: session)
+        case .sessionOpened(let session), .leaseGranted(let session): .opened(session: session)
+        case .applied: .done
         case .closed, .deleted: .closed
         case .latched(let state, _): .state(CheckedView(state))
         case .refused(.unknownSession): .unknownSession
@@ -186,7 +217,7 @@ extension History.Operation {
         case .refused(.invalid): .refused(reason: "invalid")
         case .refused(.limit(let text)): .refused(reason: text)
         case .refused(.tooManyEarly): .refused(reason: "too many early")
-        case .done, .renewed, .early, .streamOpened, .refused(.rulesMoved), .applied, .leaseGranted,
+        case .done, .renewed, .early, .streamOpened, .refused(.rulesMoved),
             .placed:
             nil
         }

@@ -1,3 +1,4 @@
+package import HistoryChecker
 package import LatchMachine
 
 /// All calls of the clients and their answers, with times of the true clock.
@@ -12,6 +13,7 @@ package struct History: Sendable {
             case renewal(Renewal)
             case get(PrimitiveName, SessionID?)
             case frame(PrimitiveName, StreamKey, Frame)
+            case ofLease(Call)
         }
         package enum Result: Sendable {
             case answer(Answer)
@@ -20,6 +22,9 @@ package struct History: Sendable {
             case renewed(Bool)
             case state(LatchState?)
             case unknownSession
+            case checked(CheckedOutcome)
+            /// The call has had no effect.
+            case dropped
         }
         package let client: Int
         package let kind: Kind
@@ -64,6 +69,9 @@ package struct History: Sendable {
         operations[number].index = index
     }
 
+    /// Notes that a call has had no effect, and never will.
+    mutating func drop(_ number: Int) { operations[number].result = .dropped }
+
     /// Checks the log indexes of all calls (I11, I18): a call must not take effect before a call
     /// that had returned when it began.
     func check() throws(Violation) {
@@ -75,7 +83,7 @@ package struct History: Sendable {
             switch operation.kind {
             case .get: isRead = true
             case .frame: continue
-            case .command, .renewal: break
+            case .command, .renewal, .ofLease: break
             }
             returns.append((returned, index))
             calls.append((operation.invoked, index, isRead))

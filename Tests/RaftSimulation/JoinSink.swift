@@ -4,78 +4,141 @@ import NIOCore
 import RaftCore
 import Sockets
 
-/// The client's connection for one Join of `latchd.v1` (I25).
+/// The client's connection for one Join or Acquire of `latchd.v1` (I25).
 ///
-/// The node must show the latch together with the answer, and then after every change.
+/// The node must show the place together with the answer. It must tell the holder, the next in line
+/// and a participant that is gone in the turn of the change. Other positions may take a second.
 final class JoinSink: PlaceSink, @unchecked Sendable {
     let loop: any EventLoop
     let canAskElsewhere = true
+    let interest: Interest
     private let simulation: Simulation
     private let process: SimulatedProcess
     private let life: Int
-    let interest: Interest
-    private var name: PrimitiveName { interest.latch }
     private let answer: AnswerSink
-    /// The index of the entry that joined the latch. Nil until the answer says that it did.
-    private var joinedAt: UInt64?
-    /// The index of the newest view.
-    private var shownAt: UInt64 = 0
-    /// Whether the node or the client has ended the observation.
+    private let onPlace: (Place, UInt64) -> Void
+    /// The answer that put the participant into the latch, and its index.
+    private var joined: (answer: Answer, index: UInt64)?
+    /// The newest place, and its index.
+    private var shown: (place: Place, index: UInt64)?
+    /// Whether the node or the client has ended the reports.
     private var isEnded = false
+
+    /// One second on a clock that is 5 % slow, and the delays of a timer and a delivery.
+    private static let positionDelay: UInt64 = 1_100
 
     init(
         _ simulation: Simulation, _ process: SimulatedProcess, _ interest: Interest,
-        answer: AnswerSink
+        answer: AnswerSink, onPlace: @escaping (Place, UInt64) -> Void
     ) {
         self.simulation = simulation
         self.process = process
         life = process.life
         self.interest = interest
         self.answer = answer
+        self.onPlace = onPlace
         loop = answer.loop
     }
 
     func complete(_ result: NodeResult) {
         answer.complete(result)
-        guard case .answer(.latched, let index) = result else { return }
-        joinedAt = index
-        simulation.time.after(0) { [self] in checkProgress(to: index) }
-        simulation.time.after(simulation.generator.draw(from: 0...500)) { [self] in leave() }
+        guard case .answer(let answer, let index) = result else { return }
+        if case .refused = answer { return }
+        joined = (answer, index)
+        simulation.time.after(0) { [self] in
+            expect(shown != nil, "is answered at \(index) without its place")
+        }
+        simulation.follow(process, while: { [self] in !isEnded }, expectNews(upTo:))
+        let isPatient = simulation.generator.happens(permille: 300)
+        simulation.time.after(simulation.generator.draw(from: 0...(isPatient ? 3_000 : 500)), leave)
     }
 
     func show(_ place: Place, index: UInt64) {
         guard !isEnded else { return }
-        simulation.check { () throws(Violation) in
-            try require(
-                joinedAt.map { index >= max($0, shownAt) } == true, "I25 observers",
-                "\(process.id) shows \(name) at \(index) to a participant who joined at "
-                    + "\(joinedAt ?? 0) and has seen \(shownAt)")
+        expect(
+            joined.map { index >= max($0.index, shown?.index ?? 0) } == true,
+            "is shown a place at \(index), before its join or before its last place")
+        if shown == nil, case .placed(let reported)? = joined?.answer {
+            // The model has checked the answer.
+            expect(place == reported, "is answered with \(reported), and shown \(place)")
+        } else {
+            check(place, at: index)
         }
-        shownAt = index
-        isEnded = interest.isLast(place)
+        if shown != nil, case .queued(let position) = place.standing {
+            simulation.mark(position == 1 ? .toldNext : .toldPosition)
+        }
+        shown = (place, index)
+        isEnded = isLast(place.standing)
+        onPlace(place, index)
     }
 
     func end(_ failure: NodeFailure) { isEnded = true }
 
-    /// Stops to observe. All that the node has applied by now must be shown before.
-    private func leave() {
-        guard process.life == life, process.isRunning, let node = process.node else { return }
-        // A delivery may begin 5 ms late.
-        simulation.after(10, ifUndisturbed: process) { [self] in
-            isEnded = true
-            simulation.mark(.observedAfterJoin)
-            node.submit(.stopFollowing(self), from: .unchecked)
+    /// A holder under a lease hears from its lease.
+    private func isLast(_ standing: Place.Standing) -> Bool {
+        switch standing {
+        case .busy, .out: true
+        case .holding: interest.key.isOfLease
+        case .queued: false
         }
     }
 
-    private func checkProgress(to index: UInt64) {
-        guard !isEnded else { return }
-        simulation.check { () throws(Violation) in
-            let change = simulation.truth.lastChange(of: name, upTo: index)
-            try require(
-                shownAt >= change, "I25 observers",
-                "\(process.id) has applied \(index) and shows a participant \(name) at \(shownAt), it "
-                    + "changed at \(change)")
+    private func leave() {
+        guard !isEnded, process.life == life, let node = process.node else { return }
+        isEnded = true
+        simulation.mark(.observedAfterJoin)
+        node.submit(.stopFollowing(self), from: .unchecked)
+    }
+
+    // MARK: Checks
+
+    private func expect(_ condition: Bool, _ text: @autoclosure () -> String) {
+        guard !condition else { return }
+        simulation.fail(Violation("I25 observers", "on \(process.id), \(interest) \(text())"))
+    }
+
+    private func truePlace(at index: UInt64) -> Place? {
+        simulation.truth.queues.place(
+            of: interest.key, named: interest.participant, in: interest.latch,
+            term: simulation.truth.state(of: interest.latch, at: index)?.term ?? 0, at: index)
+    }
+
+    private func check(_ place: Place, at index: UInt64) {
+        if let truth = truePlace(at: index) {
+            return expect(place == truth, "is shown \(place) at \(index), not \(truth)")
+        }
+        let stay = simulation.truth.queues.stays[interest.key]
+        // A snapshot does not say why an acquisition is gone. A hand-over in the same turn may hide
+        // the reason too.
+        let isCauseKnown = stay?.wasHandedOver == false && process.restoredAt <= joined?.index ?? 0
+        let isOut = if case .out = place.standing { !isCauseKnown } else { false }
+        let isOver = simulation.truth.queues.ends[interest.key.owner] ?? .max <= index
+        expect(
+            (isOut || place.standing == stay?.end) && place.isOwnerOver == isOver,
+            "is gone at \(index) as \(String(describing: stay?.end)), and is shown \(place)")
+    }
+
+    /// The node has applied `applied`. Checks later that it has told the participant what it must.
+    private func expectNews(upTo applied: UInt64) {
+        let standing = truePlace(at: applied)?.standing
+        guard let last = shown, last.index < applied, last.place.standing != standing else {
+            return
+        }
+        var delay = Simulation.deliveryDelay
+        if case .queued(let position) = standing {
+            guard interest.reportsPosition else { return }
+            if position > 1 { delay = Self.positionDelay }
+        }
+        simulation.after(delay, ifUndisturbed: process) { [self] in
+            guard !isEnded, let shown else { return }
+            // A position may have returned to the one that was shown.
+            let changes = simulation.truth.queues.changes(of: interest.latch, after: applied)
+            let later = delay == Self.positionDelay ? changes : []
+            expect(
+                shown.index >= applied || shown.place.standing == standing
+                    || later.contains { truePlace(at: $0)?.standing == shown.place.standing },
+                "is \(String(describing: standing)) at \(applied), and after \(delay) ms still "
+                    + "knows \(shown)")
         }
     }
 }

@@ -13,13 +13,15 @@ struct LatchObserver: Sendable {
     }
 
     private enum Answered: Equatable {
-        case state(LatchState, index: UInt64)
+        /// A brief answer has no state.
+        case state(LatchState?, index: UInt64)
         case denied(Rejection)
 
         /// Returns nil for answers that another attempt need not repeat.
         init?(_ answer: Answer) {
             switch answer {
             case .latched(let state, let index): self = .state(state, index: index)
+            case .applied(let index): self = .state(nil, index: index)
             case .refused(let rejection):
                 switch rejection {
                 case .tokenMoved, .noSuchParticipant, .limit, .invalid: self = .denied(rejection)
@@ -28,7 +30,7 @@ struct LatchObserver: Sendable {
                     return nil
                 }
             case .done, .sessionOpened, .renewed, .closed, .deleted, .streamOpened, .early,
-                .applied, .leaseGranted, .placed:
+                .leaseGranted, .placed:
                 return nil
             }
         }
@@ -106,11 +108,18 @@ struct LatchObserver: Sendable {
         if case .sequenced(let name, let session, _, .join(let participant)) = record.command {
             joined[name, default: [:]][participant.text, default: []].append(session)
         }
+        if case .acquire(let request) = record.command {
+            joined[request.latch, default: [:]][request.participant, default: []].append(
+                request.key.owner)
+        }
         // The entry's own command comes before those that it releases, and its answer comes last.
         for outcome in outcomes.suffix(1) + outcomes.dropLast() {
             try note(outcome, of: record, at: index, now: now, touched: &touched)
         }
         for name in touched { try checkLatch(name, at: index, machine) }
+        for case .changed(let name) in outcomes where !touched.contains(name) {
+            try checkLatch(name, at: index, machine)
+        }
         try require(
             !isRestore || openCount == 0, "I15 sessions",
             "\(openCount) sessions from before a backup live on after \(index)")
@@ -157,10 +166,9 @@ struct LatchObserver: Sendable {
     ) throws(Violation) {
         switch (command, answer) {
         case (.openSession(let name, _), .sessionOpened(let session)):
-            try require(
-                session == incarnation << 48 | index, "I15 sessions",
-                "session \(session) was opened by entry \(index) of incarnation \(incarnation)")
-            sessions[session] = Session(primitive: name, safeUntil: 0)
+            try noteOpening(of: session, name, at: index)
+        case (.grantLease, .leaseGranted(let lease)):
+            try noteOpening(of: lease, .lease, at: index)
         case (.sequenced(_, let session, let requestID, _), _):
             try noteCommand(answer, StreamKey(session: session, stream: requestID), at: index)
         case (.renew(let renewals), .renewed(let results)):
@@ -175,6 +183,15 @@ struct LatchObserver: Sendable {
             (.release, _), (.withdraw, _):
             break
         }
+    }
+
+    private mutating func noteOpening(
+        of session: SessionID, _ name: PrimitiveName, at index: UInt64
+    ) throws(Violation) {
+        try require(
+            session == incarnation << 48 | index, "I15 sessions",
+            "session \(session) was opened by entry \(index) of incarnation \(incarnation)")
+        sessions[session] = Session(primitive: name, safeUntil: 0)
     }
 
     private mutating func noteCommand(
@@ -194,15 +211,14 @@ struct LatchObserver: Sendable {
                         + "otherwise at \(index)")
             }
             answers[key] = answered
-        case .latched(let state, let answeredIndex):
+        case .latched(_, let answeredIndex), .applied(let answeredIndex):
             let isFirst = answeredIndex == index
             if isFirst {
                 try require(
                     sessions[key.session]?.isOpen == true, "I15 sessions",
                     "a command of session \(key.session) was applied at \(index); it is not open")
             }
-            guard key.stream > 0 else { return }
-            let answered = Answered.state(state, index: answeredIndex)
+            guard key.stream > 0, let answered = Answered(answer) else { return }
             if let first = answers[key] {
                 try require(
                     first == answered, "I12 exactly once",
@@ -228,7 +244,7 @@ struct LatchObserver: Sendable {
             try require(
                 key.stream > decided + 1, "I12 exactly once",
                 "request \(key.stream) of session \(key.session) waits, and \(decided) is decided")
-        case .done, .sessionOpened, .renewed, .closed, .deleted, .applied, .leaseGranted, .placed:
+        case .done, .sessionOpened, .renewed, .closed, .deleted, .leaseGranted, .placed:
             break
         }
     }

@@ -17,6 +17,8 @@ struct LedgerChecks: Sendable {
     /// The indexes of the entries that created each latch. A latch may be created again after it
     /// was deleted or forgotten.
     private var beginnings: [PrimitiveName: [UInt64]] = [:]
+    /// The lease of each acquisition, by the id that the ledger shows.
+    private var leases: [SessionID: LeaseID] = [:]
     private(set) var isFull = false
     /// All versions of each shown record, by latch and token: first open, then closed.
     private var shown: [PrimitiveName: [UInt64: [TermRecord]]] = [:]
@@ -27,6 +29,11 @@ struct LedgerChecks: Sendable {
         _ applied: Applied, safeUntil: (SessionID) -> UInt64
     ) throws(Violation) {
         let logTime = applied.machine.logTimeMilliseconds
+        if case .acquire(let request) = applied.record.command,
+            case .answer(.placed(let place))? = applied.outcomes.last
+        {
+            leases[place.session] = request.key.owner
+        }
         for outcome in applied.outcomes {
             guard case .changed(let name) = outcome else { continue }
             guard let view = applied.machine.view(name) else {
@@ -34,7 +41,8 @@ struct LedgerChecks: Sendable {
                 continue
             }
             if books[name] == nil {
-                books[name] = Book(firstTerm: view.state.term)
+                // An Acquire creates a latch and holds it at once.
+                books[name] = Book(firstTerm: view.state.term - (view.state.holder == nil ? 0 : 1))
                 beginnings[name, default: []].append(applied.index)
             }
             guard let before = books[name] else { continue }
@@ -116,7 +124,7 @@ struct LedgerChecks: Sendable {
                 + "it was \(gap)")
         // Two sessions may both believe that they hold only if an operator removed one of them, and
         // no longer than the overlap bound says.
-        guard wasHeld, let former = book.participantSessions.first else { return }
+        guard wasHeld, let former = ownerOfHolder(in: book) else { return }
         let believes = safeUntil(former) - min(safeUntil(former), applied.now)
         try require(
             isThrownOut(applied.record.command)
@@ -124,6 +132,11 @@ struct LedgerChecks: Sendable {
                 : newest.overlapBoundMilliseconds == 0, "I24 overlap",
             "\(view.name): the holder before term \(newest.term) may believe for \(believes) ms "
                 + "that it holds, the ledger says \(newest.overlapBoundMilliseconds)")
+    }
+
+    /// The session or the lease of the holder.
+    private func ownerOfHolder(in book: Book) -> SessionID? {
+        book.participantSessions.first.map { leases[$0] ?? $0 }
     }
 
     /// Returns whether an operator removes the holder.
@@ -138,7 +151,9 @@ struct LedgerChecks: Sendable {
     }
 
     private func idle(_ book: Book, _ applied: Applied, _ logTime: UInt64) -> UInt64 {
-        guard case .expire = applied.record.command, let owner = book.participantSessions.first
+        // A withdrawn grant ends while its lease lives.
+        guard case .expire = applied.record.command, let owner = ownerOfHolder(in: book),
+            applied.outcomes.contains(.sessionEnded(owner))
         else {
             return logTime
         }
@@ -154,14 +169,14 @@ struct LedgerChecks: Sendable {
 
     private func cause(of command: Command) -> Cause {
         switch command {
-        case .closeSession: .closed
+        case .closeSession, .release: .closed
         case .expire: .expired
         case .evict: .evicted
         case .handOverByOperator, .sequenced(_, _, _, .handOver): .handedOver
         case .restore: .restored
         case .delete: .deleted
         case .leaderElected, .openSession, .renew, .sequenced, .closeGap, .changeRules, .by, .brief,
-            .grantLease, .acquire, .release, .withdraw:
+            .grantLease, .acquire, .withdraw:
             .resigned
         }
     }

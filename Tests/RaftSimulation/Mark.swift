@@ -62,9 +62,19 @@ package enum Mark: Int, CaseIterable, Sendable {
     case left, handedOver, handedOverByOperator, published, evicted, tokenMoved, handOverRefused
     case grantLimit, ledgerFull, readOfLedger
     case forgotLatch, replacedLatch, forgottenLatchReturned, latchLimit
+    case briefCommand
+    // Leases
+    case grantedLease, revokedLease, expiredLease, restoredLease, endedSeveralLatches
+    case acquiredAtOnce, acquiredAfterWait, passedFromSessionToLease, passedFromLeaseToSession
+    case failedTry, timedOut, repeatedAcquire, lateAcquire, releasedBeforeAcquire, acquisitionLimit
+    case publishedUnderLease, handedOverUnderLease
+    case lostByEviction, lostByHandOver, lostByDeletion, lostByWithdrawal
+    case withdrawnWaiter, withdrawalEnded, withdrawalTakenBack
+    case renewalReportedLoss, watchedLoss, watchedEnd
+    case leaseAtLevelOne, leaseAfterUpgrade, snapshotAfterUpgrade
     // Observers
     case observed, observedElsewhere, observedWhenApplied, observedAfterInstall, observedDeletion
-    case observedAtStart, observedAfterJoin, shownWithAnswer
+    case observedAtStart, observedAfterJoin, shownWithAnswer, toldNext, toldPosition
     // Streams
     case openedStream, resumedStream, resumedElsewhere, replayedFrames, abandonedTaken
     case abandonedLagged, endedByRing, closedStream, closedWithSession, framesInOrder

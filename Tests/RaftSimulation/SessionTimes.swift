@@ -1,6 +1,7 @@
 import LatchMachine
 
-/// A small model of the life of sessions. It uses only the commands in the log and their answers.
+/// A small model of the life of sessions and leases. It uses only the commands in the log and
+/// their answers.
 struct SessionTimes: Sendable {
     private struct Session {
         let timeoutMilliseconds: UInt64
@@ -26,7 +27,8 @@ struct SessionTimes: Sendable {
             electedIn = term
         case (.expire, _):
             for case .sessionEnded(let id) in outcomes { try checkExpiry(of: id, logTime, term) }
-        case (.openSession(_, let timeout), .answer(.sessionOpened(let id))?):
+        case (.openSession(_, let timeout), .answer(.sessionOpened(let id))?),
+            (.grantLease(let timeout), .answer(.leaseGranted(let id))?):
             let allowed = Limits.minimumTimeoutMilliseconds...Limits.maximumTimeoutMilliseconds
             sessions[id] = Session(
                 timeoutMilliseconds: min(max(timeout, allowed.lowerBound), allowed.upperBound),
@@ -60,6 +62,14 @@ struct SessionTimes: Sendable {
 
     func timeoutMilliseconds(of session: SessionID) -> UInt64? {
         sessions[session]?.timeoutMilliseconds
+    }
+
+    /// The log time before which a session that is not renewed any more must not end.
+    func deadline(of id: SessionID) -> UInt64 {
+        guard let session = sessions[id] else { return 0 }
+        let timeout = session.timeoutMilliseconds
+        return max(
+            session.lastSign + timeout, (elections.last ?? 0) + min(graceMilliseconds, timeout))
     }
 
     func lastSign(of session: SessionID) -> UInt64? { sessions[session]?.lastSign }

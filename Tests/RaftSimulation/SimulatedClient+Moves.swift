@@ -46,14 +46,14 @@ extension SimulatedClient {
         case .sequenced(_, let session, _, .join(let participant)):
             let key = ParticipantKey(session: session)
             let interest = Interest(name, key, participant: participant.text)
-            return .command(command, showing: .changes(interest))
+            return .command(command.briefly, showing: .changes(interest))
         case .sequenced(_, _, _, .leave), .sequenced(_, _, _, .handOver), .handOverByOperator,
             .evict:
-            return .command(command, showing: .latch(name))
+            return .command(command.briefly, showing: .latch(name))
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
             .closeGap, .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release,
             .withdraw:
-            return .command(command)
+            return .command(command.briefly)
         }
     }
 

@@ -32,7 +32,7 @@ final class SimulatedClient {
         /// The latch right after the command.
         case latch(PrimitiveName)
         /// The place of a participant, and then its news.
-        case changes(Interest)
+        case changes(Interest, (Place, _ index: UInt64) -> Void = { _, _ in })
     }
 
     enum Request {
@@ -40,6 +40,8 @@ final class SimulatedClient {
         case renew(Renewal)
         case read(ReadQuery)
         case localView(PrimitiveName)
+        /// The state of a lease, and then its news.
+        case watch(LeaseID, (LeaseReport) -> Void)
     }
 
     let simulation: Simulation
@@ -254,7 +256,8 @@ final class SimulatedClient {
         case .read(.get(let name, let session, _)): kind = .get(name, session)
         case .read(.view(let name)), .read(.history(let name)): kind = .get(name, nil)
         case .localView(let name): kind = .get(name, nil)
-        case .read(.list), .read(.primitives), .read(.access), .read(.lease): kind = .get(name, nil)
+        case .read(.list), .read(.primitives), .read(.access), .read(.lease), .watch:
+            kind = .get(name, nil)
         }
         return simulation.history.begin(number, kind, at: simulation.now)
     }
@@ -340,7 +343,7 @@ final class SimulatedClient {
         switch result {
         case .answer(let answer, let index):
             // A repeated answer has the log index of the first one.
-            let place = if case .latched(_, let first) = answer { first } else { index }
+            let place = answer.appliedAt ?? index
             seenIndex = max(seenIndex, place)
             settle(open, attempt, .answer(answer), index: place)
             take(answer, of: open, attempt)
@@ -386,9 +389,7 @@ final class SimulatedClient {
 
     private func confirm(_ attempt: Attempt) {
         guard let session else { return }
-        // The leader's clock may run up to 5 % fast.
-        let safe =
-            timeoutMilliseconds * (simulation.options.areClocksDrifting ? 950 : 1_000) / 1_000
+        let safe = simulation.certainLife(ofTimeout: timeoutMilliseconds)
         simulation.check { () throws(Violation) in
             try simulation.truth.latches.noteConfirmed(session, safeUntil: attempt.sentAt + safe)
         }
@@ -410,6 +411,9 @@ final class SimulatedClient {
         case .latched(let state, _):
             lastState = state
             noteAnswered(command.request?.stream)
+        case .applied(let index):
+            lastState = simulation.truth.state(of: name, at: index) ?? lastState
+            noteAnswered(command.request?.stream)
         case .refused(.alreadyAcknowledged), .refused(.gap), .refused(.requestMismatch),
             .refused(.limit), .refused(.tokenMoved), .refused(.noSuchParticipant),
             .refused(.noSuchPrimitive), .refused(.invalid), .refused(.rulesMoved):
@@ -417,7 +421,7 @@ final class SimulatedClient {
         case .refused(.unknownSession):
             simulation.mark(.unknownSession)
             forgetSession()
-        case .done, .early, .renewed, .streamOpened, .refused(.tooManyEarly), .applied,
+        case .done, .early, .renewed, .streamOpened, .refused(.tooManyEarly),
             .leaseGranted, .placed:
             break
         }
@@ -436,62 +440,6 @@ extension Rejection {
         case .unknownSession, .alreadyAcknowledged, .gap, .requestMismatch, .limit, .tooManyEarly,
             .invalid, .rulesMoved:
             false
-        }
-    }
-}
-
-extension SimulatedClient.Request {
-    /// Whether a second application has no further effect.
-    fileprivate var isRepeatable: Bool {
-        switch self {
-        case .command(let command, _): command.mayBeAppliedTwice
-        case .renew, .read, .localView: true
-        }
-    }
-
-    /// Whether each attempt has its own effect, so that the answered effect happened after that
-    /// attempt was sent. A call with a request id may get the answer of an earlier attempt instead.
-    fileprivate var isAnsweredByAttempt: Bool {
-        switch self {
-        case .command(.openSession, _), .renew, .read, .localView: true
-        case .command: false
-        }
-    }
-
-    /// Whether the client may send others before the answer. The opening and the end of a session
-    /// stand alone.
-    fileprivate var allowsOthers: Bool {
-        switch self {
-        case .command(let command, _): command.request != nil
-        case .renew, .read, .localView: true
-        }
-    }
-
-    /// The command that the request may put into the log.
-    var command: Command? {
-        switch self {
-        case .command(let command, _): command
-        case .renew(let renewal): .renew([renewal])
-        case .read, .localView: nil
-        }
-    }
-
-    /// The latch to show with the answer.
-    var shownLatch: PrimitiveName? {
-        if case .command(_, .latch(let name)) = self { name } else { nil }
-    }
-
-    func forNode(
-        _ sink: AnswerSink, of process: SimulatedProcess, in simulation: Simulation
-    ) -> NodeRequest {
-        switch self {
-        case .command(let command, .changes(let interest)):
-            .join(command, JoinSink(simulation, process, interest, answer: sink))
-        case .command(let command, _): .command(command, sink)
-        case .renew(let renewal): .renew(renewal, sink)
-        case .read(let query): .read(query, sink)
-        case .localView(let name):
-            .localView(name, simulation.localReply(to: sink, from: process))
         }
     }
 }

@@ -206,7 +206,7 @@ final class SimulatedLinks: PeerLinks {
             links[target].onTheirWay = 0
             simulation.mark(.linkUp)
             process.handedCalls.noteLinkUp()
-            if simulation.options.members.isOn { emit(.introduced(peer.introduction)) }
+            if simulation.options.hasIntroductions { emit(.introduced(peer.introduction)) }
             simulation.check { () throws(Violation) in
                 try require(
                     !peer.isImpostor && !process.isImpostor, "I31 one disk for an id",

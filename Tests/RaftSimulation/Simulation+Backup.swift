@@ -1,3 +1,4 @@
+import HistoryChecker
 import LatchMachine
 import RaftCore
 
@@ -24,19 +25,42 @@ extension Simulation {
             client.answeredRequestID = 1
             client.lastState = truth.machine.latchState(name) ?? LatchState()
         }
+        for client in leaseClients where options.hasLeasesInBackup { try noteOldLease(of: client) }
         truth.latches.noteLostTokens(upTo: 1_000_000)
         try noteOld(.restore(incarnation: 1))
         var backup = Persist(id: PersistID(1))
         backup.vote = Persist.Vote(currentTerm: Term(1), votedFor: nil)
         backup.snapshot = Snapshot(
             lastIncludedIndex: observer.commitIndex, lastIncludedTerm: Term(1),
-            configuration: ClusterConfiguration(voters: processes.map(\.id)),
+            configuration: members.newest,
             data: truth.machine.encodeSnapshot())
         for process in processes {
             process.disk.write(backup)
             _ = try process.disk.executeNext()
         }
         mark(.restoredBackup)
+    }
+
+    /// Gives a client a lease with an acquisition.
+    private func noteOldLease(of client: LeaseClient) throws(Violation) {
+        func record(_ call: Call, _ outcome: CheckedOutcome) {
+            let operation = history.begin(client.number, .ofLease(call), at: now)
+            history.end(operation, .checked(outcome), index: observer.commitIndex.rawValue, at: now)
+        }
+        let timeout = options.clients.sessionTimeoutMilliseconds.lowerBound
+        guard case .leaseGranted(let id)? = try noteOld(.grantLease(timeoutMilliseconds: timeout))
+        else { return }
+        record(.grantLease(ttlMilliseconds: timeout), .opened(session: id))
+        // The restore ends the lease at a moment that the client does not know.
+        _ = history.begin(client.number, .ofLease(.revokeLease(lease: id)), at: now)
+        let name = SimulatedClient.names[client.number % options.clients.latchNames]
+        let request = Acquisition(name, lease: id, requestID: 1, participant: "a\(id)-1")
+        if case .placed(let place)? = try noteOld(.acquire(request)) {
+            record(Call(request), .acquired(AcquireAnswer(place, isFirst: true)))
+        }
+        client.lease = LeaseClient.Lease(
+            id: id, timeoutMilliseconds: timeout, nextRequestID: 2,
+            wishes: [1: LeaseClient.Wish(request: request)])
     }
 
     /// Adds a committed entry from before the backup. Returns its answer.
@@ -54,6 +78,7 @@ extension Simulation {
         let entry = Entry(index: index, term: Term(1), payload: record?.encoded() ?? [])
         observer.noteOld(entry)
         let applied = try truth.apply(entry, at: now)
+        for reached in truth.queues.marks { mark(reached) }
         try observer.noteDigest(truth.machine.digest, at: index, of: ServerID(1))
         guard let command, case .answer(let answer)? = applied?.outcomes.last else { return nil }
         if let client {
@@ -62,4 +87,9 @@ extension Simulation {
         }
         return answer
     }
+}
+
+extension SwarmOptions {
+    /// Whether the backup is one of a cluster at level 2.
+    var hasLeasesInBackup: Bool { hasBackup && clients.leases > 0 && members.olderLevel > 1 }
 }

@@ -13,6 +13,9 @@ extension Simulation {
     ) {
         time.after(generator.draw(from: 0...5)) { [self] in
             guard process.isAlive, let node = process.node, let edge = process.edge else { return }
+            guard let request = process.level == 1 ? request.atLevelOne : request else {
+                return answer(.failed(.notUnderstood))
+            }
             let judge = noteGiven(request, to: process)
             let sink = AnswerSink(
                 loop: edge, showing: request.shownLatch, onTwice: { [self] in failTwice() }
@@ -49,6 +52,28 @@ extension Simulation {
         time.after(milliseconds) {
             if process.life == life, process.stops == stops, process.isRunning { check() }
         }
+    }
+
+    /// The time within which a message of a node's turn reaches the client's connection.
+    static let deliveryDelay: UInt64 = 12
+
+    /// Passes each new index that the process has applied to `body`, every few milliseconds.
+    func follow(
+        _ process: SimulatedProcess, after last: UInt64 = 0, while goesOn: @escaping () -> Bool,
+        _ body: @escaping (UInt64) -> Void
+    ) {
+        let life = process.life
+        time.after(15) { [self] in
+            guard goesOn(), process.life == life, let node = process.node else { return }
+            let applied = process.isRunning ? node.machine.lastApplied : last
+            if applied > last { body(applied) }
+            follow(process, after: applied, while: goesOn, body)
+        }
+    }
+
+    /// The time for which a session or lease certainly lives. The leader's clock may run 5 % fast.
+    func certainLife(ofTimeout milliseconds: UInt64) -> UInt64 {
+        milliseconds * (options.areClocksDrifting ? 950 : 1_000) / 1_000
     }
 
     func losesReply() -> Bool {
@@ -115,7 +140,7 @@ extension Simulation {
     }
 
     private func noteMove(_ command: Command, _ outcome: Outcome?) {
-        guard case .answer(.latched) = outcome else { return }
+        guard case .answer(let answer) = outcome, answer.appliedAt != nil else { return }
         switch command {
         case .handOverByOperator: mark(.handedOverByOperator)
         case .sequenced(_, _, _, .handOver): mark(.handedOver)

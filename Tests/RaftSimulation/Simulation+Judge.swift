@@ -65,6 +65,14 @@ extension Simulation {
             return
         }
         if judgement.ledSince == nil { judgement.ledSince = now }
+        // The expiry entry may wait behind a long log.
+        let isLogApplied = leader.node?.raft.log.lastIndex.rawValue == truth.machine.lastApplied
+        if isLogApplied, let since = truth.queues.overdueSince {
+            let overdue = now - max(since, judgement.ledSince ?? now)
+            try require(
+                overdue < timeout + 100, "I39 leases",
+                "the time of an acquisition has been over for \(overdue) ms, and nobody ends it")
+        }
         if elapsed < 3 * timeout { return }
         askAgain()
         let bound = agreementBound

@@ -91,13 +91,26 @@ extension Simulation: TurnObserver {
         let isBehind = applied < raft.commitIndex
         if isBehind { mark(.appliedInSlices) }
         try require(
-            applied <= raft.commitIndex
-                && (!isBehind || process.restoring != nil || options.maximumEntriesPerTurn < 4_096),
-            "I9 index chain",
+            applied <= raft.commitIndex, "I9 index chain",
             "\(process.id)'s machine is at \(applied), its log at \(raft.commitIndex)")
+        if isBehind, process.restoring == nil, options.maximumEntriesPerTurn == 4_096 {
+            expect(process, toApply: raft.commitIndex)
+        }
         let digest = node.machine.digest
         trace.fold(5, applied.rawValue, digest)
         try observer.noteDigest(digest, at: applied, of: process.id)
+    }
+
+    /// A node pauses between two slices of long work. It must go on right after the pause.
+    private func expect(_ process: SimulatedProcess, toApply index: LogIndex) {
+        after(Self.deliveryDelay, ifUndisturbed: process) { [self] in
+            let applied = process.node?.machine.lastApplied ?? .max
+            guard applied < index.rawValue, process.restoring == nil else { return }
+            fail(
+                Violation(
+                    "I9 index chain", "\(process.id)'s machine stays at \(applied), before \(index)"
+                ))
+        }
     }
 
     private func noteCommitted(
@@ -116,8 +129,11 @@ extension Simulation: TurnObserver {
         let applied = try truth.apply(entry, at: now)
         try checkMachine(truth.machine, "after entry \(entry.index)")
         try observer.noteDigest(truth.machine.digest, at: entry.index, of: process.id)
-        guard let (record, outcomes) = applied else { return }
-        try checkLevel(of: record.command, at: entry.index)
+        guard let applied else { return }
+        let (record, outcomes) = (applied.record, applied.outcomes)
+        try checkLevel(applied.level, of: record.command, at: entry.index)
+        if case .sequenced = record.command, applied.level == 2 { mark(.briefCommand) }
+        for reached in truth.queues.marks { mark(reached) }
         trace.note("          entry \(entry.index): \(record.command) gives \(outcomes)")
         note(record, outcomes)
     }
@@ -221,6 +237,7 @@ extension Simulation: TurnObserver {
             machine.encodeSnapshot() == snapshot.data && machine.lastApplied == index.rawValue,
             "I22 snapshots", "that of \(process.id) at \(index) changes when it is read")
         try observer.noteDigest(machine.digest, at: index, of: process.id)
+        try checkLayout(of: snapshot)
         try truth.noteRestored(machine)
     }
 

@@ -35,13 +35,29 @@ extension Simulation {
     }
 
     private func changeRules(_ access: AccessRules) {
-        let all = (0..<options.clients.identities).map { number in
-            AccessRule(identity: "c\(number)", right: .operate, namespace: "sim", latch: "*")
+        // A lease may lose the right to one of its latches.
+        let names = SimulatedClient.names.map(\.name)
+        let latches = options.clients.leases > 0 ? names : ["*"]
+        let all = (0..<options.clients.identities).flatMap { number in
+            latches.map {
+                AccessRule(identity: "c\(number)", right: .operate, namespace: "sim", latch: $0)
+            }
         }
         let missing = all.filter { !access.rules.contains($0) }
-        guard missing.isEmpty else { return change(access.revision, adding: missing) }
-        guard !areFaultsOver, generator.happens(permille: 400) else { return }
-        change(access.revision, removing: [generator.pick(all)])
+        guard missing.isEmpty else {
+            // A withdrawn grant ends only if the right stays away for a TTL.
+            let waits = options.clients.leases > 0 && generator.happens(permille: 700)
+            if !waits || areFaultsOver || missing.count > 1 {
+                change(access.revision, adding: missing)
+            }
+            return
+        }
+        guard !areFaultsOver, generator.happens(permille: latches.count > 1 ? 800 : 400) else {
+            return
+        }
+        let unused = names.dropFirst(options.clients.latchNames)
+        change(
+            access.revision, removing: [generator.pick(all.filter { !unused.contains($0.latch) })])
     }
 
     private func change(
@@ -79,12 +95,13 @@ extension SimulatedClient {
 }
 
 extension Simulation {
-    /// Delivers a request for the session of another client, and checks its answer.
-    fileprivate func submitForeign(
+    /// Delivers a request for the session or lease of another client, and checks its answer.
+    func submitForeign(
         to process: SimulatedProcess, _ request: SimulatedClient.Request, _ caller: Caller
     ) {
         time.after(generator.draw(from: 0...5)) { [self] in
             guard process.isAlive, let node = process.node, let edge = process.edge else { return }
+            guard let request = process.level == 1 ? request.atLevelOne : request else { return }
             mark(.triedForeignSession)
             if let command = request.command { truth.copies.noteGiven(command, to: process.id) }
             let sink = AnswerSink(loop: edge, onTwice: { [self] in failTwice() }) {
@@ -106,8 +123,8 @@ extension NodeResult {
         switch self {
         case .unknownSession, .failed, .renewed(false, _, nil): true
         case .answer(.refused(.unknownSession), _), .answer(.closed, _): true
-        case .answer, .renewed, .latch, .view, .history, .latches, .primitives, .access, .lease:
-            false
+        case .answer, .renewed, .latch, .view, .history, .latches, .primitives, .access: false
+        case .lease(let report): report.losses == nil
         }
     }
 }

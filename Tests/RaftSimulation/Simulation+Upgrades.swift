@@ -20,14 +20,19 @@ enum NextRelease {
 extension Simulation {
     /// Whether the servers run two versions.
     var hasUpgrades: Bool { options.members.upgrade > 0 }
+    /// The levels of the two versions. Level 1 is the release before leases.
+    var olderLevel: UInt8 { options.members.olderLevel }
+    var newerLevel: UInt8 { olderLevel + 1 }
 
     /// Installs a version on one server, uses what is new, or finishes the upgrade.
     func upgrade() {
         switch generator.below(10) {
         case 0..<5:
-            let level = generator.happens(permille: 250) ? NextRelease.level - 1 : NextRelease.level
+            let level = generator.happens(permille: 250) ? olderLevel : newerLevel
             let others = present.filter { $0.level != level }
             if !others.isEmpty { install(level, on: generator.pick(others)) }
+        case 5..<7 where olderLevel == 1:
+            upgradeAll()
         case 5..<7:
             let modern = present.filter { $0.level == NextRelease.level }
             guard !modern.isEmpty else { return }
@@ -36,7 +41,18 @@ extension Simulation {
                 if case .failed(let failure) = result { note(failure) }
             }
         default:  // default: open set (a draw)
-            change(.raise(to: NextRelease.level))
+            change(.raise(to: newerLevel))
+        }
+    }
+
+    /// Installs the newer version everywhere, and tries a few times to finish the upgrade.
+    private func upgradeAll() {
+        for process in present where process.level < newerLevel { install(newerLevel, on: process) }
+        for attempt: UInt64 in 1...4 {
+            time.after(attempt * 300) { [self] in
+                guard !areClientsStopped, members.newest.level < newerLevel else { return }
+                change(.raise(to: newerLevel))
+            }
         }
     }
 
@@ -71,7 +87,7 @@ extension Simulation {
         guard let outdated = outdated?.0 else { return true }
         mark(.lockedOut)
         if generator.happens(permille: areFaultsOver ? 1_000 : 20) {
-            install(NextRelease.level, on: outdated)
+            install(newerLevel, on: outdated)
         }
         return false
     }
@@ -93,11 +109,49 @@ extension Simulation {
     }
 
     /// I37: nothing in the log is newer than the cluster's level.
-    func checkLevel(of command: Command, at index: LogIndex) throws(Violation) {
-        guard command == NextRelease.command else { return }
+    func checkLevel(_ level: UInt8, of command: Command, at index: LogIndex) throws(Violation) {
+        let level = command == NextRelease.command ? NextRelease.level : level
         try require(
-            members.newest.level >= NextRelease.level, "I37 levels",
-            "a command of level \(NextRelease.level) at \(index), the cluster is at "
-                + "\(members.newest.level)")
+            members.newest.level >= level, "I37 levels",
+            "a command of level \(level) at \(index), the cluster is at \(members.newest.level)")
+        if case .openSession = command, members.newest.level == 1 { wasUsedAtLevelOne = true }
+        if case .grantLease = command, wasUsedAtLevelOne { mark(.leaseAfterUpgrade) }
+    }
+
+    /// I37: a snapshot has layout 6, which level 1 reads, until the log has a command of level 2.
+    func checkLayout(of snapshot: Snapshot) throws(Violation) {
+        let index = snapshot.lastIncludedIndex
+        let expected: UInt8 = truth.firstIndexOfLevelTwo ?? .max <= index.rawValue ? 7 : 6
+        let layout = snapshot.data.dropFirst(8).prefix(2)
+        try require(
+            layout == [0, expected], "I37 levels",
+            "the snapshot at \(index) has the layout \(Array(layout)), not \(expected)")
+        if expected == 7, wasUsedAtLevelOne { mark(.snapshotAfterUpgrade) }
+    }
+}
+
+extension Command {
+    /// The level that brought the command, by the documentation.
+    var documentedLevel: UInt8 {
+        switch self {
+        case .brief, .grantLease, .acquire, .release, .withdraw: 2
+        case .by(_, let command): command.documentedLevel
+        case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
+            .closeGap, .expire, .handOverByOperator, .evict, .changeRules:
+            1
+        }
+    }
+}
+
+extension SimulatedClient.Request {
+    /// The request that the release before leases makes of this call. Nil if it lacks the method.
+    var atLevelOne: Self? {
+        switch self {
+        case .command(let command, let sight):
+            command.plain.documentedLevel == 1 ? .command(command.plain, showing: sight) : nil
+        case .renew(let renewal): renewal.primitive == .lease ? nil : self
+        case .watch: nil
+        case .read, .localView: self
+        }
     }
 }

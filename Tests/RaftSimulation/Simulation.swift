@@ -29,6 +29,7 @@ package final class Simulation: @unchecked Sendable {
     var members: KnownMembers
     var staff = Staff()
     var clients: [SimulatedClient] = []
+    var leaseClients: [LeaseClient] = []
     var watchers: [SimulatedObserver] = []
     var observer: RaftObserver
     var truth: Truth
@@ -43,6 +44,8 @@ package final class Simulation: @unchecked Sendable {
     var isStrandAwaited = false
     /// A new node without any data. It starts only when the others are at rest. Then it is nil.
     var latecomer: SimulatedProcess?
+    /// Whether a session was opened while the cluster was at level 1.
+    var wasUsedAtLevelOne = false
     var areFaultsOver = false
     var areClientsStopped = false
     package internal(set) var history = History()
@@ -79,7 +82,9 @@ package final class Simulation: @unchecked Sendable {
                 id: ServerID(UInt16(position + 1)), peer: .loopback(port: 1),
                 client: .loopback(port: 2))
         }
-        members = KnownMembers(first: ClusterConfiguration(voters: founders.map(\.id)))
+        var first = ClusterConfiguration(voters: founders.map(\.id))
+        if options.hasLeasesInBackup { first.level = 2 }
+        members = KnownMembers(first: first)
         truth = Truth(
             limits: options.limits, graceMilliseconds: options.graceMilliseconds)
         logger = Logger(label: "simulation") { _ in SwiftLogNoOpLogHandler() }
@@ -95,8 +100,7 @@ package final class Simulation: @unchecked Sendable {
         process.isImpostor = positions[id] != nil
         if hasUpgrades {
             // A machine with an older version cannot join.
-            process.level = max(
-                members.newest.level, generator.pick([NextRelease.level - 1, NextRelease.level]))
+            process.level = max(members.newest.level, generator.pick([olderLevel, newerLevel]))
         }
         positions[id] = process.position
         processes.append(process)
@@ -121,10 +125,12 @@ package final class Simulation: @unchecked Sendable {
         defer { dismantle() }
         trace.note("seed \(seed): \(options.serverCount) servers, \(options.settings)")
         clients = (0..<options.clients.count).map { SimulatedClient(self, number: $0) }
+        leaseClients = (0..<options.clients.leases).map { LeaseClient(self, number: 100 + $0) }
         if options.hasBackup { check { () throws(Violation) in try restoreBackup() } }
         if options.hasLatecomer { latecomer = processes.last }
         for process in processes { start(process) }
         for client in clients { client.schedule() }
+        for client in leaseClients { client.schedule() }
         if options.clients.identities > 0 { scheduleAdministrator() }
         watchers = (0..<options.clients.observers).map {
             SimulatedObserver(self, of: SimulatedClient.names[$0])
@@ -146,12 +152,13 @@ package final class Simulation: @unchecked Sendable {
         if truth.latches.repeatedAnswerCount > 0 { mark(.repeatedAnswer) }
         marks.operations = history.operations.count
         if let violation { throw violation }
+        for client in leaseClients { client.dropLostCalls() }
         try history.check()
         // The leader's clock may be up to 5 % fast.
         let longest = options.clients.sessionTimeoutMilliseconds.upperBound
         try history.checkLinearizability(
             tolerance: options.areClocksDrifting ? longest / 20 + 1 : 0,
-            until: truth.uses.explicableUntil, &marks)
+            until: truth.uses.explicableUntil, withdrawnAt: truth.queues.firstWithdrawal, &marks)
     }
 
     /// Breaks the reference cycles between the simulation and its waiting tasks.
@@ -162,6 +169,7 @@ package final class Simulation: @unchecked Sendable {
         }
         time.removeAll()
         clients = []
+        leaseClients = []
         watchers = []
     }
 
@@ -224,7 +232,7 @@ package final class Simulation: @unchecked Sendable {
 
     private func settings(of process: SimulatedProcess) -> NodeSettings {
         var settings = NodeSettings(server: process.id, members: founders)
-        if options.members.isOn { settings.introduction = process.introduction }
+        if options.hasIntroductions { settings.introduction = process.introduction }
         settings.level = process.level
         if hasUpgrades { settings.levelOfCommand = NextRelease.level(of:) }
         settings.raft = options.settings

@@ -10,7 +10,7 @@ package struct SwarmMask: Sendable, Equatable, CustomStringConvertible {
         case lostReplies, reconnects, tinyLimits, tinyRaft, snapshots, tinyQueues, isolate
         case strand, hold, sticking, moves, observers
         case severalCalls, stockClients, sight, unsettle, backup, latecomer, members, rights
-        case upgrades
+        case upgrades, leases
     }
 
     package var parts: Set<Part> = []
@@ -99,6 +99,7 @@ extension SwarmOptions {
         case .latecomer: hasLatecomer = false
         case .members: members = Members()
         case .upgrades: members.upgrade = 0
+        case .leases: clients.leases = 0
         case .rights: clients.identities = 0
         case .ambush: nemesis.ambushPermille = 0
         case .drift: areClocksDrifting = false

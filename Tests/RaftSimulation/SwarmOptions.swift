@@ -78,6 +78,8 @@ package struct SwarmOptions: Sendable {
         package var stickyPermille: UInt64 = 400
         /// The number of names in the clients' certificates. 0: there are no certificates.
         package var identities = 0
+        /// The number of further clients, which use leases.
+        package var leases = 0
     }
 
     /// The wishes of people about the members.
@@ -93,6 +95,8 @@ package struct SwarmOptions: Sendable {
         package var move = 0
         package var mistake = 0
         package var upgrade = 0
+        /// The level of the older version in a run with upgrades. The newer one knows one more.
+        package var olderLevel = ClusterConfiguration.newestLevel
 
         package var isOn: Bool { joinLimit > 0 }
     }
@@ -183,7 +187,12 @@ package struct SwarmOptions: Sendable {
             // The calls of one session then overtake each other.
             clients.callsAtOnce = own.pick([1, 3, 5])
         }
+        if members.olderLevel == 1 || own.happens(permille: 450) { drawLeases(&own) }
     }
+
+    /// Whether the servers tell each other their disks, as real ones do. A cluster whose servers do
+    /// not stays at level 1.
+    var hasIntroductions: Bool { members.isOn || clients.leases > 0 }
 
     /// The largest number of servers in a run.
     package var capacity: Int { serverCount + members.joinLimit }
@@ -207,6 +216,22 @@ package struct SwarmOptions: Sendable {
         // Only on a connection, a server knows the version of the other one.
         network.isStream = true
         nemesis.hold = 0
+        if generator.happens(permille: 650) { members.olderLevel = 1 }
+    }
+
+    private mutating func drawLeases(_ generator: inout SeededGenerator) {
+        clients.leases = generator.pick([1, 2, 2, 3])
+        limits.acquisitionsPerLease = generator.pick([2, 200_000, 200_000])
+        limits.contendersPerLatch = max(limits.participantsPerLatch, generator.pick([3, 16_384]))
+        guard generator.happens(permille: 400) else { return }
+        // Under many faults, few leases live as long as a wait, a loss or a withdrawal takes.
+        requestTimeoutMilliseconds = 1_500
+        clients.identities = generator.pick([0, 1, 2, 2])
+        faultMilliseconds += 500
+        nemesis.pauseBetweenMilliseconds = 400...1_500
+        network.lossPermille = min(network.lossPermille, 10)
+        network.delayMilliseconds = 0...3
+        diskMilliseconds = 0...2
     }
 
     /// The longest time after which latches are forgotten, in the seeds that forget them.

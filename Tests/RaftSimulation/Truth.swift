@@ -1,4 +1,5 @@
 import LatchMachine
+import LatchNode
 import RaftCore
 
 /// The true history: a second state machine without faults applies each committed entry. The
@@ -9,6 +10,9 @@ struct Truth {
     var latches = LatchObserver()
     private(set) var ledgers = LedgerChecks()
     private(set) var uses: UseChecks
+    var queues: QueueModel
+    /// The first entry with a command of level 2.
+    private(set) var firstIndexOfLevelTwo: UInt64?
     private var times: SessionTimes
     /// The copies of clients' commands that the log may hold (I28).
     var copies = CommandCopies()
@@ -48,12 +52,13 @@ struct Truth {
         times = SessionTimes(graceMilliseconds: graceMilliseconds)
         machine = LatchMachine(limits: limits)
         uses = UseChecks(limits: limits)
+        queues = QueueModel(limits: limits)
     }
 
-    /// Applies the next committed entry. Returns its record and its outcomes.
+    /// Applies the next committed entry. Returns nil if it has no record.
     mutating func apply(
         _ entry: Entry, at now: UInt64
-    ) throws(Violation) -> (record: LogRecord, outcomes: [Outcome])? {
+    ) throws(Violation) -> Applied? {
         let index = entry.index.rawValue
         guard !entry.payload.isEmpty, !entry.isConfiguration else {
             machine.skip(to: index)
@@ -68,11 +73,14 @@ struct Truth {
             throw Violation("I6 committed is for ever", "entry \(index) does not decode: \(error)")
         }
         // The other checks compare the command with what its client has asked for.
-        let record = whole.withoutCaller
+        let record = whole.plain
         try noteOnce(record, at: index)
         outcomes.removeAll(keepingCapacity: true)
         machine.apply(whole, at: index, raftTerm: entry.term.rawValue, into: &outcomes)
-        try noteOwner(whole.command, at: index)
+        simplifyOutcomes()
+        let level = whole.command.documentedLevel
+        if level == 2, firstIndexOfLevelTwo == nil { firstIndexOfLevelTwo = index }
+        let isOfStranger = try noteOwner(whole.command, at: index)
         noteTold(record.command, at: now)
         try copies.noteApplied(record)
         try latches.note(record, at: index, outcomes: outcomes, machine: machine, now: now)
@@ -80,9 +88,10 @@ struct Truth {
             record.command, outcomes, at: machine.logTimeMilliseconds, in: entry.term.rawValue)
         let applied = Applied(
             record: record, index: index, outcomes: outcomes, machine: machine, times: times,
-            now: now)
+            now: now, level: level, isOfStranger: isOfStranger)
         try ledgers.note(applied) { latches.safeUntil($0) }
-        try uses.note(applied)
+        try queues.apply(applied)
+        try uses.note(applied) { queues.hasAcquisition(of: $0) }
         if case .sequenced(_, let session, let stream, .openStream(let seen)) = record.command {
             seenIndexes[StreamKey(session: session, stream: stream)] = seen
         }
@@ -91,7 +100,18 @@ struct Truth {
             views[name, default: []].append((index, machine.view(name)))
         }
         try restored.apply(whole, term: entry.term.rawValue, truth: machine)
-        return (record, outcomes)
+        try queues.compare(with: machine)
+        return applied
+    }
+
+    /// Lets the end of a lease look like that of a session, and keeps one change of each latch.
+    private mutating func simplifyOutcomes() {
+        var changed: Set<PrimitiveName> = []
+        outcomes = outcomes.compactMap { [machine] outcome in
+            if case .changed(let name) = outcome, !changed.insert(name).inserted { return nil }
+            guard case .leaseChanged(let id) = outcome else { return outcome }
+            return machine.losses(of: id) == nil ? .sessionEnded(id) : outcome
+        }
     }
 
     /// Adds a machine from a node's snapshot. From now on it must behave like the true one.
@@ -107,24 +127,31 @@ struct Truth {
             "\(record.command) of node \(record.origin) is applied again at \(index)")
     }
 
-    /// I36: a command for a session of another caller changes nothing.
-    private mutating func noteOwner(_ command: Command, at index: UInt64) throws(Violation) {
-        guard case .by(let caller, let command) = command else { return }
+    /// I36: a command for a session or lease of another caller changes nothing. Returns whether it
+    /// is such a command.
+    private mutating func noteOwner(
+        _ command: Command, at index: UInt64
+    ) throws(Violation) -> Bool {
+        guard case .by(let caller, let command) = command else { return false }
         if case .answer(.sessionOpened(let session))? = outcomes.last { owners[session] = caller }
+        if case .answer(.leaseGranted(let lease))? = outcomes.last { owners[lease] = caller }
         let session: SessionID
         switch command {
-        case .closeSession(_, let id), .sequenced(_, let id, _, _): session = id
+        case .closeSession(_, let id), .sequenced(_, let id, _, _), .brief(_, let id, _, _):
+            session = id
         case .renew(let renewals): session = renewals.first?.session ?? 0
+        case .acquire(let request): session = request.key.owner
+        case .release(let key): session = key.owner
         case .leaderElected, .restore, .openSession, .delete, .closeGap, .expire,
-            .handOverByOperator, .evict, .changeRules, .by, .brief, .grantLease, .acquire, .release,
-            .withdraw:
-            return
+            .handOverByOperator, .evict, .changeRules, .by, .grantLease, .withdraw:
+            return false
         }
-        guard let owner = owners[session], owner != caller else { return }
+        guard let owner = owners[session], owner != caller else { return false }
         try require(
             outcomes.count == 1, "I36 owners",
             "\(caller) uses session \(session) of \(owner) at \(index), with the outcomes \(outcomes)"
         )
+        return true
     }
 
     /// I12, before the commit: a leader appends a call only once in its term.
@@ -159,7 +186,7 @@ struct Truth {
         guard let name = machine.primitive(of: key.session), let history = views[name],
             let newest = history.last, let latch = newest.view, !outcomes.contains(.changed(name))
         else { return }
-        let isCreation = history.dropLast().last?.view == nil
+        let isCreation = history.dropLast().last?.view == nil && latch.state.holder == nil
         let isNews = !isCreation && newest.index > seenIndexes[key] ?? 0
         var expected = [Frame(responseID: 1, index: index, content: .open)]
         if isNews || latch.participantSessions.first == key.session {
@@ -207,6 +234,14 @@ struct Truth {
         index > 0 && index <= UInt64(log.count) ? log[Int(index) - 1] : nil
     }
 
+    /// All commands in the log that were not refused.
+    var acceptedCommands: Set<Command> {
+        Set(
+            log.compactMap { entry in
+                if case .answer(.refused)? = entry.outcomes.last { nil } else { entry.command }
+            })
+    }
+
     /// The true time at which the entry at `index` was committed. Nil if it is not.
     func commitTime(of index: UInt64) -> UInt64? { told(at: index)?.committedAt }
 
@@ -218,8 +253,9 @@ struct Truth {
         let entry = told(at: index)
         let isApplied = entry?.outcomes.contains { outcome in
             switch outcome {
-            case .answer(.latched): entry?.command == command
-            case .earlyAnswer(let session, let requestID, .latched):
+            case .answer(.latched), .answer(.applied): entry?.command == command
+            case .earlyAnswer(let session, let requestID, .latched),
+                .earlyAnswer(let session, let requestID, .applied):
                 command.request == StreamKey(session: session, stream: requestID)
             case .answer, .earlyAnswer, .sessionEnded, .frame, .streamTaken, .changed, .departed,
                 .acquisitionBegan, .leaseChanged:
@@ -269,12 +305,7 @@ struct Truth {
                 !isAlive && view == nil && timeoutMilliseconds == 0 && !latches.isOpen(session),
                 "I27 answers", "session \(session) is said to be unknown, or its latch is missing")
         }
-        var isRenewed = false
-        if let entry = told(at: view.index), case .renew(let renewals)? = entry.command,
-            case .answer(.renewed(let alive))? = entry.outcomes.last
-        {
-            isRenewed = zip(renewals, alive).contains { $0.session == session && $1 }
-        }
+        let isRenewed = renews(session, at: view.index)
         let timeout = times.timeoutMilliseconds(of: session)
         try require(
             isRenewed && view.index > commit && view.isOpen(session: session)
@@ -283,6 +314,26 @@ struct Truth {
                 + "\(timeoutMilliseconds) ms, it has \(timeout ?? 0) ms, and \(commit) was "
                 + "committed before it asked")
         try check(view, of: renewal.primitive, at: view.index)
+    }
+
+    /// I27, I40: the renewal of a lease must be in an entry after `commit`, and the answer must
+    /// show all losses up to that entry.
+    func check(
+        _ report: LeaseReport, ofRenewed lease: LeaseID, after commit: UInt64
+    ) throws(Violation) {
+        try require(
+            report.index > commit && renews(lease, at: report.index) == (report.losses != nil),
+            "I27 answers",
+            "a renewal of lease \(lease) gets \(report), \(commit) was committed before it")
+        try queues.check(report, of: lease)
+    }
+
+    /// Whether the entry at `index` has renewed the session or lease.
+    private func renews(_ session: SessionID, at index: UInt64) -> Bool {
+        guard let entry = told(at: index), case .renew(let renewals)? = entry.command,
+            case .answer(.renewed(let alive))? = entry.outcomes.last
+        else { return false }
+        return zip(renewals, alive).contains { $0.session == session && $1 }
     }
 
     // MARK: Latches
@@ -330,12 +381,11 @@ struct Truth {
 }
 
 extension LogRecord {
-    /// The record as the client has asked for it.
-    fileprivate var withoutCaller: LogRecord {
-        guard case .by(_, let command) = command else { return self }
-        return LogRecord(
+    /// The record with ``Command/plain``.
+    fileprivate var plain: LogRecord {
+        LogRecord(
             origin: origin, number: number, logTimeMilliseconds: logTimeMilliseconds,
-            wallTimeMilliseconds: wallTimeMilliseconds, command: command)
+            wallTimeMilliseconds: wallTimeMilliseconds, command: command.plain)
     }
 }
 
@@ -348,6 +398,10 @@ struct Applied {
     let times: SessionTimes
     /// The true time.
     let now: UInt64
+    /// The level that brought the command, in the form that the log has.
+    let level: UInt8
+    /// Whether the command names the session or lease of another caller.
+    let isOfStranger: Bool
 
     /// Whether the entry also decided commands that had waited for it.
     var hasReleased: Bool {

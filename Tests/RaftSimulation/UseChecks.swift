@@ -1,11 +1,11 @@
 import LatchMachine
 
 /// Checks which latches are unused and when they are forgotten (I26). It uses only the openings and
-/// ends of sessions, independently of the state machine.
+/// ends of sessions, and the model's acquisitions, independently of the state machine.
 struct UseChecks: Sendable {
     private struct Latch {
         var sessions: Set<SessionID> = []
-        /// The log time and the true time at which the last session ended.
+        /// The log time and the true time at which the last session or acquisition ended.
         var unusedSince: (logTime: UInt64, now: UInt64)?
     }
 
@@ -31,19 +31,26 @@ struct UseChecks: Sendable {
     var count: Int { latches.count }
 
     /// Checks an entry that was applied for the first time.
-    mutating func note(_ applied: Applied) throws(Violation) {
+    mutating func note(
+        _ applied: Applied, hasAcquisition: (PrimitiveName) -> Bool
+    ) throws(Violation) {
         let logTime = applied.machine.logTimeMilliseconds
         let wasFull = latches.count >= limits.primitives
         for case .sessionEnded(let session) in applied.outcomes {
             guard let name = names.removeValue(forKey: session) else { continue }
             latches[name]?.sessions.remove(session)
-            guard latches[name]?.sessions.isEmpty == true else { continue }
-            latches[name]?.unusedSince = (logTime, applied.now)
+        }
+        for (name, latch) in latches {
+            let isUsed = !latch.sessions.isEmpty || hasAcquisition(name)
+            latches[name]?.unusedSince = isUsed ? nil : latch.unusedSince ?? (logTime, applied.now)
         }
         let before = forgottenCount
         for case .changed(let name) in applied.outcomes {
             if let state = applied.machine.latchState(name) {
-                if latches[name] == nil, state.term > 0 { noteInexplicable(name, applied.now) }
+                let ownTerms: UInt64 = state.holder == nil ? 0 : 1
+                if latches[name] == nil, state.term > ownTerms {
+                    noteInexplicable(name, applied.now)
+                }
                 try checkTerm(state.term, of: name, at: applied.index)
             } else {
                 try noteEnd(of: name, applied, logTime, wasFull: wasFull)
@@ -56,6 +63,10 @@ struct UseChecks: Sendable {
             latches[name, default: Latch()].sessions.insert(session)
             latches[name]?.unusedSince = nil
             if forgotten.remove(name) != nil { returnedCount += 1 }
+        }
+        if case .acquire(let request) = applied.record.command, hasAcquisition(request.latch) {
+            latches[request.latch, default: Latch()].unusedSince = nil
+            if forgotten.remove(request.latch) != nil { returnedCount += 1 }
         }
         guard case .expire = applied.record.command else { return }
         try require(
@@ -89,16 +100,16 @@ struct UseChecks: Sendable {
             highestTerms[name] = nil
             return
         }
-        var isRight = latch.sessions.isEmpty
+        var isRight = latch.unusedSince != nil
         switch applied.record.command {
         case .expire:
             isRight = isRight && isDue(latch, at: logTime)
-        case .openSession:
+        case .openSession, .acquire:
             let longest = latches.values.compactMap(\.unusedSince?.logTime).min() ?? .max
             isRight = isRight && wasFull && (latch.unusedSince?.logTime ?? .max) <= longest
             replacedCount += 1
         case .leaderElected, .restore, .renew, .closeSession, .delete, .sequenced, .closeGap,
-            .handOverByOperator, .evict, .changeRules, .by, .brief, .grantLease, .acquire, .release,
+            .handOverByOperator, .evict, .changeRules, .by, .brief, .grantLease, .release,
             .withdraw:
             isRight = false
         }

@@ -1,0 +1,64 @@
+import LatchMachine
+import LatchNode
+
+// The properties of a request, and its form for a node.
+
+extension SimulatedClient.Request {
+    /// Whether a second application has no further effect.
+    var isRepeatable: Bool {
+        switch self {
+        case .command(let command, _): command.mayBeAppliedTwice
+        case .renew, .read, .localView, .watch: true
+        }
+    }
+
+    /// Whether each attempt has its own effect, so that the answered effect happened after that
+    /// attempt was sent. A call with a request id may get the answer of an earlier attempt instead.
+    var isAnsweredByAttempt: Bool {
+        switch self {
+        case .command(.openSession, _), .renew, .read, .localView, .watch: true
+        case .command: false
+        }
+    }
+
+    /// Whether the client may send others before the answer. The opening and the end of a session
+    /// stand alone.
+    var allowsOthers: Bool {
+        switch self {
+        case .command(let command, _): command.request != nil
+        case .renew, .read, .localView, .watch: true
+        }
+    }
+
+    /// The command that the request may put into the log.
+    var command: Command? {
+        switch self {
+        case .command(let command, _): command
+        case .renew(let renewal): .renew([renewal])
+        case .read, .localView, .watch: nil
+        }
+    }
+
+    /// The latch to show with the answer.
+    var shownLatch: PrimitiveName? {
+        if case .command(_, .latch(let name)) = self { name } else { nil }
+    }
+
+    func forNode(
+        _ sink: AnswerSink, of process: SimulatedProcess, in simulation: Simulation
+    ) -> NodeRequest {
+        switch self {
+        case .watch(let lease, let onReport):
+            let watch = WatchSink(simulation, process, lease, answer: sink, onReport: onReport)
+            return .read(.lease(lease, watch), watch)
+        case .command(let command, .changes(let interest, let onPlace)):
+            return .join(
+                command, JoinSink(simulation, process, interest, answer: sink, onPlace: onPlace))
+        case .command(let command, _): return .command(command, sink)
+        case .renew(let renewal): return .renew(renewal, sink)
+        case .read(let query): return .read(query, sink)
+        case .localView(let name):
+            return .localView(name, simulation.localReply(to: sink, from: process))
+        }
+    }
+}

@@ -1,0 +1,79 @@
+import LatchMachine
+import LatchNode
+import NIOCore
+import RaftCore
+import Sockets
+
+/// The client's connection for one WatchLease (I40). The node must report each loss, and the end of
+/// the lease, in the turn that applies it.
+final class WatchSink: ReplySink, LeaseSink, @unchecked Sendable {
+    let loop: any EventLoop
+    let canAskElsewhere = true
+    private let simulation: Simulation
+    private let process: SimulatedProcess
+    private let life: Int
+    private let lease: LeaseID
+    private let answer: AnswerSink
+    private let onReport: (LeaseReport) -> Void
+    private var shown: LeaseReport?
+    /// Whether the node or the client has ended the watch.
+    private var isEnded = false
+
+    init(
+        _ simulation: Simulation, _ process: SimulatedProcess, _ lease: LeaseID,
+        answer: AnswerSink, onReport: @escaping (LeaseReport) -> Void
+    ) {
+        self.simulation = simulation
+        self.process = process
+        life = process.life
+        self.lease = lease
+        self.answer = answer
+        self.onReport = onReport
+        loop = answer.loop
+    }
+
+    func complete(_ result: NodeResult) {
+        answer.complete(result)
+        guard case .lease(let report) = result, report.losses != nil else { return }
+        shown = report
+        simulation.follow(process, while: { [self] in !isEnded }, expectNews(upTo:))
+        simulation.time.after(simulation.generator.draw(from: 0...3_000), leave)
+    }
+
+    func show(_ report: LeaseReport) {
+        guard !isEnded else { return }
+        simulation.check { () throws(Violation) in
+            try require(
+                shown.map { report.index >= $0.index } == true, "I40 losses",
+                "\(process.id) shows \(report) after \(String(describing: shown))")
+            try simulation.truth.queues.check(report, of: lease)
+        }
+        isEnded = report.losses == nil
+        if isEnded || report.losses?.count != shown?.losses?.count {
+            simulation.mark(isEnded ? .watchedEnd : .watchedLoss)
+        }
+        shown = report
+        onReport(report)
+    }
+
+    func end(_ failure: NodeFailure) { isEnded = true }
+
+    private func leave() {
+        guard !isEnded, process.life == life, let node = process.node else { return }
+        isEnded = true
+        node.submit(.stopWatching(lease, self), from: .unchecked)
+    }
+
+    private func expectNews(upTo applied: UInt64) {
+        let count = simulation.truth.queues.losses(of: lease, at: applied).map { UInt64($0.count) }
+        guard shown?.losses?.count != count else { return }
+        simulation.after(Simulation.deliveryDelay, ifUndisturbed: process) { [self] in
+            guard !isEnded, shown?.losses?.count ?? 0 < count ?? .max else { return }
+            simulation.fail(
+                Violation(
+                    "I40 losses",
+                    "\(process.id) has applied \(applied), and does not tell the watch of lease "
+                        + "\(lease), which knows \(String(describing: shown))"))
+        }
+    }
+}
