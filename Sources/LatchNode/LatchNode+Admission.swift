@@ -64,7 +64,9 @@ extension LatchNode {
             }
         }
         let isCrowded = calls.renewals.noteArrival(of: renewal.session, at: now)
-        let delay = isCrowded ? renewalDelay(of: ownership) : 0
+        // An overloaded node writes all the time, so waiting would save no write.
+        let collects = isCrowded && calls.deadlineOfOldestBlocked() == nil
+        let delay = collects ? renewalDelay(of: ownership) : 0
         calls.renewals.add(renewal, sink, due: now.advanced(byMilliseconds: delay))
     }
 

@@ -575,7 +575,7 @@ package nonisolated struct Latchd_V1_AcquireRequest: Sendable {
   /// The participant's name, for example a host name. Not empty, at most 1024 bytes of UTF-8.
   package var participant: String = String()
 
-  /// A text that the participant publishes with its grant, such as an address. At most 1024 bytes of UTF-8.
+  /// A text that the participant publishes with its first grant, such as an address. At most 1024 bytes of UTF-8.
   package var value: String = String()
 
   /// The longest time to wait, in milliseconds of the cluster's log time. Absent: no limit. 0: only try. It counts
