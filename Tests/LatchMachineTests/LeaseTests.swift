@@ -176,6 +176,9 @@ struct LeaseTests {
         let publish = Command.publish(.demo, 1, requestID: 0, fencingToken: 3, value: "v").briefly
         #expect(replica.answer(.by("bob", publish)) == .refused(.unknownSession))
         #expect(replica.answer(.by("ann", publish)) == .applied(index: 5))
+        // A node that does not know of level 2 yet sends the full form.
+        let full = Command.publish(.demo, 1, requestID: 0, fencingToken: 3, value: "w")
+        #expect(replica.answer(full) == .applied(index: 6))
         replica.apply(.by("bob", .release(request.key)))
         replica.apply(.by("bob", .revokeLease(1)))
         #expect(queue == ["p"])

@@ -289,4 +289,61 @@ struct AccessTests {
                 true, false, true,
             ])
     }
+
+    /// A node of level 2 with a lease that has `count` acquisitions of the latch "demo".
+    private func stage(
+        withAcquisitions count: UInt64, of owner: Caller,
+        _ settings: (inout NodeSettings) -> Void = { _ in }
+    ) throws -> (NodeStage, LeaseID) {
+        let stage = try NodeStage.atNewestLevel(settings)
+        change(stage, adding: [("payments", .hold, "demo"), ("billing", .hold, "other")])
+        let granted = stage.call(as: owner) {
+            .command(.grantLease(timeoutMilliseconds: 60_000), $0)
+        }
+        guard case .answer(.leaseGranted(let lease), _)? = granted else { return (stage, 0) }
+        for number in 1...count { _ = stage.acquire(.demo, lease, number) }
+        return (stage, lease)
+    }
+
+    @Test(
+        "many renewals of a lease without its right bring few withdrawals",
+        arguments: [(100, 2), (3, 20)])
+    func withdrawals(count: UInt64, mostCalls: Int) throws {
+        let (stage, lease) = try stage(withAcquisitions: count, of: payments) {
+            $0.tuning.maximumPendingCalls = 10
+        }
+        change(stage, removing: [("payments", .hold, "demo")])
+        stage.disk.isBusy = true
+        for _ in 0..<(count > 64 ? 1 : 9) {
+            for _ in 0..<10 {
+                stage.node.submit(
+                    .renew(Renewal(lease: lease), ResultSink(loop: stage.loop)), from: payments)
+            }
+            stage.loop.run()
+        }
+        #expect(stage.node.calls.count == mostCalls)
+        stage.disk.isBusy = false
+        stage.wait { stage.node.calls.isEmpty }
+        #expect(stage.node.machine.latchState(.demo)?.participants == ["p1"])
+        #expect(stage.node.machine.losses(of: lease)?.count == 1)
+    }
+
+    @Test("a lease from before the certificates needs the right to all its latches")
+    func ownerlessLease() throws {
+        let (stage, lease) = try stage(withAcquisitions: 1, of: .unchecked)
+        func isDenied(_ caller: Caller, _ command: Command) -> Bool {
+            if case .failed(.denied)? = stage.call(as: caller, { .command(command, $0) }) {
+                true
+            } else {
+                false
+            }
+        }
+        let release = Command.release(ParticipantKey(lease: lease, requestID: 1))
+        let other = Acquisition(.other, lease: lease, requestID: 2, participant: "p")
+        for command in [release, .revokeLease(lease), .acquire(other)] {
+            #expect(isDenied(billing, command))
+        }
+        for _ in 0..<2 { #expect(!isDenied(payments, release)) }
+        #expect(stage.node.machine.sessionCount == 0)
+    }
 }

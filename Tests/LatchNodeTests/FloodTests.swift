@@ -76,10 +76,12 @@ struct FloodTests {
         }
         #expect(refused == 3_000)
         #expect(stage.node.machine.latchState(.demo)?.holder == "p1")
+        let repeated = stage.submitAcquire(.demo, lease, 1)
         let release = ResultSink(loop: stage.loop, canAskElsewhere: true)
         stage.node.submit(.command(.release(ParticipantKey(lease: lease, requestID: 1)), release))
         stage.disk.isBusy = false
         stage.wait { release.result != nil }
+        #expect(repeated.holds)
         #expect(stage.node.machine.latchState(.demo)?.holder == nil)
         #expect(stage.acquire(.demo, lease, number + 1).standings.count == 1)
     }
