@@ -90,7 +90,8 @@ struct CallTable {
     var count: Int { calls.count }
     var isEmpty: Bool { calls.isEmpty && early.isEmpty }
     /// Whether a call can be sent now.
-    var hasWaiting: Bool { !urgent.isEmpty || !waiting.isEmpty && inFlight < Self.window }
+    var hasWaiting: Bool { !urgent.isEmpty || !waiting.isEmpty && !isWindowFull }
+    var isWindowFull: Bool { inFlight >= Self.window }
 
     /// The deadline of the oldest call that waits for others in flight; nil if there is none.
     func deadlineOfOldestBlocked() -> Instant? {
@@ -129,7 +130,7 @@ struct CallTable {
     ) {
         var (taken, size) = (0, 0)
         while taken < limit, size < bytes,
-            let number = urgent.popFirst() ?? (inFlight < Self.window ? waiting.popFirst() : nil)
+            let number = urgent.popFirst() ?? (isWindowFull ? nil : waiting.popFirst())
         {
             guard let call = calls[number]?.takeOff(in: term) else { continue }
             inFlight += 1

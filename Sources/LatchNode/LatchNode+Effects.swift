@@ -29,9 +29,9 @@ extension LatchNode {
         }
         if let snapshot = effects.restore { beginRestoring(snapshot) }
         committed.entries.append(contentsOf: effects.apply)
-        let couldSend = calls.hasWaiting
+        let wasFull = calls.isWindowFull
         guard applyCommitted() else { return }
-        if !couldSend, calls.hasWaiting { schedule.leaveWork() }
+        if wasFull, calls.hasWaiting { schedule.leaveWork() }
         if hasAppliedInTerm { committed.freshness.settle(lastApplied: machine.lastApplied) }
         followRules()
         if gate.earlyCount > 0, isCurrent(at: now) { queueTurn() }
