@@ -18,10 +18,12 @@ struct GoldenTests {
     @Test("the handshake has exactly these bytes")
     func handshake() {
         var bytes = ByteBuffer()
-        hello(nonce: 0x0102_0304_0506_0708).write(to: &bytes)
+        var greeting = hello(nonce: 0x0102_0304_0506_0708)
+        greeting.level = 1
+        greeting.write(to: &bytes)
         #expect(spaced(bytes) == goldenFrames["hello"])
         bytes.clear()
-        Welcome(protocolVersion: 1, sender: ServerID(1), echoedNonce: 7, nonce: 8)
+        Welcome(protocolVersion: 1, sender: ServerID(1), level: 1, echoedNonce: 7, nonce: 8)
             .write(to: &bytes)
         #expect(spaced(bytes) == goldenFrames["welcome"])
         bytes.clear()
