@@ -53,7 +53,12 @@ struct UnseenSteps {
             guard triesLeft > 0 else { break }
             let state = open[next]
             next += 1
-            if finish(state), isEnough(state) { continue }
+            // A denial that rules out a token may be wrong about it: the holder may have gone.
+            if let after = finish(state), after.deniedTokens.count <= state.deniedTokens.count,
+                isEnough(state)
+            {
+                continue
+            }
             for state in successors(of: state) where !isHopeless(state) {
                 if seen.insert(state) { open.append(state) }
             }
@@ -61,28 +66,28 @@ struct UnseenSteps {
         return (found.all, triesLeft > 0)
     }
 
-    /// Places the answer here. Returns whether it fits.
-    private mutating func finish(_ state: LatchModel) -> Bool {
-        guard state.members.allSatisfy({ !state.ended.contains($0.session) }) else { return false }
+    /// Places the answer here. Returns the state after it; nil if it does not fit.
+    private mutating func finish(_ state: LatchModel) -> LatchModel? {
+        guard state.members.allSatisfy({ !state.ended.contains($0.session) }) else { return nil }
         var next = state
         switch (reply, observer.move) {
         case (.denied(let denial), let move?):
-            guard next.denies(move, denial) else { return false }
+            guard next.denies(move, denial) else { return nil }
         case (.done, let move?):
-            guard next.perform(move) else { return false }
+            guard next.perform(move) else { return nil }
         case (.view(let view), let move):
-            guard move.map({ next.perform($0) }) ?? true, next.takeView(view) else { return false }
+            guard move.map({ next.perform($0) }) ?? true, next.takeView(view) else { return nil }
         case (.busy(let holder), let move?):
-            guard let session = move.session, next.isHeld(by: holder) else { return false }
+            guard let session = move.session, next.isHeld(by: holder) else { return nil }
             next.ended.insert(session)
         case (.standing(let standing, let session), _):
-            guard next.take(standing, of: session) else { return false }
+            guard next.take(standing, of: session) else { return nil }
         case (.denied, nil), (.done, nil), (.busy, nil):
-            return false
+            return nil
         }
         next.forgetLateCommands(of: partition)
         found.insert(next)
-        return true
+        return next
     }
 
     /// Returns whether the search can stop after this fit. Other unseen events can happen later as
