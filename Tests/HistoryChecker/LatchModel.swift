@@ -54,15 +54,16 @@ struct LatchModel: Hashable, Sendable {
     /// Removes the latch and its sessions (AS10). Terms start again, tokens do not. Earlier
     /// commands of these sessions can no longer take effect.
     mutating func delete(in partition: Partition) {
-        for member in members where member.lease != nil { ended.insert(member.session) }
+        var gone = opened
+        for member in members where member.lease != nil { gone.insert(member.session) }
         members = []
         term = 0
         isTokenCurrent = false
         deniedTokens = []
         value = 0
-        ended.formUnion(opened)
+        ended.formUnion(gone)
         opened = Bits()
-        forgetLateCommands(of: partition)
+        forgetLateCommands(of: partition, where: gone.contains)
     }
 
     /// Whether a delete would change anything.
@@ -135,7 +136,13 @@ struct LatchModel: Hashable, Sendable {
 
     /// Excludes the earlier commands of sessions that have ended. They can no longer take effect.
     mutating func forgetLateCommands(of partition: Partition) {
-        for (session, commands) in partition.unknownsOfSessions where ended.contains(session) {
+        forgetLateCommands(of: partition, where: ended.contains)
+    }
+
+    /// Excludes the commands of the sessions that end at this step. Other sessions in `ended` are
+    /// over at the next answer, so their commands can still come before it.
+    mutating func forgetLateCommands(of partition: Partition, where endsHere: (Int) -> Bool) {
+        for (session, commands) in partition.unknownsOfSessions where endsHere(session) {
             tookEffect.formUnion(commands)
         }
     }

@@ -48,7 +48,9 @@ struct LeaseScans {
     func includes(_ position: Int, _ earlier: Int) -> Bool {
         let (late, early) = (history[position], history[earlier])
         if let index = late.index, let known = early.index, known > 0, index >= known {
-            return true
+            // An expiry removes one participant after the other, with a frame after each.
+            guard case .frame = late.call, index == known else { return true }
+            if case .release = early.call { return true }
         }
         if case .frame = late.call { return false }
         return late.call.requestID ?? 0 == 0 && late.invoked > arrival(earlier)

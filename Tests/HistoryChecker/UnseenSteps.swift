@@ -135,7 +135,7 @@ struct UnseenSteps {
         for session in Set(state.members.map(\.session)).sorted() where canEnd(session, in: state) {
             var next = state
             next.end(session)
-            next.forgetLateCommands(of: partition)
+            next.forgetLateCommands(of: partition) { $0 == session }
             states.append(next)
         }
         // Of several equal commands, try only the first: it excludes the fewest others.
