@@ -197,9 +197,25 @@ extension Raft {
     ///
     /// Nobody is removed without an order: the member is to leave, or two members have one number.
     mutating func fillPlaces(into effects: inout Effects) {
+        let call = leadership.rollCall.take()
         guard role == .leader, mayReconfigure else { return }
         if let next = plans.first(where: { objection(to: $0) == nil }) {
-            reconfigure(next, into: &effects)
+            // A member counts as living for a while after its death. So the voters change only
+            // after all those members have answered a message that was sent after the decision.
+            let living = followers.map(\.id).filter(isLiving)
+            if next.voters == configuration.voters {
+                reconfigure(next, into: &effects)
+            } else if let call, call.voters == next.voters, call.living == living {
+                if followers.contains(where: {
+                    living.contains($0.id) && $0.confirmedRound < call.round
+                }) {
+                    leadership.rollCall = call
+                } else {
+                    reconfigure(next, into: &effects)
+                }
+            } else {
+                leadership.rollCall = (next.voters, living, beginRound(into: &effects))
+            }
         } else if configuration[id]?.departure != .stays, weakness(without: id) == nil {
             // The next leader removes this one. If it removed itself, it could not count its own
             // copy of the entry, and nobody might be able to win the next election.

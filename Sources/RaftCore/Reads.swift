@@ -53,15 +53,21 @@ extension Raft {
     private mutating func beginReadRound(
         for ids: some Collection<ReadID>, into effects: inout Effects
     ) {
-        reads.round += 1
-        effects.decisions.append(.beganReadRound(reads.round, readIndex: commitIndex))
+        let round = beginRound(into: &effects)
+        effects.decisions.append(.beganReadRound(round, readIndex: commitIndex))
         for id in ids {
-            reads.pending.append(Reads.Pending(id: id, index: commitIndex, round: reads.round))
+            reads.pending.append(Reads.Pending(id: id, index: commitIndex, round: round))
         }
+        grantConfirmedReads(into: &effects)
+    }
+
+    /// Sends every follower a new round, and returns it. No earlier answer can confirm it.
+    mutating func beginRound(into effects: inout Effects) -> UInt64 {
+        reads.round += 1
         for position in followers.indices {
             sendEmpty(to: position, expectsReply: true, into: &effects)
         }
-        grantConfirmedReads(into: &effects)
+        return reads.round
     }
 
     /// Starts the round for the reads that waited for the first commit of the term.

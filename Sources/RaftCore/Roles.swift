@@ -25,6 +25,8 @@ struct Leadership: Sendable {
     /// The payload bytes of the log after `commitIndex`.
     var uncommittedBytes = 0
     var transfer: Transfer?
+    /// The change of voters that waits for answers, and the round that asks for them.
+    var rollCall: (voters: [ServerID], living: [ServerID], round: UInt64)?
 }
 
 extension Raft {

@@ -193,6 +193,8 @@ struct MembershipTests {
         server.step(.reconfigure(server.raft.configuration.with(member)))
         server.commitAll()
         server.waitAndHear()
+        #expect(server.raft.configuration.voters.count == 3, "the leader first asks who lives")
+        server.waitAndHear()
         #expect(server.raft.configuration.voters == [Self.one, Self.two])
     }
 
@@ -400,7 +402,8 @@ extension TestServer {
         persisted()
         for follower in raft.status.followers
         where raft.role == .leader && !silent.contains(follower.id) {
-            acknowledge(through: lastIndex, from: follower.id)
+            let round = effects.appends(to: follower.id).last?.readRound ?? 0
+            acknowledge(through: lastIndex, from: follower.id, round: round)
         }
         self.effects = effects
     }
