@@ -26,13 +26,15 @@ struct CommittedLog {
     /// Whether a snapshot must wait, although `count` entries were applied since the last one, and
     /// `least` are enough.
     ///
-    /// A snapshot of 1 MiB or more waits until the log has a quarter of its bytes. So it costs
-    /// little beside the entries. While a follower receives a snapshot, the next one waits for ten
-    /// times as many entries. Otherwise a slow follower would have to begin again each time.
+    /// A snapshot of 1 MiB or more waits until the log has a third, a half or two thirds of its
+    /// bytes, by the node's `rank` among the members. So it costs little beside the entries, and
+    /// the nodes seldom write theirs at once. While a follower receives a snapshot, the next one
+    /// waits for ten times as many entries. Otherwise a slow follower would begin again each time.
     static func delaysSnapshot(
-        after count: UInt64, least: UInt64, snapshotBytes: Int, logBytes: Int, isSending: Bool
+        after count: UInt64, least: UInt64, snapshotBytes: Int, logBytes: Int, rank: Int,
+        isSending: Bool
     ) -> Bool {
-        snapshotBytes >= 1 << 20 && logBytes < snapshotBytes / 4
+        snapshotBytes >= 1 << 20 && logBytes < snapshotBytes / 6 * (2 + rank % 3)
             || isSending && count < 10 * least
     }
 }
@@ -166,6 +168,7 @@ extension LatchNode {
             !CommittedLog.delaysSnapshot(
                 after: count, least: tuning.snapshotEveryEntries,
                 snapshotBytes: raft.snapshot?.data.count ?? 0, logBytes: raft.log.payloadBytes,
+                rank: raft.configuration.members.firstIndex { $0.id == settings.server } ?? 0,
                 isSending: raft.isSendingSnapshot)
         else { return }
         committed.isSnapshotInProgress = true

@@ -32,16 +32,17 @@ struct CatchUpTests {
     @Test("a snapshot waits if it is large beside the log, or if a follower still receives one")
     func snapshotDelay() {
         func delays(
-            _ count: UInt64, snapshot: Int = 0, log: Int = 0, isSending: Bool = false
+            _ count: UInt64, snapshot: Int = 0, log: Int = 0, rank: Int = 0, isSending: Bool = false
         ) -> Bool {
             CommittedLog.delaysSnapshot(
-                after: count, least: 100, snapshotBytes: snapshot, logBytes: log,
+                after: count, least: 100, snapshotBytes: snapshot, logBytes: log, rank: rank,
                 isSending: isSending)
         }
-        let large = 8 << 20
         #expect(!delays(100, snapshot: 1_000_000))
-        #expect(delays(100, snapshot: large, log: large / 4 - 1))
-        #expect(!delays(100, snapshot: large, log: large / 4))
+        for (rank, megabytes) in [2, 3, 4, 2].enumerated() {
+            #expect(delays(100, snapshot: 6 << 20, log: megabytes << 20 - 1, rank: rank))
+            #expect(!delays(100, snapshot: 6 << 20, log: megabytes << 20, rank: rank))
+        }
         #expect(delays(999, isSending: true))
         #expect(!delays(1_000, isSending: true))
     }
