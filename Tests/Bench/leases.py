@@ -4,6 +4,7 @@ import os
 import sys
 import time
 from collections.abc import Callable
+from contextlib import ExitStack
 from functools import partial
 
 from clusters import HERE, NODES, SESSIONS, Latchd, wait_for
@@ -37,39 +38,45 @@ def sessions_command(cluster: Latchd, count: int, *flags: object) -> list[object
     return [sys.executable, program, "--endpoints", cluster.endpoints(), "--sessions", count, *flags]
 
 
-def idle_cost(run: Run, system: str, *flags: str) -> tuple[float, float]:
-    """Returns the servers' CPU time in percent of a core, and the log entries a second."""
-    seconds = run.rounds * run.seconds
-    with run.latchd(system) as cluster, running(
-        sessions_command(cluster, run.sessions, "--seconds", seconds + 2, *flags),
-    ) as load:
-        load.read()
+def idle_costs(run: Run, kinds: list[tuple[str, list[str]]]) -> list[tuple[float, float]]:
+    """Returns for each system the servers' CPU time in percent of a core, and the log entries a second.
+
+    The clusters run at the same time, so that the machine's drift is the same for all.
+    """
+    seconds = 10 * run.seconds
+    with ExitStack() as stack:
+        clusters = [stack.enter_context(run.latchd(system)) for system, _ in kinds]
+        loads = [
+            stack.enter_context(running(sessions_command(cluster, run.sessions, "--seconds", seconds + 10, *flags)))
+            for cluster, (_, flags) in zip(clusters, kinds)]
+        for load in loads:
+            load.read()
         time.sleep(1)
-        entries, cpu, began = cluster.applied(), cluster.cpu_seconds(), time.monotonic()
+        before, began = [(cluster.cpu_seconds(), cluster.applied()) for cluster in clusters], time.monotonic()
         time.sleep(seconds)
-        cpu, seconds = cluster.cpu_seconds() - cpu, time.monotonic() - began
-        entries = cluster.applied() - entries
-        result = load.read()
-    if result["lost"] or result["unanswered"]:
-        run.fault(f"idle sessions, {SYSTEMS[system]}: {result}")
-    return cpu / seconds * 100, entries / seconds
+        after = [(cluster.cpu_seconds(), cluster.applied()) for cluster in clusters]
+        seconds = time.monotonic() - began
+        for (system, _), load in zip(kinds, loads):
+            result = load.read()
+            if result["lost"] or result["unanswered"]:
+                run.fault(f"idle sessions, {SYSTEMS[system]}: {result}")
+    return [((new[0] - old[0]) / seconds * 100, (new[1] - old[1]) / seconds) for old, new in zip(before, after)]
 
 
 def idle(run: Run) -> None:
     rows = []
-    released: dict[bool, float] = {}
-    for title, system, flags in (
-        (f"sessions on streams, {RELEASED}", "released", ["--stream"]),
-        ("sessions on streams", "join", ["--stream"]),
-        ("leases on streams", "acquire", ["--stream", "--leases"]),
-        (f"Atomix sessions, {RELEASED}", "released", []),
-        ("Atomix sessions", "join", []),
-    ):
-        if system in run.systems:
-            cpu, entries = idle_cost(run, system, *flags)
-            if system == "released":
-                released[bool(flags)] = cpu
-            rows.append([title, figure(cpu, 1), figure(ratio(cpu, released.get(bool(flags))), 2), figure(entries)])
+    groups: list[list[tuple[str, str, list[str]]]] = [
+        [(f"sessions on streams, {RELEASED}", "released", ["--stream"]),
+         ("sessions on streams", "join", ["--stream"]),
+         ("leases on streams", "acquire", ["--stream", "--leases"])],
+        [(f"Atomix sessions, {RELEASED}", "released", []), ("Atomix sessions", "join", [])],
+    ]
+    for group in groups:
+        chosen = [kind for kind in group if kind[1] in run.systems]
+        costs = idle_costs(run, [(system, flags) for _, system, flags in chosen]) if chosen else []
+        released = costs[0][0] if "released" in run.systems else None
+        for (title, _, _), (cpu, entries) in zip(chosen, costs):
+            rows.append([title, figure(cpu, 1), figure(ratio(cpu, released), 2), figure(entries)])
     table(
         f"{run.sessions:,} idle leases or sessions with a TTL of 10 s",
         ["Kind", "all servers, % of a core", f"to {RELEASED}", "log entries a second"], rows)

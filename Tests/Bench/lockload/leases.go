@@ -100,8 +100,8 @@ func holders() {
 			sent := time.Now()
 			deadline := sent.Add(validFor(once()))
 			holding.Done()
-			for last := false; !last; {
-				time.Sleep(time.Until(sent.Add(*ttl / 3)))
+			for last, pause := false, *ttl/3; !last; {
+				time.Sleep(time.Until(sent.Add(pause)))
 				sent, last = time.Now(), stopped.Load()
 				state := once()
 				mutex.Lock()
@@ -111,8 +111,10 @@ func holders() {
 					lost.Add(1)
 					return
 				}
+				// Like the libraries, a holder soon repeats a renewal that was not confirmed.
+				pause = *ttl / 20
 				if state.numberAt(2) == stateAlive {
-					deadline = sent.Add(validFor(state))
+					deadline, pause = sent.Add(validFor(state)), *ttl/3
 				}
 			}
 		}(number)
