@@ -109,18 +109,22 @@ struct CallTable {
     @discardableResult
     mutating func add(_ command: Command, waiter: Waiter, deadline: Instant) -> UInt64 {
         let number = takeNumber()
-        calls[number] = PendingCall(
+        let call = PendingCall(
             number: number, encodedCommand: command.encoded(), level: level(command),
-            isUrgent: command.isUrgent,
-            waiter: waiter,
-            request: command.request, deadline: deadline)
-        if command.isUrgent { urgent.append(number) } else { waiting.append(number) }
+            isUrgent: command.isUrgent, waiter: waiter,
+            request: command.sequence.flatMap { $0.id > 0 ? $0 : nil }, deadline: deadline)
+        enqueue(call)
         // Nearly always the newest call is the last one. Only calls that had to wait for the rules
         // have less time left.
         var place = deadlines.count
         while place > 0, deadlines[place - 1].deadline > deadline { place -= 1 }
         deadlines.insert((deadline, number), at: place)
         return number
+    }
+
+    private mutating func enqueue(_ call: PendingCall) {
+        calls[call.number] = call
+        if call.isUrgent { urgent.append(call.number) } else { waiting.append(call.number) }
     }
 
     /// Passes waiting calls to `body`, urgent ones and old ones first, and marks them as sent to
@@ -156,14 +160,10 @@ struct CallTable {
     /// Makes a call wait again, because the leader of `term` did not append it. Ignores a call that
     /// was sent to the leader of another term since then.
     mutating func requeue(_ number: UInt64, handedIn term: Term) {
-        guard calls[number]?.state == .inFlight(term) else { return }
-        calls[number]?.state = .waiting
+        guard var call = calls[number], call.state == .inFlight(term) else { return }
+        call.state = .waiting
         inFlight -= 1
-        if calls[number]?.isUrgent == true {
-            urgent.append(number)
-        } else {
-            waiting.append(number)
-        }
+        enqueue(call)
     }
 
     /// Makes lost calls wait again, after an entry of `term` was applied. Terms only grow along the
@@ -261,11 +261,13 @@ extension Command {
         }
     }
 
-    /// The session and request id of a numbered command (AQ1–AQ4).
-    fileprivate var request: (session: SessionID, id: UInt64)? {
-        if case .by(_, let command) = self { return command.request }
-        if case .sequenced(_, let session, let id, _) = self, id > 0 { return (session, id) }
-        if case .brief(_, let session, let id, _) = self, id > 0 { return (session, id) }
+    /// The session whose request ids the command advances, and the id that it is numbered with
+    /// (AQ1–AQ4). The id is 0 if it has none.
+    var sequence: (session: SessionID, id: UInt64)? {
+        if case .by(_, let command) = self { return command.sequence }
+        if case .closeGap(let session, _) = self { return (session, 0) }
+        if case .sequenced(_, let session, let id, _) = self { return (session, id) }
+        if case .brief(_, let session, let id, _) = self { return (session, id) }
         return nil
     }
 }

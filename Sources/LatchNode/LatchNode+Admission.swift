@@ -58,8 +58,7 @@ extension LatchNode {
                 return admit(.by(who, .renew([renewal])), ([renewal], [[sink]]), deadline)
             }
             // A withdrawal shares the room of renewals. Without room, the next renewal brings it.
-            for command in withdrawals(from: renewal, of: who)
-            where calls.count < 2 * tuning.maximumPendingCalls {
+            for command in withdrawals(from: renewal, of: who) where hasRoomForRenewals {
                 calls.add(command, waiter: .nobody, deadline: deadline)
             }
         }
@@ -71,8 +70,10 @@ extension LatchNode {
     }
 
     /// Renewals have a limit of their own, so that other calls cannot take their room.
+    private var hasRoomForRenewals: Bool { calls.count < 2 * tuning.maximumPendingCalls }
+
     private func admit(_ command: Command, _ batch: RenewalBuffer.Batch, _ deadline: Instant) {
-        guard calls.count < 2 * tuning.maximumPendingCalls else {
+        guard hasRoomForRenewals else {
             return fail(.renewals(batch), .overloaded("this node has \(calls.count) calls waiting"))
         }
         calls.add(command, waiter: .renewals(batch), deadline: deadline)

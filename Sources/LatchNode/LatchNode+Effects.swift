@@ -71,7 +71,7 @@ extension LatchNode {
 
     private func deliver(_ outcomes: [Outcome], of record: LogRecord, at index: UInt64) {
         let isOwn = record.origin == settings.server.number
-        if let session = record.command.sequencedSession { reads.sessionAdvanced(session) }
+        if let session = record.command.sequence?.session { reads.sessionAdvanced(session) }
         meters.count(record.command, outcomes)
         for outcome in outcomes {
             switch outcome {
@@ -247,16 +247,5 @@ extension LatchNode {
                 ))
             return false
         }
-    }
-}
-
-extension Command {
-    /// The session whose request ids the command advances.
-    fileprivate var sequencedSession: SessionID? {
-        if case .by(_, let command) = self { return command.sequencedSession }
-        if case .closeGap(let session, _) = self { return session }
-        if case .sequenced(_, let session, _, _) = self { return session }
-        if case .brief(_, let session, _, _) = self { return session }
-        return nil
     }
 }
