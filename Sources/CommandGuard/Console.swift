@@ -1,11 +1,12 @@
 import Dispatch
 import Foundation
+import LatchClient
 import Synchronization
 
 /// Writes whole lines without a buffer, so that the reader of a pipe gets each line at once.
 package enum Console {
     /// The exit code after SIGPIPE.
-    private static let brokenPipe: Int32 = 141
+    package static let brokenPipe: Int32 = 141
 
     package static func say(_ line: String) {
         writeOrExit(line + "\n", to: 1)
@@ -47,24 +48,7 @@ package enum Console {
 
     /// Returns 0, or the error that stopped the output.
     private static func write(_ text: String, to descriptor: Int32) -> Int32 {
-        var rest = Array(text.utf8)[...]
-        while !rest.isEmpty {
-            let count = rest.withUnsafeBytes {
-                Foundation.write(descriptor, $0.baseAddress, $0.count)
-            }
-            let error = errno
-            if count > 0 {
-                rest = rest.dropFirst(count)
-            } else if error == EAGAIN {
-                // Another process made the shared descriptor non-blocking. Wait until there is
-                // room.
-                var room = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
-                poll(&room, 1, -1)
-            } else if error != EINTR {
-                return error
-            }
-        }
-        return 0
+        FileBytes.send(Array(text.utf8), to: descriptor)
     }
 }
 

@@ -34,7 +34,7 @@ package struct Backup: Sendable {
         LogPosition(index: snapshot.lastIncludedIndex, term: snapshot.lastIncludedTerm)
     }
 
-    private static let magic: [UInt8] = Array("LATCHBAK".utf8)
+    package static let magic: [UInt8] = Array("LATCHBAK".utf8)
     private static let end: [UInt8] = Array("LATCHEND".utf8)
     private static let format: UInt16 = 1
     private static let blockBytes = 1 << 20

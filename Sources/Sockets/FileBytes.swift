@@ -1,26 +1,51 @@
 import Foundation
 
-/// Reads and writes small files. It reads at most the given number of bytes, even from a device or
-/// a pipe.
+/// Reads and writes the files that users name. `-`, pipes, links and devices work as in other Unix
+/// tools.
 package enum FileBytes {
-    /// The system's message about an unreadable file.
+    /// The system's message about a file.
     package struct Failure: Error, Equatable {
         package let message: String
+        /// The value of `errno`. 0 if the system has not refused.
+        package var code: Int32 = 0
     }
 
-    /// Returns the first `limit` bytes of a file.
-    package static func read(_ path: String, atMost limit: Int) throws(Failure) -> [UInt8] {
-        guard !path.utf8.contains(0) else {
-            throw Failure(message: "the path contains a zero byte")
+    /// Returns the first `limit` bytes of a file. `-` is standard input. A pipe is read to its end.
+    ///
+    /// - Parameters:
+    ///   - isRepeated: Whether the process will read the file again. A pipe is then refused.
+    ///   - start: The bytes with which the file must begin. Without them the reading ends early.
+    package static func read(
+        _ path: String, atMost limit: Int, isRepeated: Bool = false, expecting start: [UInt8] = []
+    ) throws(Failure) -> [UInt8] {
+        try check(path)
+        guard !isRepeated || kind(of: path) != S_IFIFO else {
+            throw Failure(message: "it is a pipe, which can be read only once")
         }
-        // Without O_NONBLOCK, a pipe without a writer would block for ever.
-        let descriptor = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK)
-        guard descriptor >= 0, let file = fdopen(descriptor, "r") else { throw failure() }
-        defer { fclose(file) }
-        var bytes = [UInt8](repeating: 0, count: limit)
-        let count = fread(&bytes, 1, limit, file)
-        guard ferror(file) == 0 else { throw failure() }
-        return Array(bytes.prefix(count))
+        // A socket cannot be opened again by its name.
+        let isInput = path == "-" || path == "/dev/stdin"
+        let descriptor = isInput ? 0 : open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY)
+        guard descriptor >= 0 else { throw failure() }
+        defer { if !isInput { close(descriptor) } }
+        var bytes: [UInt8] = []
+        var part = [UInt8](repeating: 0, count: 64 << 10)
+        while bytes.count < limit, bytes.count < start.count || bytes.starts(with: start) {
+            let wanted = min(part.count, limit - bytes.count)
+            let count = Foundation.read(descriptor, &part, wanted)
+            if count == 0 { break }
+            if count > 0 {
+                bytes += part[..<count]
+            } else if case let code = errno, !wait(after: code, on: descriptor, for: POLLIN) {
+                throw failure(code)
+            }
+        }
+        return bytes
+    }
+
+    /// Whether a path names a pipe or an open descriptor. It has no folder, and can be read only
+    /// once.
+    package static func isStream(_ path: String) -> Bool {
+        path == "-" || kind(of: path) == S_IFIFO || destination(of: path) == nil
     }
 
     /// Whether everybody on the machine may read a file.
@@ -40,49 +65,75 @@ package enum FileBytes {
         try draft.publish()
     }
 
-    fileprivate static func failure() -> Failure {
-        Failure(message: String(cString: strerror(errno)))
-    }
-}
-
-/// A file that is written beside its path, and replaces what is there only when it is whole.
-///
-/// Without ``publish()`` it is removed in the end.
-package final class FileDraft {
-    private let path: String
-    private let file: UnsafeMutablePointer<FILE>
-    private var isOpen = true
-
-    /// - Parameter isSecret: Whether only its owner may read it.
-    package init(of path: String, isSecret: Bool) throws(FileBytes.Failure) {
-        self.path = path
-        let new = path + ".new"
-        // A file that was left behind may be readable by others, or open.
-        unlink(new)
-        let descriptor = open(
-            new, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, isSecret ? 0o600 : 0o644)
-        guard descriptor >= 0, let file = fdopen(descriptor, "w") else {
-            throw FileBytes.failure()
+    /// Writes all bytes to a descriptor. Returns 0, or the error that stopped the output.
+    package static func send(_ bytes: [UInt8], to descriptor: Int32) -> Int32 {
+        var rest = bytes[...]
+        while !rest.isEmpty {
+            let count = rest.withUnsafeBytes {
+                Foundation.write(descriptor, $0.baseAddress, $0.count)
+            }
+            if count > 0 {
+                rest = rest.dropFirst(count)
+            } else if case let code = errno, !wait(after: code, on: descriptor, for: POLLOUT) {
+                return code
+            }
         }
-        self.file = file
+        return 0
     }
 
-    deinit {
-        guard isOpen else { return }
-        fclose(file)
-        unlink(path + ".new")
+    /// Returns whether to repeat a call that failed with `code`. Another process may have made a
+    /// shared descriptor non-blocking, so this waits until it is ready.
+    private static func wait(after code: Int32, on descriptor: Int32, for event: Int32) -> Bool {
+        guard code == EAGAIN else { return code == EINTR }
+        var wish = pollfd(fd: descriptor, events: Int16(event), revents: 0)
+        poll(&wish, 1, -1)
+        return true
     }
 
-    package func write(_ bytes: [UInt8]) throws(FileBytes.Failure) {
-        guard fwrite(bytes, 1, bytes.count, file) == bytes.count else { throw FileBytes.failure() }
+    /// The type of the file that a path leads to, as in `S_IFREG`. Nil if there is none.
+    static func kind(of path: String) -> mode_t? {
+        var facts = stat()
+        return stat(path, &facts) == 0 ? facts.st_mode & S_IFMT : nil
     }
 
-    /// Puts the file in its place. It is durable before that.
-    package func publish() throws(FileBytes.Failure) {
-        guard fflush(file) == 0, fsync(fileno(file)) == 0, rename(path + ".new", path) == 0 else {
-            throw FileBytes.failure()
+    /// Follows the links at the end of a path, also to a file that does not exist yet. Nil if the
+    /// path names an open descriptor, as `/dev/stdout` and `/dev/fd/3` do.
+    static func destination(of path: String) -> String? {
+        var path = path
+        var buffer = [CChar](repeating: 0, count: Int(PATH_MAX) + 1)
+        // The system refuses a longer chain.
+        for _ in 0..<40 {
+            let folder = folder(of: path)
+            if let real = realpath(folder, nil) {
+                defer { free(real) }
+                let name = String(cString: real)
+                if name == "/dev/fd" || name.hasPrefix("/proc/") && name.hasSuffix("/fd") {
+                    return nil
+                }
+            }
+            let count = readlink(path, &buffer, Int(PATH_MAX))
+            guard count > 0 else { break }
+            let target = String(
+                decoding: buffer[..<count].map(UInt8.init(bitPattern:)), as: UTF8.self)
+            path = target.utf8.first == UInt8(ascii: "/") ? target : folder + target
         }
-        isOpen = false
-        fclose(file)
+        return path
+    }
+
+    /// The folder of a path, with a slash at its end.
+    static func folder(of path: String) -> String {
+        guard let slash = path.utf8.lastIndex(of: UInt8(ascii: "/")) else { return "./" }
+        return String(decoding: path.utf8[...slash], as: UTF8.self)
+    }
+
+    static func check(_ path: String) throws(Failure) {
+        guard !path.isEmpty else { throw failure(ENOENT) }
+        guard !path.utf8.contains(0) else {
+            throw Failure(message: "the path contains a zero byte")
+        }
+    }
+
+    static func failure(_ code: Int32 = errno) -> Failure {
+        Failure(message: String(cString: strerror(code)), code: code)
     }
 }

@@ -1,5 +1,6 @@
 import ArgumentParser
 import CommandGuard
+import Foundation
 import LatchClient
 import Synchronization
 
@@ -10,19 +11,21 @@ struct Backup: AsyncParsableCommand {
         discussion: """
             Any node can make a backup while the cluster works. It contains every change that was acknowledged before \
             the command. Only you can read the file. An earlier file of that name is replaced when the new one is \
-            complete.
+            complete. - is standard output. A pipe or a device gets the backup when it is complete.
 
             Without a leader, --stale takes the state of one node as it is. Then name only that node in --endpoints.
 
             Examples:
               latchctl backup /var/backups/payments.latch
+              latchctl backup - | gzip > payments.latch.gz
               latchd verify /var/backups/payments.latch
               latchd restore /var/backups/payments.latch --config latchd.yaml
 
-            Exit codes: 0 the backup is complete, 1 there is none.
+            Exit codes: 0 the backup is complete, 1 there is none, 141 the reader of the pipe has left.
             """)
 
-    @Argument(help: ArgumentHelp("The file to write.", valueName: "file"), completion: .file())
+    @Argument(
+        help: ArgumentHelp("The file to write, or -.", valueName: "file"), completion: .file())
     var file: String
 
     @Flag(help: "Take the state of one node as it is. Works without a leader, but may be old.")
@@ -34,15 +37,17 @@ struct Backup: AsyncParsableCommand {
 
     func run() async throws {
         try await cluster.withCluster { cluster in
-            let writer = BackupWriter(path: file)
             do {
+                let writer = try BackupWriter(path: file)
                 let summary = try await cluster.backup(
                     consistency: stale ? .stale : .linearizable, writer.take)
                 let bytes = try writer.finish()
                 telling.say(
                     backupText(summary, bytes: bytes, isStale: stale),
-                    summary.json(bytes: bytes, isStale: stale))
+                    summary.json(bytes: bytes, isStale: stale),
+                    with: writer.isStandardOutput ? Console.complain : Console.say)
             } catch let failure as FileBytes.Failure {
+                guard failure.code != EPIPE else { throw ExitCode(Console.brokenPipe) }
                 Console.complain(
                     "latchctl: \(printable(file)) cannot be written: \(failure.message)")
                 throw Exit.failure
@@ -54,25 +59,32 @@ struct Backup: AsyncParsableCommand {
 /// Writes the parts of a backup, and reports the progress every second.
 final class BackupWriter: Sendable {
     private struct State {
-        var draft: FileDraft?
+        let draft: FileDraft
         var written = 0
         var told = ContinuousClock.now
     }
 
-    private let path: String
-    private let state = Mutex(State())
+    private let state: Mutex<State>
 
-    init(path: String) { self.path = path }
+    init(path: String) throws {
+        state = Mutex(State(draft: try FileDraft(of: path, isSecret: true)))
+        guard !state.withLock({ $0.draft.isTerminal }) else {
+            Console.complain(
+                "latchctl: a backup is no text for a terminal. Name a file, or a pipe.")
+            throw Exit.failure
+        }
+    }
+
+    var isStandardOutput: Bool { state.withLock { $0.draft.isStandardOutput } }
 
     @Sendable func take(_ step: BackupStep) throws {
         try state.withLock { state in
             switch step {
             case .began:
                 state.written = 0
-                state.draft = nil
-                state.draft = try FileDraft(of: path, isSecret: true)
+                try state.draft.restart()
             case .part(let bytes, let fileBytes):
-                try state.draft?.write(bytes)
+                try state.draft.write(bytes)
                 state.written += bytes.count
                 guard ContinuousClock.now - state.told > .seconds(1) else { return }
                 state.told = .now
@@ -85,7 +97,7 @@ final class BackupWriter: Sendable {
     /// Puts the file in its place, and returns its size in bytes.
     func finish() throws -> Int {
         try state.withLock { state in
-            try state.draft?.publish()
+            try state.draft.publish()
             return state.written
         }
     }

@@ -22,9 +22,12 @@ struct TellingOptions: ParsableArguments {
     var quiet = false
 
     /// Reports the change, as a sentence or as one line of JSON.
-    func say(_ line: @autoclosure () -> String, _ value: @autoclosure () -> JSONObject) {
+    func say(
+        _ line: @autoclosure () -> String, _ value: @autoclosure () -> JSONObject,
+        with output: (String) -> Void = Console.say
+    ) {
         guard !quiet else { return }
-        Console.say(json ? value().text(pretty: false) : line())
+        output(json ? value().text(pretty: false) : line())
     }
 }
 

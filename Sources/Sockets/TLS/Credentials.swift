@@ -23,7 +23,8 @@ package final class Credentials: Sendable {
         package init(directory: String) throws(TLSFailure) {
             func read(_ name: String) throws(TLSFailure) -> [UInt8] {
                 do {
-                    return try FileBytes.read("\(directory)/\(name)", atMost: 256 << 10)
+                    return try FileBytes.read(
+                        "\(directory)/\(name)", atMost: 256 << 10, isRepeated: true)
                 } catch {
                     throw TLSFailure("\(directory)/\(name) cannot be read: \(error.message)")
                 }

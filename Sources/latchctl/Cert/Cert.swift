@@ -22,6 +22,13 @@ struct Cert: ParsableCommand {
 
     /// Runs `body`, and turns its errors into a message and an exit code.
     static func complaining(_ body: () async throws -> Void) async throws {
+        // Two runs in one directory would mix the keys of two authorities.
+        let lock = open(".", O_RDONLY | O_CLOEXEC)
+        defer { close(lock) }
+        if flock(lock, LOCK_EX | LOCK_NB) != 0, errno == EWOULDBLOCK {
+            Console.complain("latchctl: waiting for another run in this directory")
+            flock(lock, LOCK_EX)
+        }
         do {
             try await body()
         } catch let failure as TLSFailure {
@@ -77,7 +84,11 @@ struct CertCluster: AsyncParsableCommand {
     private func members() throws -> String {
         let process = Process()
         process.executableURL = URL(fileURLWithPath: try ConfigCheck.latchd())
-        process.arguments = ["--members", "--config", file]
+        // latchd does not inherit a descriptor such as /dev/fd/63.
+        let stream =
+            file != "-" && FileBytes.isStream(file) ? FileHandle(forReadingAtPath: file) : nil
+        process.standardInput = stream ?? FileHandle.standardInput
+        process.arguments = ["--members", "--config", stream == nil ? file : "-"]
         let output = Pipe()
         process.standardOutput = output
         try process.run()

@@ -187,7 +187,7 @@ struct Issuer {
 
     private static func read(_ path: String) throws -> [UInt8] {
         do {
-            return try FileBytes.read(path, atMost: 256 << 10)
+            return try FileBytes.read(path, atMost: 256 << 10, isRepeated: true)
         } catch {
             throw TLSFailure("\(path) cannot be read: \(error.message)")
         }

@@ -43,7 +43,10 @@ enum ConfigurationLoader {
                 file: path,
                 problems: [ConfigurationProblem(position: .start, path: "", message: message)])
         }
-        let directory = URL(fileURLWithPath: path).deletingLastPathComponent().path
+        let directory =
+            FileBytes.isStream(path)
+            ? FileManager.default.currentDirectoryPath
+            : URL(fileURLWithPath: path).deletingLastPathComponent().path
         return try parse(bytes, file: path, directory: directory)
     }
 

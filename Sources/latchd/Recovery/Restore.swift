@@ -30,7 +30,9 @@ struct Restore: AsyncParsableCommand {
             """)
 
     @Argument(
-        help: ArgumentHelp("A file of latchctl backup.", valueName: "backup"), completion: .file())
+        help: ArgumentHelp(
+            "A file of latchctl backup, or - for standard input.", valueName: "backup"),
+        completion: .file())
     var backup: String?
 
     @Flag(help: "Begin without latches, if there is no backup. Fencing tokens still grow.")

@@ -19,7 +19,9 @@ struct Verify: AsyncParsableCommand {
             """)
 
     @Argument(
-        help: ArgumentHelp("A file of latchctl backup, or a data directory.", valueName: "path"),
+        help: ArgumentHelp(
+            "A file of latchctl backup (- for standard input), or a data directory.",
+            valueName: "path"),
         completion: .file())
     var path: String
 
@@ -65,11 +67,9 @@ struct Verify: AsyncParsableCommand {
 extension Backup {
     /// Reads and verifies a file.
     static func read(_ path: String) throws(StartFailure) -> (Backup, LatchMachine) {
-        var status = stat()
-        let size = stat(path, &status) == 0 ? Int(status.st_size) : 0
         let bytes: [UInt8]
         do {
-            bytes = try FileBytes.read(path, atMost: min(size, maximumBytes) + 1)
+            bytes = try FileBytes.read(path, atMost: maximumBytes + 1, expecting: magic)
         } catch {
             throw StartFailure(.cannotCreateData, "\(path) cannot be read: \(error.message)")
         }
