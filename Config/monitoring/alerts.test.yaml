@@ -192,6 +192,32 @@ tests:
           - exp_labels: {severity: critical, job: latchd, instance: b}
             exp_annotations: {summary: "The disk of b does not answer."}
 
+  - name: the problems that nodes report
+    interval: 5s
+    input_series:
+      - {series: 'latchd_problem{job="latchd", instance="a", kind="commit"}', values: '0 1 0 1x10'}
+      - {series: 'latchd_problem{job="latchd", instance="b", kind="state"}', values: '0x3 1x10'}
+      - {series: 'latchd_problem{job="latchd", instance="c", kind="clients"}', values: '0x3 1x10'}
+    alert_rule_test:
+      - {eval_time: 10s, alertname: LatchdNoCommit}
+      - {eval_time: 10s, alertname: LatchdStateDiffers}
+      - {eval_time: 10s, alertname: LatchdClientsRefused}
+      - eval_time: 45s
+        alertname: LatchdNoCommit
+        exp_alerts:
+          - exp_labels: {severity: critical, job: latchd}
+            exp_annotations: {summary: "The cluster has a leader, but no majority stores its entries."}
+      - eval_time: 45s
+        alertname: LatchdStateDiffers
+        exp_alerts:
+          - exp_labels: {severity: critical, job: latchd, instance: b, kind: state}
+            exp_annotations: {summary: "b and a peer have different states."}
+      - eval_time: 45s
+        alertname: LatchdClientsRefused
+        exp_alerts:
+          - exp_labels: {severity: warning, job: latchd, instance: c, kind: clients}
+            exp_annotations: {summary: "c turns new clients away."}
+
   - name: a peer is far behind for two minutes
     interval: 5s
     input_series:

@@ -18,6 +18,22 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: No node sees a majority of the cluster.
+      - alert: LatchdNoCommit
+        expr: max by (job, cluster) (latchd_problem{job="latchd", kind="commit"}) == 1
+        for: 10s
+        labels: {severity: critical}
+        annotations:
+          summary: The cluster has a leader, but no majority stores its entries.
+      - alert: LatchdStateDiffers
+        expr: latchd_problem{job="latchd", kind="state"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} and a peer have different states."
+      - alert: LatchdClientsRefused
+        expr: latchd_problem{job="latchd", kind="clients"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} turns new clients away."
       - alert: LatchdNodeDown
         # Uses the other nodes' links: a node that only Prometheus cannot reach is not down.
         expr: max by (job, cluster, peer) (latchd_peer_connected{job="latchd"}) == 0

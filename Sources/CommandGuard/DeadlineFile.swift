@@ -9,28 +9,35 @@ struct DeadlineFile {
 
     let path: String
 
-    /// Chooses a path in a new folder that only this user can read.
-    init() throws {
-        let base =
-            ProcessInfo.processInfo.environment["XDG_RUNTIME_DIR"]
-            .flatMap { access($0, W_OK) == 0 ? $0 : nil } ?? NSTemporaryDirectory()
-        let template = URL(fileURLWithPath: base).appendingPathComponent("latchctl-XXXXXX").path
-        let name = cString(template)
-        defer { name.deallocate() }
-        guard mkdtemp(name) != nil else {
-            let reason = String(cString: strerror(errno))
-            throw RunFailure(
-                "cannot make a folder in \(base): \(reason). Set TMPDIR to one that can be written to."
-            )
+    /// Chooses a path in a new folder that only this user can read. It takes the first place that
+    /// has room for that folder.
+    init() throws(RunFailure) {
+        let temporary = NSTemporaryDirectory()
+        let places = [
+            ProcessInfo.processInfo.environment["XDG_RUNTIME_DIR"], temporary, "/dev/shm",
+        ]
+        var reason = ""
+        for place in places.compactMap(\.self) where !place.isEmpty {
+            let name = cString(
+                URL(fileURLWithPath: place).appendingPathComponent("latchctl-XXXXXX").path)
+            defer { name.deallocate() }
+            if mkdtemp(name) != nil {
+                path = String(cString: name) + "/deadline.json"
+                return
+            }
+            if place == temporary { reason = String(cString: strerror(errno)) }
         }
-        path = String(cString: name) + "/deadline.json"
+        throw RunFailure(
+            "cannot make a folder in \(temporary): \(reason). Set TMPDIR to one that can be written to."
+        )
     }
 
     /// Replaces the file. A failure is not fatal: the environment still has the token, and the
     /// guard does not need the file.
-    func write(_ content: JSONObject) throws {
-        try Data((content.text(pretty: true) + "\n").utf8)
-            .write(to: URL(fileURLWithPath: path), options: .atomic)
+    func write(_ content: JSONObject) throws(FileBytes.Failure) {
+        let draft = try FileDraft(of: path, isSecret: false)
+        try draft.write(Array((content.text(pretty: true) + "\n").utf8))
+        try draft.publish(isDurable: false)
     }
 
     func remove() { Self.remove(path) }

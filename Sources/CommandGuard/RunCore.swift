@@ -1,4 +1,5 @@
 import Foundation
+import LatchClient
 
 /// The result of one attempt to run the command under the latch.
 enum RunEnd: Hashable, Sendable {
@@ -76,6 +77,8 @@ struct RunCore {
         case holding(RunGrant)
         /// A renewal was acknowledged. The latch is certainly held until this moment.
         case renewed(BootTime)
+        /// Whether the servers renew nothing, because the right to the latch was withdrawn.
+        case lacksRight(Bool)
         case lost(String)
         case refused(String, isWorthRetrying: Bool)
         case signal(Int32)
@@ -125,6 +128,7 @@ struct RunCore {
     /// Whether the guard is gone and all its reports are read.
     private var isVanished = false
     private var isOverdue = false
+    private var lacksRight: Bool = false
 
     /// The signals that end a wait.
     static let endingSignals = [SIGINT, SIGTERM, SIGHUP, SIGQUIT]
@@ -157,7 +161,7 @@ struct RunCore {
         case .signal(let number):
             return Self.endingSignals.contains(number) ? finish(.interrupted(number)) : []
         case .tick: return checkWait(now)
-        case .renewed, .report, .notStarted, .guardVanished, .killed: return []
+        case .renewed, .lacksRight, .report, .notStarted, .guardVanished, .killed: return []
         }
     }
 
@@ -176,6 +180,9 @@ struct RunCore {
             }
             return renew(grant, until: other.deadline)
         case .renewed(let deadline): return renew(grant, until: deadline)
+        case .lacksRight(let isLacking):
+            lacksRight = isLacking
+            return []
         case .queued: return lose("the latch was handed over")
         case .lost(let reason), .refused(let reason, _): return lose(reason)
         case .signal(let number):
@@ -256,11 +263,13 @@ struct RunCore {
                 .warn(Self.blindness(RunFailure("the guard cannot read /proc", errno: number)))
             ]
         case .jeopardy:
-            return [.say("JEOPARDY: no renewal was acknowledged for half of the TTL")]
+            let reason = "no renewal was acknowledged for half of the TTL"
+            return [.say("JEOPARDY: \(lacksRight ? LossReason.withdrawal : reason)")]
         case .ending(.deadline):
             guard loss == nil else { return [] }
-            loss = "no renewal was acknowledged in time"
-            return [.say("LOST: no renewal was acknowledged in time; ending the command")]
+            let reason = lacksRight ? LossReason.withdrawal : "no renewal was acknowledged in time"
+            loss = reason
+            return [.say("LOST: \(reason); ending the command")]
         case .ending(.finished): return [.say("the command left processes behind; ending them")]
         case .ending(.told), .ending(.orphaned): return []
         case .exited(let how):

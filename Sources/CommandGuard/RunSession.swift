@@ -54,14 +54,19 @@ package final class RunSession {
     private let inputs: Inputs
     private let output: Inputs.Continuation
     private let signals: RunSignals
-    private let file: DeadlineFile
+    /// Nil if no folder takes it.
+    private var file: DeadlineFile?
     private var attempt = 0
     private var core: RunCore
     private var link: GuardLink?
     private var hasComplainedOfFile = false
     private var isBlind = false
+    /// The result of the last attempt, if the cluster refused it.
+    private var refusal: RunEnd?
     /// The attempt number of signals: they concern every attempt.
     private static let anyAttempt = -1
+    /// The time that the cluster gets after the end of `--wait`, to show that it works.
+    private static let lastPatience: Duration = .seconds(1)
 
     /// - Throws: ``RunFailure``.
     package init(_ plan: Plan, cluster: LatchCluster) throws {
@@ -79,7 +84,11 @@ package final class RunSession {
         guard latchd_become_subreaper() == 0 else {
             throw RunFailure("cannot \(GuardNeed.orphans.words)", errno: errno)
         }
-        file = try DeadlineFile()
+        do {
+            file = try DeadlineFile()
+        } catch {
+            say("WARNING: \(DeadlineFile.variable) is empty: \(error.message)")
+        }
         if Children.collectEnded() {
             say(
                 """
@@ -99,7 +108,7 @@ package final class RunSession {
     /// Repeats attempts until the rules allow no further one. Returns the result of the last
     /// attempt.
     private func repeatAttempts() async -> RunEnd {
-        defer { file.remove() }
+        defer { file?.remove() }
         say(plan.rules.budget.explanation)
         var waitsSince = BootTime.now
         while true {
@@ -107,6 +116,7 @@ package final class RunSession {
             let waited = BootTime.now - waitsSince
             guard let pause = plan.rules.pause(after: end, waited: waited) else { return end }
             tell(end, "trying again")
+            if case .refused = end { refusal = end } else { refusal = nil }
             if let number = await self.pause(pause) { return .interrupted(number) }
             if case .lost = end { waitsSince = .now }
         }
@@ -142,9 +152,29 @@ package final class RunSession {
         joining.cancel()
         link?.end()
         link = nil
+        guard end != .notInTime else { return await endWait(joining) }
         await joining.value
         await leave(after: end)
         return end
+    }
+
+    /// Leaves the queue after `--wait`. Only a cluster that works can have kept the latch from this
+    /// participant, so the result is a refusal if the cluster commits nothing now.
+    private func endWait(_ joining: Task<Void, Never>) async -> RunEnd {
+        let hasPlace = held.current != nil
+        let (cluster, patience) = (cluster, Self.lastPatience)
+        let trial = Task {
+            if !hasPlace { try await cluster.writeNothing(within: patience) }
+        }
+        await joining.value
+        do {
+            try await held.take()?.leave(within: patience)
+            try await trial.value
+            return hasPlace ? .notInTime : refusal ?? .notInTime
+        } catch {
+            return .refused(
+                (error as? LatchError).map(plan.explain) ?? "\(error)", isWorthRetrying: false)
+        }
     }
 
     private let held = Held()
@@ -195,6 +225,8 @@ package final class RunSession {
                     let deadline = BootTime(noLaterThan: grant.deadline)
                     output.yield(Event(attempt: attempt, input: .renewed(deadline)))
                 }
+                let lacksRight = held.current?.lacksRight ?? false
+                output.yield(Event(attempt: attempt, input: .lacksRight(lacksRight)))
                 output.yield(Event(attempt: attempt, input: .tick))
                 try? await Task.sleep(for: period)
             }
@@ -264,11 +296,12 @@ package final class RunSession {
             "LATCHD_LATCH": plan.name, "LATCHD_NAMESPACE": plan.namespace,
             "LATCHD_PARTICIPANT": plan.participant,
             "LATCHD_FENCING_TOKEN": String(grant.fencingToken), "LATCHD_TERM": String(grant.term),
-            DeadlineFile.variable: file.path,
+            DeadlineFile.variable: file?.path ?? "",
         ]) { $1 }
     }
 
     private func publish(_ grant: RunGrant) {
+        guard let file else { return }
         let left = milliseconds(grant.deadline - .now)
         let unix = Int64(Date().timeIntervalSince1970 * 1_000) + left
         do {
@@ -283,7 +316,7 @@ package final class RunSession {
         } catch {
             guard !hasComplainedOfFile else { return }
             hasComplainedOfFile = true
-            say("WARNING: cannot write \(file.path): \(error)")
+            say("WARNING: cannot write \(file.path): \(error.message)")
         }
     }
 
@@ -300,6 +333,8 @@ package final class RunSession {
 
     private func leave(after end: RunEnd) async {
         guard let hold = held.take() else { return }
+        // The servers end this term themselves. The ledger must not say that the holder left.
+        if case .lost = end, hold.lacksRight { return }
         do {
             try await hold.leave()
         } catch {

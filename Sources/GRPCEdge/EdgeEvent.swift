@@ -7,6 +7,8 @@ package enum EdgeEvent: Sendable, Equatable {
     /// The server closed a new connection because `limit` connections were already open, from the
     /// same address or in total.
     case connectionRefused(limit: Int)
+    /// The system gave the server no new connection, mostly because no descriptor is free.
+    case acceptFailed(reason: String)
     /// The server closed a connection because the client broke the protocol or a limit.
     case hostilePeer(reason: String, address: String)
     /// The server closed a connection because the client did not answer a PING.

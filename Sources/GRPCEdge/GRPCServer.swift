@@ -58,7 +58,9 @@ package final class GRPCServer: Sendable {
         }
         guard isFirst else { throw AlreadyStarted() }
         do {
-            let channel = try await bootstrap().listen(on: shared.settings.endpoint, group: group)
+            let channel = try await bootstrap().listen(on: shared.settings.endpoint, group: group) {
+                [shared] in shared.events.report(.acceptFailed(reason: $0))
+            }
             let isWanted = phase.withLock { phase in
                 guard case .starting = phase else { return false }
                 phase = .serving(channel)

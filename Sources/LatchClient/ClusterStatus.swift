@@ -20,9 +20,10 @@ public struct ClusterStatus: Sendable, Hashable {
     /// The health of the cluster, judged by the nodes that answered. A node that this client cannot
     /// reach does not count as down.
     public enum Health: Sendable, Hashable {
-        /// The cluster has a leader, and a majority follows it.
+        /// The cluster has a leader, and a majority follows it and stores its entries.
         case healthy(leader: UInt32)
-        /// A node says that it leads, but it has not heard a majority lately.
+        /// A node says that it leads, but it has not heard a majority lately, or no majority stores
+        /// its entries.
         case noQuorum(leader: UInt32, followers: Int, needed: Int)
         /// No node that answered has a link to a leader.
         case noLeader
@@ -31,7 +32,9 @@ public struct ClusterStatus: Sendable, Hashable {
     }
 
     /// The nodes in ascending order of their ids. Nodes without an id come last.
-    public let nodes: [Node]
+    public internal(set) var nodes: [Node]
+    /// The result of a write. Nil if none was tried.
+    package internal(set) var trial: Trial?
 
     init(nodes: [Node]) {
         self.nodes = nodes
@@ -39,8 +42,9 @@ public struct ClusterStatus: Sendable, Hashable {
 
     /// The status without addresses that belong to no member. Complete if no node answered.
     package var membersOnly: ClusterStatus {
-        let members = nodes.filter { $0.id != nil }
-        return members.isEmpty ? self : ClusterStatus(nodes: members)
+        var members = self
+        members.nodes.removeAll { $0.id == nil }
+        return members.nodes.isEmpty ? self : members
     }
 
     /// The status of the leader with the highest Raft term. Nil if it did not answer.
@@ -72,22 +76,26 @@ public struct ClusterStatus: Sendable, Hashable {
             let led = answers.first { answer in
                 answer.members.contains { $0.id == answer.leaderID && $0.isLinked }
             }
-            return led?.leaderID.map { .healthy(leader: $0) } ?? .noLeader
+            guard let led, let leader = led.leaderID else { return .noLeader }
+            return trial?.failure == nil
+                ? .healthy(leader: leader)
+                : .noQuorum(leader: leader, followers: 0, needed: led.majority)
         }
         let voters = leader.members.filter { $0.standing == .voter }
         var following = Set(answers.filter { $0.leaderID == leader.id }.map(\.id))
             .intersection(voters.map(\.id))
         following.insert(leader.id)
-        for member in voters {
-            guard let heard = member.replication?.sinceHeard, heard <= Self.recently else {
-                continue
-            }
-            following.insert(member.id)
+        following.formUnion(voters.filter(\.isHeard).map(\.id))
+        following = following.filter { id in
+            !problems(of: id).contains { $0.kind == "disk" || $0.kind == "state" }
         }
-        let needed = voters.count / 2 + 1
-        return following.count >= needed
+        let needed = leader.majority
+        let heard = leader.replaced.count { $0.standing == .voter && $0.isHeard }
+        let isStuck = trial?.failure != nil || leader.problems["commit"] != nil
+        let count = min(following.count + heard, isStuck ? needed - 1 : .max)
+        return count >= needed
             ? .healthy(leader: leader.id)
-            : .noQuorum(leader: leader.id, followers: following.count, needed: needed)
+            : .noQuorum(leader: leader.id, followers: count, needed: needed)
     }
 
     /// Returns the ids of the nodes that have a link to `node`. If there are any, `node` is up,

@@ -1,3 +1,4 @@
+import GRPCCore
 import LatchAPI
 import SwiftProtobuf
 
@@ -171,15 +172,32 @@ public enum LatchDeletion: Sendable, Hashable {
 }
 
 extension LatchCluster {
-    /// Makes the cluster write one log entry that changes nothing, so that the caller can measure
-    /// the time. The entry closes a session that does not exist.
-    package func writeNothing() async throws {
+    /// Makes the cluster write one log entry that changes nothing. The entry closes a session that
+    /// does not exist, which needs no right.
+    /// - Parameters:
+    ///   - timeout: The time limit, if it is shorter than that of the settings.
+    ///   - node: The node to ask first.
+    package func writeNothing(within timeout: Duration? = nil, at node: Endpoint? = nil)
+        async throws
+    {
         let request = Latchd_V1_CloseSessionRequest.with {
             $0.session.latch.name = "latchctl-doctor"
             $0.session.id = .max
         }
-        _ = try await calls.perform(calls.plan) {
-            try await $0.latches.closeSession(request, options: $0.options)
+        var plan = calls.plan
+        plan.timeout = min(plan.timeout, timeout ?? plan.timeout)
+        plan.wanted = node
+        // A node that is frozen must leave time for another one.
+        if node == nil { plan.attemptTimeout = min(plan.attemptTimeout, plan.timeout / 2) }
+        try await calls.perform(plan) { attempt in
+            do {
+                _ = try await attempt.latches.closeSession(request, options: attempt.options)
+            } catch let error as RPCError where error.code == .permissionDenied {
+                // The certificate of a node may only ask for the status. An older node writes
+                // nothing then.
+                _ = try await attempt.cluster.status(
+                    .with { $0.write = true }, options: attempt.options)
+            }
         }
     }
 }

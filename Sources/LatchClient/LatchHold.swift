@@ -84,6 +84,9 @@ public final class LatchHold: Sendable {
     /// Whether the participant only tried, and another one held the latch. It is not in the queue.
     package var isBusy: Bool { participation.report.isBusy }
 
+    /// Whether the servers renew nothing, because the right to the latch was withdrawn.
+    package var lacksRight: Bool { participation.tracker.current.lacksRight }
+
     /// The moment until which the place is certainly alive.
     public var deadline: ContinuousClock.Instant { participation.tracker.lifetime.deadline }
 
@@ -191,6 +194,14 @@ public final class LatchHold: Sendable {
             leaving.withLock { if $0 == task { $0 = nil } }
             throw error
         }
+    }
+
+    /// Leaves the latch, and waits at most `timeout` for the cluster.
+    /// - Throws: ``LatchError`` if no node confirms it in time.
+    package func leave(within timeout: Duration) async throws {
+        participation.endLocally(.resigned)
+        running.cancel()
+        try await participation.leave(within: timeout)
     }
 
     /// Returns the name of the holder that this participant waits for, for people. A node names it

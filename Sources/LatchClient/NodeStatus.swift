@@ -61,6 +61,16 @@ public struct NodeStatus: Sendable, Hashable {
     /// The first mistake of the file, if the node refused it when it was last asked to read it. Nil
     /// if there was none.
     public var configurationProblem: String?
+    /// The reasons why the node cannot do its part, as texts for the user. The keys are kinds, such
+    /// as `disk`, `commit`, `state` and `clients`.
+    public var problems: [String: String] = [:]
+    /// The last index that is on the node's disk. Nil if its version does not report it.
+    public var durableIndex: UInt64?
+    /// The number of voters that the cluster wants. Nil if the node's version does not report it.
+    public var size: Int?
+    /// The servers whose number a newer member has. They keep their vote until it takes their
+    /// place.
+    public var replaced: [MemberStatus] = []
 }
 
 /// The certificate of a node, and those of its clients.
@@ -154,6 +164,10 @@ extension NodeStatus {
             sinceConfiguration: .milliseconds(Int64(clamping: node.configurationAgeMs)),
             configurationProblem: node.configurationProblem.isEmpty
                 ? nil : node.configurationProblem)
+        problems = node.problems
+        durableIndex = node.hasDurableIndex ? node.durableIndex : nil
+        size = response.size == 0 ? nil : Int(response.size)
+        replaced = response.replaced.map(MemberStatus.init)
     }
 }
 

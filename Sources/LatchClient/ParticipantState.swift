@@ -67,6 +67,9 @@ public enum LossReason: Sendable, Hashable, CustomStringConvertible {
     /// A node refused for good. The text says why.
     case failed(String)
 
+    /// The text of ``failed(_:)`` for a holder that has lost its right.
+    package static let withdrawal: String = "the right to hold the latch was withdrawn"
+
     /// The reason as a text for the user.
     public var description: String {
         switch self {

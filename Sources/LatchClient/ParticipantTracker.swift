@@ -65,6 +65,9 @@ package struct ParticipantTracker: Sendable {
     package private(set) var withdrawalIndex: UInt64 = 0
     /// Whether renewals no longer keep the current token, because that right may be missing.
     package private(set) var isWithdrawn = false
+    /// Whether a node has refused to renew the session for lack of a right, and none has renewed it
+    /// since.
+    private var isDenied: Bool = false
     private var toldPosition: Int?
     private var isInJeopardy = false
     /// The moment when the last token ended.
@@ -83,6 +86,7 @@ package struct ParticipantTracker: Sendable {
         // Apply the passing of time first. A late answer must not undo a loss.
         var changes = advance(to: now)
         if !isWithdrawn || answer == .lost { lifetime.receive(answer, sentAt: sentAt) }
+        if case .alive = answer { isDenied = false }
         if let holding { changes += receive(holding, at: now) }
         return changes + advance(to: now)
     }
@@ -181,6 +185,12 @@ package struct ParticipantTracker: Sendable {
         return changes + advance(to: now)
     }
 
+    /// Notes that a node has refused to renew the session for lack of a right.
+    package mutating func noteDenial() { isDenied = true }
+
+    /// Whether the servers renew nothing, because the right to the latch was withdrawn.
+    package var lacksRight: Bool { isDenied || isWithdrawn && withdrawalIndex > emptyIndex }
+
     /// Whether the participation lasts, and no node has reported a grant that still counts.
     package var awaitsGrant: Bool {
         if case .holding = place { false } else { end == nil }
@@ -193,12 +203,13 @@ package struct ParticipantTracker: Sendable {
         if isWithdrawn, held.map({ !holds($0, at: now) || !isPlace(of: $0) }) ?? true {
             let reason =
                 withdrawalIndex > emptyIndex
-                ? "the right to hold the latch was withdrawn"
+                ? LossReason.withdrawal
                 : "the grant was not confirmed after more losses than the servers can list"
             return endParticipation(.failed(reason), at: now)
         }
         if held != nil, !lifetime.isCertain(at: now) {
-            return endParticipation(.deadlinePassed, at: now)
+            return endParticipation(
+                isDenied ? .failed(LossReason.withdrawal) : .deadlinePassed, at: now)
         }
         switch place {
         case .out(let reason): return endParticipation(reason, at: now)

@@ -91,6 +91,10 @@ extension Participation {
     /// Leaves the latch before its deadline.
     /// - Throws: ``LatchError`` if no node confirms it in time.
     func leaveInTime() async throws {
+        // The servers end this term themselves. The ledger must not say that the holder left.
+        guard tracker.end != .failed(LossReason.withdrawal) || !tracker.current.hasBegun else {
+            return
+        }
         let remaining = tracker.lifetime.deadline - .now
         // After the deadline the latch becomes free without this call, so an error is harmless.
         guard remaining > .zero else { return await tryToLeave() }

@@ -230,7 +230,8 @@ final class SessionKeeper: Sendable {
                     answer = known
                     deliveries.append {
                         session.tracker.update {
-                            $0.receive(known, .init(life), sentAt: beat.sentAt, at: $1)
+                            if life.denied { $0.noteDenial() }
+                            return $0.receive(known, .init(life), sentAt: beat.sentAt, at: $1)
                         }
                     }
                 case nil: continue

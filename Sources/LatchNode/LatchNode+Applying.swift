@@ -89,7 +89,6 @@ extension LatchNode {
             if loop.now >= end { break }
         }
         meters.applied &+= UInt64(count)
-        meters.lastProgress = loop.now.uptimeNanoseconds
         if !committed.entries.isEmpty { schedule.leaveWork() }
         return true
     }

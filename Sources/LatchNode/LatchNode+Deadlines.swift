@@ -5,14 +5,14 @@ import RaftCore
 extension LatchNode {
     /// Answers the calls that have waited too long, and closes old gaps in request ids.
     func endOverdueCalls(at now: Instant) {
-        if raft.isLeftOut {
+        if let failure = reasonToAskElsewhere(at: now) {
             // The other nodes still work. A caller that can ask them need not wait for a broken
-            // link.
-            for call in calls.removeMovable() { fail(call.waiter, .leftOut) }
+            // link or disk.
+            for call in calls.removeMovable() { fail(call.waiter, failure) }
             for read in reads.removeMovable() {
-                outbox.complete(read.sink, with: .failed(.leftOut))
+                outbox.complete(read.sink, with: .failed(failure))
             }
-            for request in gate.removeMovable() { refuse(request, .leftOut) }
+            for request in gate.removeMovable() { refuse(request, failure) }
         }
         for request in gate.removeExpired(at: now) { refuse(request, .noLeader) }
         for call in calls.removeExpired(at: now) {

@@ -237,6 +237,7 @@ extension LatchNode {
         case .agreed:
             return true
         case .differs(let server, let index):
+            watch.difference = (server, index)
             logger.critical(
                 "state differs from a peer's", metadata: ["peer": "\(server)", "index": "\(index)"])
             return true

@@ -67,7 +67,8 @@ extension LatchNode {
         let canDecide =
             role == .leader
             ? serves : isCurrent(at: now) && leader.map { transport.isConnected($0) } == true
-        leadership.readiness = life.isStopping ? .stopping : canDecide ? .ready : .notReady
+        let isReady = canDecide && !isStuck(at: now)
+        leadership.readiness = life.isStopping ? .stopping : isReady ? .ready : .notReady
     }
 
     /// The moment at which a serving leader may next have a command of its own.

@@ -7,14 +7,10 @@ extension LatchNode {
     /// Reads the node's numbers. Waits for the loop.
     package func read() async throws -> NodeReading {
         try await loop.submit { [self] in
-            let now = loop.now.uptimeNanoseconds
-            let oldest = meters.persistsUnderWay.first?.began ?? now
-            return NodeReading(
-                status: currentStatus, meters: meters,
-                diskWaitMilliseconds: (now &- min(oldest, now)) / 1_000_000,
-                idleMilliseconds: (now &- min(meters.lastProgress, now)) / 1_000_000,
-                ageMilliseconds: age(at: self.now),
-                nanoseconds: now)
+            NodeReading(
+                status: currentStatus, meters: meters, diskWaitMilliseconds: diskWait(at: now),
+                commitWaitMilliseconds: commitWait(at: now), longestWaitMilliseconds: longestWait,
+                ageMilliseconds: age(at: now), nanoseconds: loop.now.uptimeNanoseconds)
         }.get()
     }
 

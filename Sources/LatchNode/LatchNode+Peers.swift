@@ -28,6 +28,7 @@ extension LatchNode {
         case .linkDown(let server):
             logger.info("link down", metadata: ["peer": "\(server)"])
             meters.linksLost += 1
+            if watch.difference?.peer == server { watch.difference = nil }
             record(.linkDown(server))
         case .unreachable(let server):
             // The transport warns of a missing link, at longer and longer intervals.

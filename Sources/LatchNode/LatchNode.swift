@@ -55,6 +55,7 @@ package final class LatchNode: @unchecked Sendable {
     var life: Life
     var schedule = TurnSchedule()
     var meters = NodeMeters()
+    var watch: ProblemWatch = ProblemWatch()
     /// Optional. Set it before the start.
     package var turnObserver: (any TurnObserver)?
     /// Optional. Set it before the start.
@@ -140,7 +141,6 @@ package final class LatchNode: @unchecked Sendable {
                 readiness: .notReady, moment: now, members: settings.members,
                 tuning: settings.tuning, file: FileStatus(readAt: now)))
         life = Life(onHalt: onHalt)
-        meters.lastProgress = loop.now.uptimeNanoseconds
         let relay = PeerEventRelay()
         transport = links { relay.node?.handle($0) }
         relay.node = self
@@ -221,6 +221,7 @@ package final class LatchNode: @unchecked Sendable {
         writeIntroductions(at: now)
         proposeDuties(at: now)
         warnIfLeaderless(at: now)
+        watchProblems(at: now)
         endOverdueCalls(at: now)
         takeSnapshotIfDue()
         dispatch(at: now)

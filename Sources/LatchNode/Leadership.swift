@@ -2,7 +2,8 @@ import RaftCore
 
 /// Whether a node can bring a call to a decision.
 package enum Readiness: Sendable, Equatable {
-    /// It has applied what is committed, and it leads or has a link to the leader.
+    /// It has applied what is committed, and it leads or has a link to the leader. No write is
+    /// stuck.
     case ready
     case notReady
     /// It still brings calls to a decision, but will soon be gone. Use another node.

@@ -5,7 +5,7 @@ package import RaftCore
 package import Sockets
 
 /// The counters of a node since its start. The node's loop updates them, and readers get a copy
-/// (``LatchNode/read()``). No decision depends on them.
+/// (``LatchNode/read()``). Only the watch of the disk decides by one of them.
 package struct NodeMeters: Sendable {
     /// Changes from one leader to another, as seen by this node.
     package var leaderChanges: UInt64 = 0
@@ -57,9 +57,6 @@ package struct NodeMeters: Sendable {
     var persistsUnderWay: [(id: PersistID, began: UInt64)] = []
     var snapshotBegan: UInt64 = 0
     var lastLeader: ServerID?
-    /// The moment at which an entry was last applied, or of the start, in nanoseconds on the loop's
-    /// clock.
-    var lastProgress: UInt64 = 0
     /// The slow turns since the last report, which came at `reportedAt`.
     private var slowTurns = (count: 0, longest: TimeAmount.zero)
     private var reportedAt = NIODeadline.uptimeNanoseconds(0)
@@ -75,8 +72,10 @@ package struct NodeReading: Sendable {
     package var meters: NodeMeters
     /// How long the oldest step has waited for the disk, in milliseconds; 0 if none waits.
     package var diskWaitMilliseconds: UInt64
-    /// The time since the last entry was applied, or since the start, in milliseconds.
-    package var idleMilliseconds: UInt64
+    /// How long entries have waited without any commit, in milliseconds; 0 if none waits.
+    package var commitWaitMilliseconds: UInt64
+    /// The longest time for which they may wait, in milliseconds.
+    package var longestWaitMilliseconds: UInt64
     /// The age of the applied state, in milliseconds: 0 on a leader that serves, nil on a node that
     /// was never up to date.
     package var ageMilliseconds: UInt64?

@@ -26,6 +26,12 @@ package struct NodeStatus: Sendable {
     package var members: [Member]
     package var tuning: NodeTuning
     package var file: FileStatus
+    package var problems: [NodeProblem] = []
+
+    /// The servers that have a successor. They keep their vote until it takes their place.
+    package var replaced: [Member] {
+        raft.configuration.members.filter { old in members.contains { $0.succeeds(old) } }
+    }
 }
 
 /// The result of the node's last look at its configuration file.

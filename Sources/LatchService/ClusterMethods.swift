@@ -22,7 +22,19 @@ extension LatchService {
         ]
     }
 
-    @Sendable private func status(_ call: Call, _: Latchd_V1_StatusRequest) {
+    @Sendable private func status(_ call: Call, _ request: Latchd_V1_StatusRequest) {
+        guard request.write else { return reportStatus(to: call) }
+        let sink = ResultSink(on: call.loop, canAskElsewhere: true) { result in
+            guard call.isOpen else { return }
+            if case .failed(let failure) = result { return call.fail(Failure(failure)) }
+            reportStatus(to: call)
+        }
+        // No session has this id, so the command needs no right.
+        let name = PrimitiveName(namespace: "", name: "latchctl-doctor")
+        node.submit(.command(.closeSession(name, .max), sink), from: .unchecked)
+    }
+
+    private func reportStatus(to call: Call) {
         let (cluster, version, settings) = (cluster, version, node.settings)
         let reply = Reply<NodeStatus>(to: call) { status in
             Latchd_V1_StatusResponse.with {
@@ -42,6 +54,8 @@ extension LatchService {
                         member.id == settings.server || status.connectedPeers.contains(member.id)
                     return told
                 }
+                $0.size = UInt32(status.raft.configuration.wantedVoters)
+                $0.replaced = status.replaced.map { Latchd_V1_MemberStatus($0, status) }
             }
         }
         node.submit(.status(reply), from: call.caller)
@@ -171,6 +185,8 @@ extension Latchd_V1_NodeStatus {
         lastApplied = status.lastApplied
         lastLogIndex = status.raft.lastLogIndex.rawValue
         snapshotIndex = status.raft.snapshotIndex.rawValue
+        durableIndex = status.raft.durableIndex.rawValue
+        for problem in status.problems { problems[problem.kind.rawValue] = problem.text }
         sessions = UInt64(status.sessions)
         latches = UInt64(status.primitives)
         stateDigest = status.digest

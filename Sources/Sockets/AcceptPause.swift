@@ -1,3 +1,4 @@
+import Foundation
 import NIOCore
 
 /// Stops accepting connections for a moment after an accept has failed, mostly because no
@@ -11,11 +12,17 @@ final class AcceptPause: ChannelInboundHandler {
 
     private static let pause = TimeAmount.milliseconds(100)
     private var isPaused = false
+    private let onFailure: @Sendable (String) -> Void
+
+    init(onFailure: @escaping @Sendable (String) -> Void = { _ in }) {
+        self.onFailure = onFailure
+    }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
-        guard error is IOError else { return context.fireErrorCaught(error) }
+        guard let failure = error as? IOError else { return context.fireErrorCaught(error) }
         guard !isPaused else { return }
         isPaused = true
+        onFailure(String(cString: strerror(failure.errnoCode)))
         setReading(false, context)
         let bound = NIOLoopBound((self, context), eventLoop: context.eventLoop)
         context.eventLoop.scheduleTask(in: Self.pause) {

@@ -49,13 +49,15 @@ extension ServerBootstrap {
     /// - Throws: ``ListenFailure``. One reason is a name that is not resolved within `patience`.
     package func listen(
         on endpoint: Endpoint, group: any EventLoopGroup, names: HostNames = .system,
-        patience: TimeAmount = .seconds(5)
+        patience: TimeAmount = .seconds(5),
+        onAcceptFailure: @escaping @Sendable (String) -> Void = { _ in }
     ) async throws -> any Channel {
         do {
             let address = try await Self.address(of: endpoint, on: group.next(), names, patience)
             let bootstrap = serverChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
-                    try channel.pipeline.syncOperations.addHandler(AcceptPause())
+                    try channel.pipeline.syncOperations.addHandler(
+                        AcceptPause(onFailure: onAcceptFailure))
                 }
             }
             return try await bootstrap.bind(to: address).get()

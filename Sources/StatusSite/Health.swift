@@ -29,8 +29,7 @@ package struct Health: Sendable, Equatable {
     static let patience = TimeAmount.seconds(1)
     static let silence = "the node did not answer within \(patience.nanoseconds / 1_000_000) ms"
 
-    /// The longest time for which work may wait for the disk or a majority. A leader does not count
-    /// a peer that it has not heard for this time.
+    /// A leader does not count a peer that it has not heard for this time.
     private static let boundMilliseconds: UInt64 = 2_000
 
     package let checks: [Check]
@@ -66,7 +65,10 @@ package struct Health: Sendable, Equatable {
         case .stopping: text = "the node is stopping"
         case .notReady:
             text =
-                if status.raft.role == .leader, !status.raft.isReadyToServe {
+                if let stuck = status.problems.first(where: { [.disk, .commit].contains($0.kind) })
+                {
+                    stuck.text
+                } else if status.raft.role == .leader, !status.raft.isReadyToServe {
                     "elected, but nothing is committed in its term yet"
                 } else if status.raft.role == .leader {
                     "elected, but has applied \(status.lastApplied) of "
@@ -84,7 +86,7 @@ package struct Health: Sendable, Equatable {
     }
 
     private static func quorum(_ status: NodeStatus) -> Check {
-        let voters = status.members.filter { $0.kind == .voter }.map(\.id)
+        let voters = status.raft.configuration.voters
         let members = voters.count
         let needed = members / 2 + 1
         guard status.raft.role == .leader else {
@@ -108,10 +110,10 @@ package struct Health: Sendable, Equatable {
         let last = reading.status.raft.lastLogIndex.rawValue
         let applied = reading.status.lastApplied
         let trouble: String? =
-            if reading.diskWaitMilliseconds > boundMilliseconds {
-                "the disk has not answered for \(reading.diskWaitMilliseconds) ms"
-            } else if last > applied, reading.idleMilliseconds > boundMilliseconds {
-                "\(last - applied) entries have waited \(reading.idleMilliseconds) ms for a majority"
+            if let disk = reading.status.problems.first(where: { $0.kind == .disk }) {
+                disk.text
+            } else if reading.commitWaitMilliseconds > reading.longestWaitMilliseconds {
+                "\(last - min(last, applied)) entries have waited \(reading.commitWaitMilliseconds) ms for a majority"
             } else {
                 nil
             }

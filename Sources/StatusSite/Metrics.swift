@@ -41,6 +41,12 @@ enum Metrics {
             "latchd_insecure", "1 if the configuration says insecure: true.",
             settings.servesStrangers ? 1 : 0)
         if let read = reading.node {
+            page.gauges(
+                "latchd_problem", "1 if the node has the problem: disk, commit, state or clients.",
+                NodeProblem.Kind.allCases.map { kind in
+                    let isThere = read.status.problems.contains { $0.kind == kind }
+                    return (["kind": kind.rawValue], isThere ? 1 : 0)
+                })
             raft(read, node, &page)
             work(read, node, &page)
             disk(read, &page)

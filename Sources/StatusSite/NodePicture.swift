@@ -27,6 +27,8 @@ struct NodePicture: Codable, Sendable {
     var time: UInt64
     var healthy: Bool
     var checks: [Check]
+    /// The texts of the node's problems, by kind. Nil if the node did not answer, or is older.
+    var problems: [String: String]?
     /// Nil if the node did not answer.
     var role: String?
     var term: UInt64?
@@ -71,6 +73,7 @@ struct NodePicture: Codable, Sendable {
 
     private mutating func take(_ read: NodeReading, _ node: NodeSettings) {
         let (status, raft) = (read.status, read.status.raft)
+        problems = status.problems.reduce(into: [:]) { $0[$1.kind.rawValue] = $1.text }
         role = raft.role.description
         term = raft.currentTerm.rawValue
         leader = raft.leader?.number

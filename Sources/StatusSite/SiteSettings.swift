@@ -12,6 +12,8 @@ package struct SiteSettings: Sendable {
     package var credentials: LiveCredentials?
     /// Whether callers without a certificate see everything.
     package var servesStrangers = false
+    /// The number of connections that may be open at once.
+    package var maximumConnections: Int = 256
 
     /// Returns the address of the page at `site` for a browser.
     package func page(at site: Endpoint) -> String {

@@ -21,7 +21,7 @@ package final class StatusSite: Sendable {
 
     private let settings: SiteSettings
     private let routes: Routes
-    private let viewers = Viewers()
+    private let viewers: Viewers
     /// The channel of the listening port.
     private let port = Mutex<(any Channel)?>(nil)
 
@@ -30,6 +30,7 @@ package final class StatusSite: Sendable {
     ///   - edge: The node's gRPC server, whose counters the site shows.
     package init(settings: SiteSettings, node: LatchNode, terms: TermMeter, edge: GRPCServer) {
         self.settings = settings
+        viewers = Viewers(atMost: settings.maximumConnections)
         let start = node.settings.wallClock()
         routes = Routes(
             settings: settings, node: node,

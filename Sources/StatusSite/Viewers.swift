@@ -8,22 +8,23 @@ final class Viewers: Sendable {
         var isClosed = false
     }
 
-    /// The largest number of connections that may use the page. Health checks and metrics still
-    /// work when there are more.
-    private static let most = 64
-    private static let mostConnections = 4 * most
-
+    private let mostConnections: Int
     private let state = Mutex(State())
 
-    /// Whether more connections are open than may use the page.
-    var areTooMany: Bool { state.withLock { $0.open.count } > Self.most }
+    init(atMost connections: Int) {
+        mostConnections = connections
+    }
+
+    /// Whether more connections are open than may use the page. Health checks and metrics still
+    /// work then.
+    var areTooMany: Bool { state.withLock { $0.open.count } > max(mostConnections / 4, 8) }
 
     /// Counts a connection until it is closed. Closes it if there is no room for it.
     func enter(_ channel: any Channel) {
         let id = ObjectIdentifier(channel)
         let hasRoom = state.withLock { state in
             state.open[id] = channel
-            return !state.isClosed && state.open.count <= Self.mostConnections
+            return !state.isClosed && state.open.count <= mostConnections
         }
         channel.closeFuture.whenComplete { [self] _ in state.withLock { $0.open[id] = nil } }
         if !hasRoom { channel.close(promise: nil) }

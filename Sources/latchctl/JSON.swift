@@ -22,7 +22,7 @@ extension ClusterStatus {
             }
         return [
             "cluster": cluster, "health": word, "leader_id": leader, "current_term": currentTerm,
-            "nodes": nodes.map(report),
+            "nodes": nodes.map(report), "write_failure": trial?.failure,
         ]
     }
 
@@ -45,9 +45,14 @@ extension ClusterStatus {
             "certificate_problem": own?.certificate?.problem, "insecure": own?.isInsecure,
             "configuration_age_ms": own.map { milliseconds($0.sinceConfiguration) },
             "configuration_problem": own?.configurationProblem,
-            "replication": replication(of: node)?.json,
+            "replication": replication(of: node)?.json, "durable_index": own?.durableIndex,
+            "problems": (node.id.map(problems(of:)) ?? []).map(\.json),
         ]
     }
+}
+
+extension ClusterStatus.Problem {
+    var json: JSONObject { ["kind": kind, "text": text] }
 }
 
 extension MemberStatus.Replication {

@@ -44,9 +44,9 @@ struct ListMembers: AsyncParsableCommand {
 
     func run() async throws {
         try await cluster.withCluster { cluster in
-            let status = try await cluster.status()
+            let status = try await cluster.statusAfterWrite()
             try status.requireAnswer()
-            output.show(membersText(status, .output), ["members": status.members.map(\.json)])
+            output.show(membersText(status, .output), status.membersJSON)
         }
     }
 }
@@ -126,18 +126,40 @@ struct ResizeMembers: AsyncParsableCommand {
 }
 
 extension ClusterStatus {
-    /// The members as the leader knows them, else as the first node that answered.
-    fileprivate var members: [MemberStatus] {
-        (leader ?? nodes.lazy.compactMap(\.status).first)?.members ?? []
+    /// The answer of the leader, else of the first node that answered.
+    fileprivate var view: NodeStatus? { leader ?? nodes.lazy.compactMap(\.status).first }
+
+    /// Each member with its state. A server that is being replaced stands before its successor.
+    fileprivate var memberStates: [(member: MemberStatus, text: String, tone: Tone)] {
+        (view?.members ?? []).flatMap { member in
+            let (text, tone) = memberState(member, self)
+            let older = (view?.replaced ?? []).filter { $0.id == member.id }
+            return older.map { (member: $0, text: replacedState($0), tone: Tone.bad) }
+                + [(member: member, text: text, tone: tone)]
+        }
+    }
+
+    /// One sentence for each member that cannot do its part.
+    var troubles: [(text: String, tone: Tone)] {
+        memberStates.filter { $0.tone != .good && $0.text != noLeaderState }
+            .map { ("Node \($0.member.id): \(printable($0.text))", $0.tone) }
+    }
+
+    fileprivate var membersJSON: JSONObject {
+        [
+            "members": (view?.members ?? []).map { $0.json(problems(of: $0.id)) },
+            "replaced": (view?.replaced ?? []).map { $0.json([]) }, "size": view?.size,
+        ]
     }
 }
 
 extension MemberStatus {
-    fileprivate var json: JSONObject {
+    fileprivate func json(_ problems: [ClusterStatus.Problem]) -> JSONObject {
         [
             "id": id, "role": standing.rawValue, "leaving": isLeaving, "address": peerAddress,
             "client_address": clientAddress,
             "last_heard_ms": replication?.sinceHeard.map(milliseconds),
+            "problems": problems.map(\.json),
         ]
     }
 }
@@ -147,34 +169,55 @@ func membersText(_ status: ClusterStatus, _ paint: Paint = .none) -> String {
     var table = Table([
         ("NODE", .right), ("ROLE", .left), ("ADDRESS", .left), ("STATE", .left),
     ])
-    for member in status.members {
-        let (state, tone) = memberState(member, status)
+    for (member, state, tone) in status.memberStates {
         table.add(
             [String(member.id), member.standing.rawValue, member.peerAddress, state],
             tones: [3: tone])
     }
-    return ([table.rendered(paint)] + [status.upgradeNote].compactMap(\.self))
+    let voters = status.memberStates.count { $0.member.standing == .voter }
+    let size = status.view?.size.map { "Voters: \(voters). The cluster wants \($0)." }
+    return [table.rendered(paint), size, status.upgradeNote].compactMap(\.self)
         .joined(separator: "\n")
 }
 
+private let noLeaderState: String = "unknown: no leader answers"
+
+private func silence(of member: MemberStatus) -> String {
+    "SILENT" + (member.replication?.sinceHeard.map { " for \(readable($0))" } ?? "")
+}
+
+private func replacedState(_ member: MemberStatus) -> String {
+    "\(silence(of: member)), and is being replaced"
+}
+
 /// Says what a member does, and what to do about it.
-func memberState(_ member: MemberStatus, _ status: ClusterStatus) -> (text: String, tone: Tone) {
-    guard let leader = status.leader else { return ("unknown: no leader answers", .doubtful) }
-    if member.id == leader.id { return (member.isLeaving ? "leads, and leaves" : "leads", .good) }
-    let silence = member.replication?.sinceHeard
-    let flag = member.standing == .observer ? " --observer" : ""
-    guard let silence, silence <= .seconds(5) else {
-        let time = silence.map { " for \(readable($0))" } ?? ""
-        return (
-            member.isLeaving
-                ? "SILENT\(time), and leaves"
-                : "SILENT\(time). If it is lost, replace it: latchd --config FILE --join\(flag), on any "
-                    + "machine, with node: \(member.id)", .bad
-        )
+private func memberState(
+    _ member: MemberStatus, _ status: ClusterStatus
+) -> (text: String, tone: Tone) {
+    let problems = status.problems(of: member.id)
+    let node = status.nodes.first { $0.id == member.id }
+    if let node, node.status == nil {
+        let isGone =
+            status.leader == nil
+            ? status.links(to: node).isEmpty : problems.contains { $0.kind == "silent" }
+        let flag = member.standing == .observer ? " --observer" : ""
+        let advice =
+            ". If it is lost, replace it: latchd --config FILE --join\(flag), on any machine, with "
+            + "node: \(member.id)"
+        // Without a leader no node can join.
+        let rest = member.isLeaving ? ", and leaves" : status.leader == nil ? "" : advice
+        if isGone { return (silence(of: member) + rest, .bad) }
     }
+    guard problems.isEmpty else {
+        let isMild = problems.allSatisfy { $0.kind == "links" }
+        return (problems.map(\.text).joined(separator: "; "), isMild ? .doubtful : .bad)
+    }
+    guard let leader = status.leader else { return (noLeaderState, .doubtful) }
+    if member.id == leader.id { return (member.isLeaving ? "leads, and leaves" : "leads", .good) }
     if member.isLeaving { return ("leaves as soon as the others can do without it", .doubtful) }
     let behind = leader.commitIndex - min(leader.commitIndex, member.replication?.matchIndex ?? 0)
     guard behind <= 1_000 else { return ("learns: \(behind) entries behind", .doubtful) }
+    guard node?.status?.isReady != false else { return ("not ready", .doubtful) }
     switch member.standing {
     case .learner: return ("ready, a spare", .good)
     case .observer: return ("ready, never votes", .good)

@@ -8,7 +8,8 @@ struct Status: AsyncParsableCommand {
         abstract: "Shows the leader and the state of every node.",
         discussion: """
             latchctl asks all nodes, also those that --endpoints does not name. If this machine cannot reach a node, \
-            latchctl shows what the other nodes report about it.
+            latchctl shows what the other nodes report about it. It also writes one entry that changes nothing, and \
+            names every node that does not store it.
 
             LAG is the number of committed entries that a node has not applied yet. MATCH is the last entry that the \
             leader knows to be on the node's disk. HEARD is the time since the leader last heard the node. CONFIG \
@@ -19,7 +20,7 @@ struct Status: AsyncParsableCommand {
               latchctl status --endpoints 10.0.0.2:7401
               latchctl status --json | jq -r .leader_id
 
-            Exit codes: 0 a majority follows a leader, 2 there is no leader or no majority, or no node answered, \
+            Exit codes: 0 the cluster commits writes, 2 it does not, or no node answered, \
             1 the endpoints belong to different clusters.
             """)
 
@@ -30,7 +31,7 @@ struct Status: AsyncParsableCommand {
     func run() async throws {
         let options = cluster
         try await options.withCluster { cluster in
-            let status = options.relevant(try await cluster.status())
+            let status = options.relevant(try await cluster.statusAfterWrite())
             output.show(statusText(status, .output), status.json)
             guard case .healthy = status.health else { throw Exit.unhealthy }
         }
@@ -50,10 +51,7 @@ func statusText(_ status: ClusterStatus, _ paint: Paint = .none) -> String {
     }
     let tone: Tone = if case .healthy = status.health { .good } else { .bad }
     let warnings = status.nodes.compactMap(\.status).flatMap(warnings).map { paint($0, .doubtful) }
-    let troubles = (status.leader?.members ?? []).compactMap { member -> String? in
-        let (state, tone) = memberState(member, status)
-        return tone == .good ? nil : paint("Node \(member.id): \(state)", tone)
-    }
+    let troubles = status.troubles.map { paint($0.text, $0.tone) }
     let lines = [paint(verdict(status), tone), "", table.rendered(paint)] + troubles + warnings
     return (lines + [status.upgradeNote].compactMap(\.self)).joined(separator: "\n")
 }
@@ -91,6 +89,7 @@ extension ClusterStatus {
 
 private func tone(_ node: ClusterStatus.Node, _ status: ClusterStatus) -> Tone {
     guard let own = node.status else { return status.links(to: node).isEmpty ? .bad : .doubtful }
+    guard alarm(of: own, in: status) == nil else { return .bad }
     guard own.isReady else { return .doubtful }
     switch status.replication(of: node)?.pace {
     case .snapshot, .probe: return .doubtful
@@ -113,7 +112,7 @@ private func statusRow(_ node: ClusterStatus.Node, in status: ClusterStatus) -> 
         String(own.lastApplied), status.lag(of: node).map(String.init) ?? "-", match, heard,
         own.snapshotIndex == 0 ? "-" : String(own.snapshotIndex), readable(own.uptime),
         readable(own.sinceConfiguration),
-        nodeState(own, replication),
+        alarm(of: own, in: status) ?? nodeState(own, replication),
     ]
 }
 
@@ -145,9 +144,21 @@ private func names(_ ids: [UInt32]) -> String {
     "node " + ids.map(String.init).joined(separator: ", ")
 }
 
+/// Names the worst problem of a node in a few words. Nil if it has none of its own.
+private func alarm(of own: NodeStatus, in status: ClusterStatus) -> String? {
+    let kinds = status.problems(of: own.id).map(\.kind)
+    let alarms: KeyValuePairs<String, String> = [
+        "disk": "DISK HANGS", "state": "STATE DIFFERS", "commit": "CANNOT COMMIT",
+        "clients": "REFUSES CLIENTS",
+    ]
+    return alarms.first { kinds.contains($0.key) }?.value
+}
+
 private func nodeState(_ own: NodeStatus, _ replication: MemberStatus.Replication?) -> String {
     guard own.isReady else {
-        return own.leaderID == nil ? "not ready: knows no leader" : "not ready: catching up"
+        guard let leader = own.leaderID else { return "not ready: knows no leader" }
+        let isLinked = own.members.contains { $0.id == leader && $0.isLinked }
+        return isLinked ? "not ready: catching up" : "not ready: no link to the leader"
     }
     switch replication?.pace {
     case .snapshot: return "receives a snapshot"
@@ -174,9 +185,14 @@ private func verdict(_ status: ClusterStatus) -> String {
         let place = status.leader == nil ? " (not reachable from here)" : ""
         return "\(name)node \(leader) leads in term \(status.currentTerm)\(place)\(counts)."
     case .noQuorum(let leader, let followers, let needed):
+        if let failure = status.trial?.failure {
+            return
+                "\(name)CANNOT COMMIT: node \(leader) leads in term \(status.currentTerm), but a write "
+                + "failed: \(printable(failure))"
+        }
         return
             "\(name)NO QUORUM: node \(leader) claims to lead term \(status.currentTerm), but only \(followers) of "
-            + "the \(needed) nodes it needs follow it."
+            + "the \(needed) nodes it needs follow it and store its entries."
     case .noLeader:
         let knowing = names(status.nodes.compactMap(\.status?.id))
         return

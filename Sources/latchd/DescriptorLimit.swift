@@ -1,10 +1,31 @@
 import Foundation
 import Logging
+import NIOCore
 
 /// The limit on open files and connections of this process.
 enum DescriptorLimit {
-    /// The number of descriptors that a node needs besides its client connections.
-    private static let own = 200
+    /// The descriptors that no client may take: for files, event loops, peers, unfinished
+    /// handshakes of the peer port, and connections that are being refused.
+    private static let own: Int = 160 + 3 * System.coreCount
+    /// The most connections of the status site.
+    private static let viewers: Int = 256
+
+    /// Returns how many connections the client port and the status site may have, so that the
+    /// disk and the peers always get their descriptors.
+    ///
+    /// - Parameter connections: The number that the configuration allows the client port.
+    static func shares(
+        wanted connections: Int, of limit: Int = current
+    ) -> (clients: Int, site: Int) {
+        let rest = max(limit - own, limit / 3)
+        let site = min(viewers, max(rest / 8, rest - connections))
+        return (min(connections, rest - site), site)
+    }
+
+    static var current: Int {
+        var limit = rlimit()
+        return getrlimit(resource, &limit) == 0 ? Int(clamping: limit.rlim_cur) : .max
+    }
 
     /// Raises the limit to the system's maximum. Many systems start a process with only 1,024, for
     /// the sake of old programs. Logs a warning if `connections` still do not fit.
@@ -18,15 +39,17 @@ enum DescriptorLimit {
         limit.rlim_cur = min(most, rlim_t(OPEN_MAX))
         #endif
         setrlimit(resource, &limit)
-        guard getrlimit(resource, &limit) == 0, limit.rlim_cur < rlim_t(connections + own) else {
-            return
-        }
+        let served = shares(wanted: connections).clients
+        guard served < connections else { return }
         logger.warning(
             """
             this process may open too few files for limits.client_connections: raise its limit \
             (LimitNOFILE, ulimit -n), or lower that one
             """,
-            metadata: ["limit": "\(limit.rlim_cur)", "client_connections": "\(connections)"])
+            metadata: [
+                "limit": "\(current)", "client_connections": "\(connections)",
+                "served": "\(served)",
+            ])
     }
 
     #if canImport(Glibc)

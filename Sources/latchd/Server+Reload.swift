@@ -3,6 +3,7 @@ import LatchNode
 import Logging
 import NIOPosix
 import RaftStorage
+import Sockets
 
 extension Server {
     /// Reads the file again after each SIGHUP, until the task is cancelled.
@@ -31,8 +32,8 @@ extension Server {
             let next = running.configuration
             LogSink.standardError.settings = next.tuning.log
             node.reload(running.nodeSettings(of: storage))
-            edge.reload(running.edgeSettings(of: node))
             DescriptorLimit.raise(toServe: next.tuning.limits.clientConnections, logger)
+            edge.reload(running.edgeSettings(of: node))
             logger.notice(
                 "\(ConfigurationChange(started: configuration, last: last, next: next))")
         }
@@ -40,6 +41,9 @@ extension Server {
 
     /// Reads the file as at the start of the process.
     private func readAgain() async throws(ConfigurationFailure) -> LoadedConfiguration {
+        guard !FileBytes.isStream(file) else {
+            throw refusal("", "it came from a stream, which cannot be read again.", at: .start)
+        }
         // A file may block, so a thread for such work reads it.
         let result = try? await NIOThreadPool.singleton.runIfActive { [self] in
             Result { () throws(ConfigurationFailure) in

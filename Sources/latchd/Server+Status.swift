@@ -33,6 +33,8 @@ extension Server {
         guard let address = configuration.statusListen else { return nil }
         var settings = SiteSettings(
             endpoint: address, cluster: configuration.cluster, version: latchdVersion)
+        let clients = configuration.tuning.limits.clientConnections
+        settings.maximumConnections = DescriptorLimit.shares(wanted: clients).site
         settings.credentials = credentials
         settings.servesStrangers = configuration.isInsecure
         return settings

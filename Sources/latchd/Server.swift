@@ -93,7 +93,7 @@ struct Server: Service {
                 life: storage.identity.life
             ).methods,
             settings: edgeSettings(of: node), group: edgeGroup,
-            onEvent: { [logger] in Self.log($0, logger) })
+            onEvent: { [logger] in Self.report($0, logger, to: node) })
         do {
             try await node.start()
         } catch {
@@ -313,7 +313,8 @@ struct Server: Service {
     func edgeSettings(of node: LatchNode) -> EdgeSettings {
         var settings = EdgeSettings(endpoint: configuration.clientListen)
         let limits = configuration.tuning.limits
-        settings.maximumConnections = limits.clientConnections
+        settings.maximumConnections =
+            DescriptorLimit.shares(wanted: limits.clientConnections).clients
         settings.maximumConnectionsPerAddress = limits.clientConnectionsPerAddress
         settings.credentials = credentials
         settings.servesStrangers = configuration.isInsecure
@@ -338,10 +339,14 @@ struct Server: Service {
         _exit(code.rawValue)
     }
 
-    private static func log(_ event: EdgeEvent, _ logger: Logger) {
+    private static func report(_ event: EdgeEvent, _ logger: Logger, to node: LatchNode) {
         switch event {
         case .connectionRefused(let limit):
             logger.warning("client connection refused", metadata: ["limit": "\(limit)"])
+            node.noteRefusedClient(because: "\(limit) connections are the limit")
+        case .acceptFailed(let reason):
+            logger.warning("cannot accept a client connection", metadata: ["reason": "\(reason)"])
+            node.noteRefusedClient(because: reason)
         case .hostilePeer(let reason, let address):
             logger.warning(
                 "client connection closed",

@@ -113,6 +113,9 @@ final class ServiceManager: Sendable {
     static func line(_ status: NodeStatus, members: Int) -> String {
         let links = members > 1 ? "; \(status.connectedPeers.count) of \(members - 1) links up" : ""
         let term = "term \(status.raft.currentTerm)\(links)"
+        if let problem = status.problems.first, status.readiness != .ready {
+            return "not ready: a problem with \(problem.kind.rawValue), \(term)"
+        }
         guard status.readiness == .ready, let leader = status.raft.leader else {
             return "not ready: no leader within reach, \(term)"
         }

@@ -81,7 +81,9 @@ package actor TestCluster {
 
     /// Writes the node's file and starts its process. While it has no data, it gets `--bootstrap`
     /// or `--join`.
-    package func start(_ id: Int, arguments: [String] = []) throws {
+    package func start(
+        _ id: Int, arguments: [String] = [], environment: [String: String] = [:]
+    ) throws {
         let file = configurationFile(of: id)
         try configuration(of: id).write(to: file, atomically: true, encoding: .utf8)
         let first = founders.contains(id) ? "--bootstrap" : "--join"
@@ -89,7 +91,7 @@ package actor TestCluster {
         processes[id] = try NodeProcess(
             binary: BuiltPrograms.latchd,
             arguments: ["--config", file.path] + (isFirst ? [first] : []) + arguments,
-            log: folder.appendingPathComponent("node\(id).log"))
+            log: folder.appendingPathComponent("node\(id).log"), environment: environment)
     }
 
     /// Kills a node for ever, and starts another machine under its number, with another address.

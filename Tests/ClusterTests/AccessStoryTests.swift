@@ -121,6 +121,10 @@ extension FailoverTests {
                 _ = try await cluster.access("drop", "payments")
                 let after = try await eventually("the next holder", within: 20) { next.grant }
                 #expect(!grant.isValid && after.fencingToken > grant.fencingToken)
+                #expect(hold.state == .lost(.failed("the right to hold the latch was withdrawn")))
+                let why = try await cluster.latchctl(["why", "payments/primary"], as: "admin").text
+                #expect(
+                    why.contains("right of payments to hold it was withdrawn by admin"), "\(why)")
                 try await next.leave()
                 for client in [client, admin] { await client.shutdown() }
             }

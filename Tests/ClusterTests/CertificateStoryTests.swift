@@ -33,6 +33,12 @@ extension FailoverTests {
                 #expect(stranger.text.contains("latchctl --tls DIRECTORY"), "\(stranger.text)")
                 let status = try await cluster.latchctl(["status"], as: "node-2")
                 #expect(status.code == 0, "\(status.text)")
+                // Its status also tries a write.
+                let first = try await cluster.latchctl(["status", "--json"], as: "node-2").text
+                let second = try await cluster.latchctl(["status", "--json"], as: "node-2").text
+                let commit = /"commit_index" : \d+/
+                #expect(
+                    first.firstMatch(of: commit)?.output != second.firstMatch(of: commit)?.output)
                 let list = try await cluster.latchctl(["list"], as: "node-2")
                 #expect(list.text.contains("may only ask for the status"), "\(list.text)")
 

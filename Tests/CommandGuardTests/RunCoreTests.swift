@@ -92,6 +92,16 @@ struct RunCoreTests {
         #expect(RunEnd.lost("").code == RunExit.lost)
     }
 
+    @Test("a holder whose right was withdrawn names that as the reason of its loss")
+    func withdrawnRight() {
+        var core = running()
+        _ = core.handle(.lacksRight(true), at: moment(300))
+        _ = core.handle(.report(.ending(.deadline)), at: moment(700))
+        #expect(
+            core.handle(.report(.gone), at: moment(710))
+                == [.finish(.lost("the right to hold the latch was withdrawn"))])
+    }
+
     @Test("a command that ended before the loss counts as ended by itself")
     func endedBeforeLoss() {
         var core = running()

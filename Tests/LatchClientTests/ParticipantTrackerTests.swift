@@ -36,6 +36,17 @@ struct ParticipantTrackerTests {
         #expect(!tracker.holds(7, at: at(1_001)))
     }
 
+    @Test("a session that is refused for lack of a right ends with that reason, unless renewed")
+    func denial() {
+        var tracker = makeBelief()
+        _ = tracker.receive(.holding(token: 7, term: 1), index: 7, at: at(10))
+        tracker.noteDenial()
+        var mended = tracker
+        _ = mended.receive(alive, sentAt: at(300), at: at(310))
+        #expect(tracker.advance(to: at(999)).last == .over(.failed(LossReason.withdrawal)))
+        #expect(mended.advance(to: at(1_299)).last == .over(.deadlinePassed))
+    }
+
     @Test("a confirmation counts from the sending of its request, not from its arrival")
     func sending() {
         var tracker = makeBelief()

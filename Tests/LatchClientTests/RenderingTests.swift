@@ -59,8 +59,9 @@ struct RenderingTests {
     func status() {
         let text = statusText(
             Sample.status([
-                Sample.node(1, role: .leader, applied: 120, heard: [2: .milliseconds(12)]),
-                Sample.node(2, applied: 118),
+                Sample.node(
+                    1, role: .leader, applied: 120, heard: [2: .milliseconds(12)], links: [2]),
+                Sample.node(2, applied: 118, links: [1]),
             ]))
         let lines = text.split(separator: "\n", omittingEmptySubsequences: false)
         #expect(lines[0] == "Cluster test: node 1 leads in term 5, 1 latches, 2 sessions.")

@@ -1,3 +1,4 @@
+import LatchMachine
 import Logging
 import NIOCore
 import NIOEmbedded
@@ -52,6 +53,114 @@ struct TroubleTests {
         let start = LogPosition(index: .zero, term: .zero)
         stage.hearLeader(term: 100, after: start, committed: 0)
         #expect(log.takeMessages() == ["notice: over: no leader"])
+    }
+
+    /// Returns node 1 as the leader of three, with a command that waits for its disk.
+    private func leaderWithHungDisk() throws -> NodeStage {
+        let stage = try stage()
+        stage.links.areUp = true
+        stage.node.startOnLoop()
+        stage.wait { stage.node.raft.role == .preCandidate }
+        for isPreVote in [true, false] {
+            let vote = RequestVoteReply(
+                voteGranted: true, isPreVote: isPreVote, round: stage.node.raft.openRound)
+            stage.hear(
+                .raft(Message(from: ServerID(2), term: Term(1), body: .requestVoteReply(vote))))
+        }
+        follow(stage, for: 200, storing: [2, 3])
+        try #require(stage.node.status.readiness == .ready)
+        stage.disk.isBusy = true
+        stage.node.submit(.command(.closeSession(.demo, .max), ResultSink(loop: stage.loop)))
+        _ = log.takeMessages()
+        return stage
+    }
+
+    /// Lets both followers answer for some milliseconds. Only those in `storing` store entries.
+    private func follow(_ stage: NodeStage, for time: Int, storing: [UInt16]) {
+        for _ in 0..<time / 50 {
+            stage.loop.advanceTime(by: .milliseconds(50))
+            for number: UInt16 in [2, 3] {
+                let (raft, id) = (stage.node.raft, ServerID(number))
+                let index = storing.contains(number) ? raft.log.lastIndex : raft.matchIndex(of: id)
+                let reply = AppendEntriesReply(result: .matched(index), readRound: 0)
+                stage.hear(
+                    .raft(Message(from: id, term: Term(1), body: .appendEntriesReply(reply))),
+                    from: number)
+            }
+        }
+    }
+
+    private func hasHandedOver(_ stage: NodeStage) -> Bool {
+        stage.links.takeSent().contains { frame in
+            if case .raft(let message) = frame, case .timeoutNow = message.body {
+                true
+            } else {
+                false
+            }
+        }
+    }
+
+    @Test("a leader whose disk hangs says so, is not ready, and hands over after five seconds")
+    func hungDisk() throws {
+        let stage = try leaderWithHungDisk()
+        follow(stage, for: 1_900, storing: [2, 3])
+        #expect(stage.node.status.problems.isEmpty && stage.node.status.readiness == .ready)
+        follow(stage, for: 2_900, storing: [2, 3])
+        #expect(stage.node.status.problems.map(\.kind) == [.disk])
+        #expect(stage.node.status.readiness == .notReady)
+        #expect(log.takeMessages().first == "warning: the disk does not answer")
+        #expect(!hasHandedOver(stage))
+        follow(stage, for: 1_200, storing: [2, 3])
+        #expect(hasHandedOver(stage))
+        // The attempt has failed. The leader takes commands again.
+        follow(stage, for: 3_000, storing: [2, 3])
+        #expect(!hasHandedOver(stage) && !stage.node.raft.isTransferring)
+
+        stage.disk.isBusy = false
+        follow(stage, for: 100, storing: [2, 3])
+        #expect(log.takeMessages().last == "notice: over: the disk does not answer")
+        #expect(stage.node.status.problems.isEmpty && stage.node.status.readiness == .ready)
+    }
+
+    @Test("a leader whose disk hangs stays if the others could not elect one without it")
+    func noSuccessor() throws {
+        let stage = try leaderWithHungDisk()
+        follow(stage, for: 8_000, storing: [2])
+        #expect(stage.node.status.problems.map(\.kind) == [.disk, .commit])
+        #expect(log.takeMessages().contains("warning: nothing is committed"))
+        #expect(!hasHandedOver(stage))
+    }
+
+    @Test("a follower that is behind because of its disk sends its callers to other nodes")
+    func hungFollower() throws {
+        let stage = try stage()
+        stage.links.areUp = true
+        stage.node.startOnLoop()
+        stage.disk.isBusy = true
+        for _ in 0..<25 {
+            stage.hearLeader(term: 1, after: LogPosition(index: .zero, term: .zero), committed: 9)
+            stage.loop.advanceTime(by: .milliseconds(100))
+        }
+        let sink = ResultSink(loop: stage.loop, canAskElsewhere: true)
+        stage.node.submit(.command(.closeSession(.demo, .max), sink))
+        stage.loop.advanceTime(by: .milliseconds(1))
+        guard case .failed(let failure)? = sink.result else {
+            Issue.record("\(String(describing: sink.result))")
+            return
+        }
+        #expect(failure == .overloaded("the disk of this node does not answer"))
+    }
+
+    @Test("refused clients are a problem for a while")
+    func refusedClients() throws {
+        let stage = try NodeStage()
+        stage.node.startOnLoop()
+        stage.node.noteRefusedClient(because: "Too many open files")
+        stage.loop.advanceTime(by: .seconds(1))
+        #expect(stage.node.status.problems.map(\.kind) == [.clients])
+        #expect(stage.node.status.readiness == .ready)
+        stage.loop.advanceTime(by: .seconds(15))
+        #expect(stage.node.status.problems.isEmpty)
     }
 
     @Test(

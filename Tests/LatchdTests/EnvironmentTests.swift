@@ -4,6 +4,8 @@ import NIOCore
 import NIOPosix
 import Testing
 
+@testable import latchd
+
 @Suite("A node in an awkward environment")
 struct EnvironmentTests {
     /// Returns the first line of the answer of the node's site. Nil if there is none.
@@ -115,6 +117,16 @@ struct EnvironmentTests {
         #expect(try await poll { latchd.output.contains("status site started") })
         #expect(latchd.output.contains("too few files for limits.client_connections"))
         #expect(latchd.output.contains("client_connections=10000 limit=900"))
+    }
+
+    @Test("clients and viewers leave descriptors for the disk and the peers")
+    func descriptorShares() {
+        let plenty = DescriptorLimit.shares(wanted: 10_000, of: 500_000)
+        #expect(plenty.clients == 10_000 && plenty.site == 256)
+        for limit in [256, 1_024, 4_096] {
+            let (clients, site) = DescriptorLimit.shares(wanted: 10_000, of: limit)
+            #expect(clients > 64 && site >= 8 && clients + site <= limit - 160)
+        }
     }
 
     private static let odd = [

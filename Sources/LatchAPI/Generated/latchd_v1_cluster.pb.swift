@@ -295,6 +295,10 @@ package nonisolated struct Latchd_V1_StatusRequest: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
+  /// Whether the cluster first commits one entry that changes nothing. The call then needs a leader, and fails as a
+  /// write does. Older versions ignore this.
+  package var write: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -320,6 +324,12 @@ package nonisolated struct Latchd_V1_StatusResponse: Sendable {
 
   /// All members of the cluster, this node included, in ascending order of their ids.
   package var members: [Latchd_V1_MemberStatus] = []
+
+  /// The number of voters that the cluster wants.
+  package var size: UInt32 = 0
+
+  /// The servers whose number a newer member has. They keep their vote until it takes their place.
+  package var replaced: [Latchd_V1_MemberStatus] = []
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -351,7 +361,7 @@ package nonisolated struct Latchd_V1_NodeStatus: @unchecked Sendable {
     set {_uniqueStorage()._role = newValue}
   }
 
-  /// Whether the node answers calls: it knows a leader, and has applied entries since its start.
+  /// Whether the node answers calls: it knows a leader, has applied entries since its start, and no write is stuck.
   package var ready: Bool {
     get {_storage._ready}
     set {_uniqueStorage()._ready = newValue}
@@ -409,6 +419,24 @@ package nonisolated struct Latchd_V1_NodeStatus: @unchecked Sendable {
     get {_storage._snapshotIndex}
     set {_uniqueStorage()._snapshotIndex = newValue}
   }
+
+  /// Why the node cannot do its part, as texts for people. The keys: `disk` (a write waits too long), `commit` (it
+  /// leads, and entries wait too long for a majority), `state` (a peer has another one), `clients` (it turns new ones
+  /// away). Later versions may add keys.
+  package var problems: Dictionary<String,String> {
+    get {_storage._problems}
+    set {_uniqueStorage()._problems = newValue}
+  }
+
+  /// The last index that is on the node's disk. Older versions do not report it.
+  package var durableIndex: UInt64 {
+    get {_storage._durableIndex ?? 0}
+    set {_uniqueStorage()._durableIndex = newValue}
+  }
+  /// Returns true if `durableIndex` has been explicitly set.
+  package var hasDurableIndex: Bool {_storage._durableIndex != nil}
+  /// Clears the value of `durableIndex`. Subsequent reads from it will return its default value.
+  package mutating func clearDurableIndex() {_uniqueStorage()._durableIndex = nil}
 
   /// The number of open sessions.
   package var sessions: UInt64 {
@@ -998,18 +1026,29 @@ nonisolated extension Latchd_V1_ChangeMembersResponse: SwiftProtobuf.Message, Sw
 
 nonisolated extension Latchd_V1_StatusRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".StatusRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap()
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\u{b}write\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    // Load everything into unknown fields
-    while try decoder.nextFieldNumber() != nil {}
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 11: try { try decoder.decodeSingularBoolField(value: &self.write) }()
+      default: break
+      }
+    }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.write != false {
+      try visitor.visitSingularBoolField(value: self.write, fieldNumber: 11)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Latchd_V1_StatusRequest, rhs: Latchd_V1_StatusRequest) -> Bool {
+    if lhs.write != rhs.write {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1017,7 +1056,7 @@ nonisolated extension Latchd_V1_StatusRequest: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Latchd_V1_StatusResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".StatusResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}cluster\0\u{1}node\0\u{1}members\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}cluster\0\u{1}node\0\u{1}members\0\u{2}\u{b}size\0\u{1}replaced\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1028,6 +1067,8 @@ nonisolated extension Latchd_V1_StatusResponse: SwiftProtobuf.Message, SwiftProt
       case 1: try { try decoder.decodeSingularStringField(value: &self.cluster) }()
       case 2: try { try decoder.decodeSingularMessageField(value: &self._node) }()
       case 3: try { try decoder.decodeRepeatedMessageField(value: &self.members) }()
+      case 14: try { try decoder.decodeSingularUInt32Field(value: &self.size) }()
+      case 15: try { try decoder.decodeRepeatedMessageField(value: &self.replaced) }()
       default: break
       }
     }
@@ -1047,6 +1088,12 @@ nonisolated extension Latchd_V1_StatusResponse: SwiftProtobuf.Message, SwiftProt
     if !self.members.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.members, fieldNumber: 3)
     }
+    if self.size != 0 {
+      try visitor.visitSingularUInt32Field(value: self.size, fieldNumber: 14)
+    }
+    if !self.replaced.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.replaced, fieldNumber: 15)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1054,6 +1101,8 @@ nonisolated extension Latchd_V1_StatusResponse: SwiftProtobuf.Message, SwiftProt
     if lhs.cluster != rhs.cluster {return false}
     if lhs._node != rhs._node {return false}
     if lhs.members != rhs.members {return false}
+    if lhs.size != rhs.size {return false}
+    if lhs.replaced != rhs.replaced {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1061,7 +1110,7 @@ nonisolated extension Latchd_V1_StatusResponse: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".NodeStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}version\0\u{1}role\0\u{1}ready\0\u{3}uptime_ms\0\u{1}level\0\u{3}known_level\0\u{4}\u{3}current_term\0\u{3}leader_id\0\u{3}commit_index\0\u{3}last_applied\0\u{3}last_log_index\0\u{3}snapshot_index\0\u{2}\u{5}sessions\0\u{1}latches\0\u{3}state_digest\0\u{4}\u{8}certificate_seconds\0\u{1}authority\0\u{3}outdated_clients\0\u{3}certificate_problem\0\u{1}insecure\0\u{3}configuration_age_ms\0\u{3}configuration_problem\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}version\0\u{1}role\0\u{1}ready\0\u{3}uptime_ms\0\u{1}level\0\u{3}known_level\0\u{4}\u{3}current_term\0\u{3}leader_id\0\u{3}commit_index\0\u{3}last_applied\0\u{3}last_log_index\0\u{3}snapshot_index\0\u{2}\u{3}problems\0\u{3}durable_index\0\u{1}sessions\0\u{1}latches\0\u{3}state_digest\0\u{4}\u{8}certificate_seconds\0\u{1}authority\0\u{3}outdated_clients\0\u{3}certificate_problem\0\u{1}insecure\0\u{3}configuration_age_ms\0\u{3}configuration_problem\0")
 
   fileprivate class _StorageClass {
     var _id: UInt32 = 0
@@ -1077,6 +1126,8 @@ nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf
     var _lastApplied: UInt64 = 0
     var _lastLogIndex: UInt64 = 0
     var _snapshotIndex: UInt64 = 0
+    var _problems: Dictionary<String,String> = [:]
+    var _durableIndex: UInt64? = nil
     var _sessions: UInt64 = 0
     var _latches: UInt64 = 0
     var _stateDigest: UInt64 = 0
@@ -1110,6 +1161,8 @@ nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf
       _lastApplied = source._lastApplied
       _lastLogIndex = source._lastLogIndex
       _snapshotIndex = source._snapshotIndex
+      _problems = source._problems
+      _durableIndex = source._durableIndex
       _sessions = source._sessions
       _latches = source._latches
       _stateDigest = source._stateDigest
@@ -1151,6 +1204,8 @@ nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf
         case 13: try { try decoder.decodeSingularUInt64Field(value: &_storage._lastApplied) }()
         case 14: try { try decoder.decodeSingularUInt64Field(value: &_storage._lastLogIndex) }()
         case 15: try { try decoder.decodeSingularUInt64Field(value: &_storage._snapshotIndex) }()
+        case 18: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: &_storage._problems) }()
+        case 19: try { try decoder.decodeSingularUInt64Field(value: &_storage._durableIndex) }()
         case 20: try { try decoder.decodeSingularUInt64Field(value: &_storage._sessions) }()
         case 21: try { try decoder.decodeSingularUInt64Field(value: &_storage._latches) }()
         case 22: try { try decoder.decodeSingularFixed64Field(value: &_storage._stateDigest) }()
@@ -1169,6 +1224,10 @@ nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
     try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
       if _storage._id != 0 {
         try visitor.visitSingularUInt32Field(value: _storage._id, fieldNumber: 1)
       }
@@ -1208,6 +1267,12 @@ nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf
       if _storage._snapshotIndex != 0 {
         try visitor.visitSingularUInt64Field(value: _storage._snapshotIndex, fieldNumber: 15)
       }
+      if !_storage._problems.isEmpty {
+        try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufString,SwiftProtobuf.ProtobufString>.self, value: _storage._problems, fieldNumber: 18)
+      }
+      try { if let v = _storage._durableIndex {
+        try visitor.visitSingularUInt64Field(value: v, fieldNumber: 19)
+      } }()
       if _storage._sessions != 0 {
         try visitor.visitSingularUInt64Field(value: _storage._sessions, fieldNumber: 20)
       }
@@ -1260,6 +1325,8 @@ nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf
         if _storage._lastApplied != rhs_storage._lastApplied {return false}
         if _storage._lastLogIndex != rhs_storage._lastLogIndex {return false}
         if _storage._snapshotIndex != rhs_storage._snapshotIndex {return false}
+        if _storage._problems != rhs_storage._problems {return false}
+        if _storage._durableIndex != rhs_storage._durableIndex {return false}
         if _storage._sessions != rhs_storage._sessions {return false}
         if _storage._latches != rhs_storage._latches {return false}
         if _storage._stateDigest != rhs_storage._stateDigest {return false}

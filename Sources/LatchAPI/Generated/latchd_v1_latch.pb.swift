@@ -408,6 +408,9 @@ package nonisolated struct Latchd_V1_SessionLife: Sendable {
   /// longer keep it.
   package var cause: Latchd_V1_Cause = .unspecified
 
+  /// For SESSION_STATE_JEOPARDY: the caller has no right to hold the latch, so the session was not renewed.
+  package var denied: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1518,7 +1521,7 @@ nonisolated extension Latchd_V1_Session: SwiftProtobuf.Message, SwiftProtobuf._M
 
 nonisolated extension Latchd_V1_SessionLife: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".SessionLife"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}session_id\0\u{1}state\0\u{3}valid_for_ms\0\u{3}fencing_token\0\u{1}term\0\u{1}index\0\u{1}cause\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}session_id\0\u{1}state\0\u{3}valid_for_ms\0\u{3}fencing_token\0\u{1}term\0\u{1}index\0\u{1}cause\0\u{2}\u{b}denied\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1533,6 +1536,7 @@ nonisolated extension Latchd_V1_SessionLife: SwiftProtobuf.Message, SwiftProtobu
       case 5: try { try decoder.decodeSingularUInt64Field(value: &self.term) }()
       case 6: try { try decoder.decodeSingularUInt64Field(value: &self.index) }()
       case 7: try { try decoder.decodeSingularEnumField(value: &self.cause) }()
+      case 18: try { try decoder.decodeSingularBoolField(value: &self.denied) }()
       default: break
       }
     }
@@ -1560,6 +1564,9 @@ nonisolated extension Latchd_V1_SessionLife: SwiftProtobuf.Message, SwiftProtobu
     if self.cause != .unspecified {
       try visitor.visitSingularEnumField(value: self.cause, fieldNumber: 7)
     }
+    if self.denied != false {
+      try visitor.visitSingularBoolField(value: self.denied, fieldNumber: 18)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1571,6 +1578,7 @@ nonisolated extension Latchd_V1_SessionLife: SwiftProtobuf.Message, SwiftProtobu
     if lhs.term != rhs.term {return false}
     if lhs.index != rhs.index {return false}
     if lhs.cause != rhs.cause {return false}
+    if lhs.denied != rhs.denied {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -150,7 +150,7 @@ extension Latchd_V1_Cluster {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Returns the cluster as this node sees it. Never waits for other nodes, so it works without a leader.
+        /// > Returns the cluster as this node sees it. Without `write` it waits for no other node, and needs no leader.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Latchd_V1_StatusRequest` message.
@@ -340,7 +340,7 @@ extension Latchd_V1_Cluster {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Returns the cluster as this node sees it. Never waits for other nodes, so it works without a leader.
+        /// > Returns the cluster as this node sees it. Without `write` it waits for no other node, and needs no leader.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Latchd_V1_StatusRequest` message.
@@ -587,7 +587,7 @@ extension Latchd_V1_Cluster.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Returns the cluster as this node sees it. Never waits for other nodes, so it works without a leader.
+    /// > Returns the cluster as this node sees it. Without `write` it waits for no other node, and needs no leader.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Latchd_V1_StatusRequest` message.
@@ -798,7 +798,7 @@ extension Latchd_V1_Cluster.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Returns the cluster as this node sees it. Never waits for other nodes, so it works without a leader.
+    /// > Returns the cluster as this node sees it. Without `write` it waits for no other node, and needs no leader.
     ///
     /// - Parameters:
     ///   - message: request message to send.

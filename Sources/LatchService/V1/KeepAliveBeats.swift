@@ -57,6 +57,8 @@ struct KeepAliveBeats {
         case lost
         /// The decision about a lease, whose client knows so many losses.
         case lease(LeaseReport, knownLosses: UInt64)
+        /// The caller has no right to hold the latch. The session stays in jeopardy.
+        case denied
         /// There is no decision, and none will follow.
         case unknown
 
@@ -65,7 +67,7 @@ struct KeepAliveBeats {
             switch self {
             case .renewed(let timeout, _): timeout
             case .lease(let report, _): report.losses == nil ? nil : report.timeoutMilliseconds
-            case .lost, .unknown: nil
+            case .lost, .denied, .unknown: nil
             }
         }
     }
@@ -134,6 +136,8 @@ extension KeepAliveBeats.Beat {
                 response.leases[position].leaseID, report, after: known)
             state.validForMs = decision.timeout.map(Latchd_V1_SessionLife.certainLife) ?? 0
             response.leases[position] = state
+        case .denied:
+            response.sessions[position].denied = true
         case .unknown:
             break
         }

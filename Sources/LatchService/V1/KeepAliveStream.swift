@@ -98,15 +98,17 @@ final class KeepAliveStream: @unchecked Sendable {
     /// The time of the event loop in milliseconds.
     private var milliseconds: UInt64 { call.loop.now.uptimeNanoseconds / 1_000_000 }
 
+    /// - Parameter knownLosses: Nil for a session.
     private func settle(
-        _ number: UInt64, _ position: Int, _ result: NodeResult, knownLosses: UInt64 = 0
+        _ number: UInt64, _ position: Int, _ result: NodeResult, knownLosses: UInt64? = nil
     ) {
         guard call.isOpen else { return }
         let decision: KeepAliveBeats.Decision =
             switch result {
             case .renewed(true, let timeout, let view): .renewed(timeout: timeout, view)
             case .renewed(false, _, _): .lost
-            case .lease(let report): .lease(report, knownLosses: knownLosses)
+            case .lease(let report): .lease(report, knownLosses: knownLosses ?? 0)
+            case .failed(.denied) where knownLosses == nil: .denied
             case .failed, .unknownSession, .answer, .latch, .view, .history, .latches, .primitives,
                 .access:
                 .unknown

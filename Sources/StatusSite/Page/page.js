@@ -76,7 +76,7 @@ const roles = { learner: "a spare, without a vote", observer: "an observer, neve
 // Returns the state of a member, as the node of this page sees it.
 function standing(member, me) {
   const node = member.node;
-  if (node) return { word: node.role || "not answering", tone: node.healthy ? "good" : "bad" };
+  if (node) return { word: node.role || "not answering", tone: !node.healthy ? "bad" : Object.keys(node.problems || {}).length ? "warn" : "good" };
   const seen = me.peers.find((peer) => peer.id === member.id);
   if (!seen || !seen.connected) return { word: "not reached", tone: "bad" };
   return { word: me.leader === member.id ? "leader" : "linked", tone: "warn" };
@@ -113,6 +113,10 @@ function card(member, overview) {
   own.append(list);
   if (node) for (const check of node.checks) {
     if (!check.passes) own.append(element("p", "why", check.name + ": " + check.reason));
+  }
+  // A failed check has shown the other kinds.
+  if (node && node.problems) for (const kind of ["state", "clients"]) {
+    if (node.problems[kind]) own.append(element("p", "why", kind + ": " + node.problems[kind]));
   }
   if (tone === "bad" && !node && member.standing !== "leaving") {
     const flags = member.standing === "observer" ? "--join --observer" : "--join";

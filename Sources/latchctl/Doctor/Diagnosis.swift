@@ -39,10 +39,13 @@ struct Diagnosis: Hashable {
     ///   - renewal: The time of a write through the leader to the disks of a majority.
     ///   - disk: The time of an fsync on this machine. Nil: not measured.
     ///   - unreached: The number of endpoints, of `total`, that did not answer.
+    ///   - troubles: The sentences about nodes that cannot do their part.
     init(
-        ttl: Duration, renewal: Spread?, disk: Spread?, unreached: Int = 0, of total: Int = 0
+        ttl: Duration, renewal: Spread?, disk: Spread?, unreached: Int = 0, of total: Int = 0,
+        troubles: [(text: String, tone: Tone)] = []
     ) {
         self.ttl = ttl
+        for (text, tone) in troubles { add(tone == .bad ? .bad : .warning, text) }
         if unreached > 0 {
             add(
                 .warning,

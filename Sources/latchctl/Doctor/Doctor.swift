@@ -61,7 +61,8 @@ struct Doctor: AsyncParsableCommand {
             var report = DoctorReport(ttl: ttl.duration)
             report.disk = disk.flatMap { Spread($0.samples) }
             // Throws if the endpoints belong to different clusters.
-            for node in options.relevant(try await cluster.status()).nodes {
+            let status = options.relevant(try await cluster.statusAfterWrite())
+            for node in status.nodes {
                 guard let endpoint = node.endpoint, cluster.endpoints.contains(endpoint) else {
                     continue
                 }
@@ -71,11 +72,17 @@ struct Doctor: AsyncParsableCommand {
                     report.nodes.append(try await measure(endpoint))
                 }
             }
-            report.write = Spread(
-                try await times(max(5, samples / 5)) { try await cluster.writeNothing() })
+            do {
+                report.write = Spread(
+                    try await times(max(5, samples / 5)) { try await cluster.writeNothing() })
+            } catch {
+                for trouble in status.troubles { Console.complain(trouble.text) }
+                throw error
+            }
             let diagnosis = Diagnosis(
                 ttl: ttl.duration, renewal: report.write, disk: report.disk,
-                unreached: report.nodes.count { $0.spread == nil }, of: report.nodes.count)
+                unreached: report.nodes.count { $0.spread == nil }, of: report.nodes.count,
+                troubles: status.troubles)
             output.show(doctorText(report, diagnosis, .output), doctorJSON(report, diagnosis))
             if diagnosis.worst != .good { throw Exit.unhealthy }
         }

@@ -24,6 +24,12 @@ struct Why: AsyncParsableCommand {
             let history = try await cluster.history(latch.name, namespace: latch.namespace)
             let info = try? await cluster.latch(latch.name, namespace: latch.namespace)
             Console.say(whyText(latch.name, history, info, now: .now))
+            guard let term = history.terms.last(where: { $0.ended != nil }),
+                let access = try? await cluster.access(), access.caller != nil,
+                let text = withdrawalText(
+                    latch.name, namespace: latch.namespace, during: term, access.changes)
+            else { return }
+            Console.say(text)
         }
     }
 }
@@ -78,6 +84,40 @@ func whyText(
                 : "Next in line: " + waiting.map(printable).joined(separator: ", ") + ".")
     }
     return sentences.joined(separator: "\n")
+}
+
+/// Returns a sentence about a right to the latch that was withdrawn during a term, and not given
+/// back. The ledger does not know of rights, and only an administrator sees the changes.
+private func withdrawalText(
+    _ name: String, namespace: String, during term: LatchTerm, _ changes: [AccessRules.Change]
+) -> String? {
+    guard let began = term.began.wallTime, let end = term.ended, let ended = end.wallTime,
+        end.cause == .expired || end.cause == .closed
+    else { return nil }
+    var gone: [(rule: AccessRules.Rule, by: String)] = []
+    for change in changes where began <= change.wallTime && change.wallTime <= ended {
+        gone += change.removed.filter { $0.letsHold(name, in: namespace) }.map {
+            (rule: $0, by: change.by)
+        }
+        let added = change.added.filter { $0.letsHold(name, in: namespace) }.map(\.identity)
+        gone.removeAll { added.contains($0.rule.identity) || added.contains("*") }
+    }
+    guard let (rule, author) = gone.last else { return nil }
+    return
+        "While \(printable(term.holder)) held it, the right of \(printable(rule.identity)) to hold it was "
+        + "withdrawn\(author.isEmpty ? "" : " by " + printable(author)). A holder without its right "
+        + "is not renewed."
+}
+
+extension AccessRules.Rule {
+    fileprivate func letsHold(_ name: String, in namespace: String) -> Bool {
+        guard right != .observe else { return false }
+        guard self.namespace.utf8.elementsEqual(namespace.utf8) else {
+            return self.namespace == "*"
+        }
+        return latch.utf8.last == UInt8(ascii: "*")
+            ? name.utf8.starts(with: latch.utf8.dropLast()) : name.utf8.elementsEqual(latch.utf8)
+    }
 }
 
 /// Returns ` since 12:03:07`, or an empty text if the time is not known.

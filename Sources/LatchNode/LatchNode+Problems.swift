@@ -1,0 +1,161 @@
+import Logging
+import NIOCore
+import PeerTransport
+import RaftCore
+
+/// A reason why a node cannot do its part. The status, the page and the metrics show the same ones.
+package struct NodeProblem: Sendable, Equatable {
+    /// The names are keys of the status and labels of a metric, so they never change.
+    package enum Kind: String, Sendable, CaseIterable {
+        /// A write waits too long for the disk.
+        case disk
+        /// This node leads, and its entries wait too long for a majority.
+        case commit
+        /// A peer has another state at the same index.
+        case state
+        /// The node turns new clients away.
+        case clients
+    }
+
+    package let kind: Kind
+    /// The problem, as a text for the user.
+    package let text: String
+}
+
+/// The facts from which a node derives its problems.
+struct ProblemWatch {
+    /// The commit index, and the last moment at which it moved or no entry waited.
+    var progress: (index: LogIndex, moment: Instant)?
+    /// The last peer with another digest. It counts until its link goes down.
+    var difference: (peer: ServerID, index: LogIndex)?
+    var refusal: (reason: String, moment: Instant)?
+    var nextHandOver: Instant = Instant(milliseconds: 0)
+    var disk: Reminder = Reminder(first: 1_000)
+    var commit: Reminder = Reminder(first: 1_000)
+}
+
+// The problems of a node, and the hand-over of a leader whose disk hangs.
+extension LatchNode {
+    /// The wait for the disk after which a leader hands over. The write of a large snapshot takes
+    /// less.
+    private static let handOverMilliseconds: UInt64 = 5_000
+    /// How long a refused connection counts as a problem.
+    private static let refusalMilliseconds: UInt64 = 15_000
+
+    /// The longest time for which work may wait for the disk or for a majority, in milliseconds.
+    var longestWait: UInt64 {
+        max(2_000, settings.raft.electionTimeoutMilliseconds.upperBound)
+    }
+
+    /// Notes that the client port took no new connection. Any thread may call this.
+    package func noteRefusedClient(because reason: String) {
+        loop.execute { [self] in watch.refusal = (reason, now) }
+    }
+
+    /// How long the oldest write has waited for the disk, in milliseconds.
+    func diskWait(at now: Instant) -> UInt64 {
+        guard let began = meters.persistsUnderWay.first?.began else { return 0 }
+        return now.milliseconds(since: Instant(milliseconds: began / 1_000_000))
+    }
+
+    /// How long entries have waited without any commit, in milliseconds.
+    func commitWait(at now: Instant) -> UInt64 {
+        guard let progress = watch.progress, progress.index == raft.commitIndex,
+            raft.log.lastIndex > raft.commitIndex
+        else { return 0 }
+        return now.milliseconds(since: progress.moment)
+    }
+
+    private func isDiskStuck(at now: Instant) -> Bool { diskWait(at: now) > longestWait }
+
+    private func isCommitStuck(at now: Instant) -> Bool {
+        raft.role == .leader && commitWait(at: now) > longestWait
+    }
+
+    /// Whether a write would wait for too long here.
+    func isStuck(at now: Instant) -> Bool { isDiskStuck(at: now) || isCommitStuck(at: now) }
+
+    /// Why this node can decide no call, although the others have a leader. Nil if it may.
+    func reasonToAskElsewhere(at now: Instant) -> NodeFailure? {
+        if raft.isLeftOut { return .leftOut }
+        // The leader sends only a few entries to a follower that stores none.
+        guard isDiskStuck(at: now), raft.role == .follower, raft.leader != nil, !isCurrent(at: now)
+        else { return nil }
+        return .overloaded("the disk of this node does not answer")
+    }
+
+    func problems(at now: Instant) -> [NodeProblem] {
+        var problems: [NodeProblem] = []
+        func add(_ kind: NodeProblem.Kind, _ text: String) {
+            problems.append(NodeProblem(kind: kind, text: text))
+        }
+        if isDiskStuck(at: now) {
+            add(.disk, "the disk has not answered for \(diskWait(at: now)) ms")
+        }
+        if isCommitStuck(at: now) {
+            add(.commit, "entries have waited \(commitWait(at: now)) ms for a majority")
+        }
+        if let (peer, index) = watch.difference {
+            add(.state, "its state differs from that of node \(peer.number) at index \(index)")
+        }
+        if let (reason, moment) = watch.refusal,
+            now.milliseconds(since: moment) < Self.refusalMilliseconds
+        {
+            add(.clients, "it turns new clients away: \(reason)")
+        }
+        return problems
+    }
+
+    /// Logs a disk or a commit that is stuck, and hands over if that helps. Runs in every turn.
+    func watchProblems(at now: Instant) {
+        // A new leader does not count the time for which entries waited without a leader.
+        if watch.progress?.index != raft.commitIndex || raft.log.lastIndex == raft.commitIndex
+            || raft.role == .leader && leadership.role != .leader
+        {
+            watch.progress = (raft.commitIndex, now)
+        }
+        let isDiskStuck = isDiskStuck(at: now)
+        if let news = watch.disk.look(isThere: isDiskStuck, at: now.milliseconds) {
+            log(
+                news, "the disk does not answer", waited: diskWait(at: now),
+                check: "the kernel log, and the other users of that disk")
+        }
+        if let news = watch.commit.look(isThere: isCommitStuck(at: now), at: now.milliseconds) {
+            log(
+                news, "nothing is committed", waited: commitWait(at: now),
+                check: "latchctl status names the nodes that store no entries")
+        }
+        if isDiskStuck { handOverIfStuck(at: now) }
+    }
+
+    private func log(_ news: Reminder.News, _ message: String, waited: UInt64, check: String) {
+        switch news {
+        case .lasts:
+            logger.warning(
+                "\(message)", metadata: ["check": "\(check)", "seconds": "\(waited / 1_000)"])
+        case .isOver(let milliseconds):
+            let seconds = (milliseconds + longestWait) / 1_000
+            logger.notice("over: \(message)", metadata: ["seconds": "\(seconds)"])
+        }
+    }
+
+    /// Hands leadership over (thesis §3.10), which needs no write of this node. This node cannot
+    /// vote without its disk. So it stays leader unless the other voters alone are a majority.
+    private func handOverIfStuck(at now: Instant) {
+        guard raft.role == .leader, !raft.isTransferring, now >= watch.nextHandOver,
+            diskWait(at: now) > max(Self.handOverMilliseconds, longestWait),
+            !isCommitStuck(at: now)
+        else { return }
+        let patience = settings.raft.electionTimeoutMilliseconds.lowerBound
+        let able = raft.status.followers.count { follower in
+            raft.configuration.voters.contains(follower.id) && !follower.isUnreachable
+                && follower.matchIndex >= raft.commitIndex
+                && now.milliseconds(since: follower.lastHeard) < patience
+        }
+        guard able >= raft.configuration.majority else { return }
+        // A transfer refuses all commands, so one that fails must not be repeated at once.
+        watch.nextHandOver = now.advanced(byMilliseconds: 4 * longestWait)
+        logger.warning("handing leadership over, because the disk does not answer")
+        raft.step(.transferLeadership(to: nil), at: now, into: &effects)
+    }
+}
