@@ -1,6 +1,5 @@
 // Functions that Swift cannot call by itself: variadic functions (prctl, syscall), and Linux headers that Swift's
-// module of the C library leaves out. On other systems every function fails with ENOSYS, so that the same source
-// compiles everywhere.
+// module of the C library leaves out. On other systems every function fails with ENOSYS.
 #ifndef LATCHD_CPROCESS_SHIM_H
 #define LATCHD_CPROCESS_SHIM_H
 
@@ -19,6 +18,9 @@
 #include <sys/syscall.h>
 #include <sys/timerfd.h>
 #include <time.h>
+#ifndef F_SETSIG
+#define F_SETSIG 10
+#endif
 #ifndef SYS_pidfd_open
 #define SYS_pidfd_open 434
 #endif
@@ -37,10 +39,29 @@ static inline int latchd_become_subreaper(void) {
 #endif
 }
 
-// Asks the kernel to send `signal` to this process when its parent dies. Stays valid after execve.
+// Asks the kernel to send `signal` to this process when its parent dies. Stays valid after execve, but not
+// after a change of the user.
 static inline int latchd_signal_at_parents_death(int signal) {
 #ifdef __linux__
     return prctl(PR_SET_PDEATHSIG, (unsigned long)signal, 0UL, 0UL, 0UL);
+#else
+    errno = ENOSYS;
+    return -1;
+#endif
+}
+
+// Asks the kernel to kill a process group when this process ends, also if the group's processes have changed their
+// user. Only this process has the two ends of a pipe. When the first one closes, the kernel signals the owner of the
+// other one, with the rights that this process has now. The owner is never a later group with the same number.
+static inline int latchd_kill_group_at_own_end(pid_t group) {
+#ifdef __linux__
+    int ends[2];
+    if (syscall(SYS_pipe2, ends, O_CLOEXEC) != 0) return -1;
+    for (int i = 0; i < 2; i++)
+        if (fcntl(ends[i], F_SETOWN, -group) != 0 || fcntl(ends[i], F_SETSIG, SIGKILL) != 0
+            || fcntl(ends[i], F_SETFL, O_ASYNC) != 0)
+            return -1;
+    return 0;
 #else
     errno = ENOSYS;
     return -1;

@@ -113,6 +113,8 @@ package final class GuardProcess {
             setup.command, report: setup.report, takesTerminal: setup.terminalGroup != 0)
         guard error == 0 else { throw .failed(.command, errno: error) }
         command = pid
+        // If this fails, the trampoline's request to the kernel remains.
+        _ = latchd_kill_group_at_own_end(pid)
         tell(.started(pid))
     }
 

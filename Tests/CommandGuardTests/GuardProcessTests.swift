@@ -92,6 +92,23 @@ struct GuardProcessTests {
         }
     }
 
+    @Test("if the guard is killed, the kernel kills the command's group, also of another user")
+    func killedGuard() async throws {
+        // Only root can change its user. For the kernel, `--pdeathsig clear` has the same effect.
+        let change = geteuid() == 0 ? "--reuid=65534" : "--pdeathsig clear"
+        try await withPlace { place in
+            let link = try start(
+                "exec setpriv \(change) sh -c 'sleep 100 & echo up; wait' > \"$1/up\"", at: place,
+                timing: Self.timing, lasting: .seconds(100))
+            defer { link.end() }
+            for await report in link.reports { if case .started = report { break } }
+            try await poll { place.text("up") == "up\n" }
+            #expect(!place.isDeserted())
+            kill(link.pid, SIGKILL)
+            try await poll { place.isDeserted() }
+        }
+    }
+
     @Test("a stopped command and its children in other sessions end before the deadline")
     func stopped() async throws {
         try await withPlace { place in
