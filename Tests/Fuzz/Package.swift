@@ -1,4 +1,4 @@
-// swift-tools-version: 6.1
+// swift-tools-version: 6.2
 import PackageDescription
 
 // The fuzzers. They compile the sources of the main package, through links, with coverage and the
@@ -57,7 +57,7 @@ let package = Package(
             swiftSettings: watched),
         .systemLibrary(name: "COpenSSL", pkgConfig: "openssl"),
         .target(
-            name: "Sockets", dependencies: ["COpenSSL", nioCore, nioPosix], swiftSettings: strict),
+            name: "Sockets", dependencies: ["COpenSSL", nioCore, nioPosix], swiftSettings: watched),
         .target(
             name: "PeerTransport",
             dependencies: ["BinaryCoding", "RaftCore", "Sockets", nioCore, nioPosix],

@@ -11,6 +11,8 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
     case clientRequest
     /// The bytes of a client's HTTP/2 connection: see ``HTTP2Connection``.
     case http2
+    /// A stranger's bytes in a TLS connection: see ``TLSConnection``.
+    case tls
     /// A YAML file.
     case configuration
     /// A snapshot without its checksum, which is added.
@@ -31,6 +33,7 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
         case .peerSession: try PeerSession.run(input)
         case .clientRequest: try fuzzClientRequest(input)
         case .http2: try HTTP2Connection.run(input)
+        case .tls: try TLSConnection.run(input)
         case .configuration: try fuzzConfiguration(input)
         case .snapshot: try fuzzSnapshot(input)
         case .backup: try fuzzBackup(input)
@@ -46,6 +49,7 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
         case .peerSession: PeerSession.seeds
         case .clientRequest: clientRequestSeeds
         case .http2: HTTP2Connection.seeds
+        case .tls: TLSConnection.seeds
         case .configuration: configurationSeeds
         case .snapshot: snapshotSeeds
         case .backup: backupSeeds
