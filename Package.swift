@@ -1,4 +1,4 @@
-// swift-tools-version: 6.1
+// swift-tools-version: 6.2
 import PackageDescription
 
 /// Settings that every target shares: existentials are spelled `any`, imports are visible where they stand.

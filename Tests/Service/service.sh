@@ -83,5 +83,6 @@ check "a node without its data stays down, and says what to do" \
     '! systemctl start latchd && systemctl is-failed latchd && journalctl -u latchd | grep -e --join'
 inside latchd-bootstrap > /dev/null
 check "a purged package leaves nothing running" 'pgrep -x latchd; dpkg --purge latchd && ! pgrep -x latchd'
+check "a purged package leaves no enabled unit" '[ -z "$(find /etc/systemd/system -name "latch*")" ]'
 
 [ "$failed" -eq 0 ] && echo "all is well" || { echo "$failed failed; the journal: .build/service.log"; exit 1; }
