@@ -260,14 +260,19 @@ tests:
           - exp_labels: {severity: warning, job: latchd}
             exp_annotations: {summary: "Latches stay without a living holder for more than a minute."}
 
-  - name: one certificate that ends in 50 days, and one that does not
+  - name: certificates near their end on a released and a newer node, and one of a short life
     interval: 30s
     input_series:
       - {series: 'latchd_certificate_seconds{job="latchd", instance="a"}', values: '4320000x10'}
       - {series: 'latchd_certificate_seconds{job="latchd", instance="b"}', values: '43200000x10'}
+      - {series: 'latchd_certificate_seconds{job="latchd", instance="c"}', values: '80000x10'}
+      - {series: 'latchd_certificates_ending{job="latchd", instance="c"}', values: '0x10'}
+      - {series: 'latchd_certificates_ending{job="latchd", instance="d"}', values: '1x10'}
     alert_rule_test:
       - eval_time: 1m
         alertname: LatchdCertificateEnds
         exp_alerts:
           - exp_labels: {severity: warning, job: latchd, instance: a}
-            exp_annotations: {summary: "The certificate of a ends soon."}
+            exp_annotations: {summary: "A certificate that a depends on ends soon."}
+          - exp_labels: {severity: warning, job: latchd, instance: d}
+            exp_annotations: {summary: "A certificate that d depends on ends soon."}

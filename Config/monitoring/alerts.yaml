@@ -69,11 +69,13 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} does not answer."
       - alert: LatchdCertificateEnds
-        # 60 days. After the end no new connection begins.
-        expr: latchd_certificate_seconds{job="latchd"} < 5184000
+        # After the end no new connection begins. Nodes without the first metric warn 60 days before.
+        expr: >-
+          latchd_certificates_ending{job="latchd"} > 0
+          or (latchd_certificate_seconds{job="latchd"} < 5184000 unless latchd_certificates_ending{job="latchd"})
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.instance }} ends soon."
+          summary: "A certificate that {{ $labels.instance }} depends on ends soon."
       - alert: LatchdPeerBehind
         expr: latchd_peer_lag_entries{job="latchd"} > 10000
         for: 2m

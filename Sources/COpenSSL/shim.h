@@ -7,6 +7,10 @@
 #include <stdint.h>
 #include <string.h>
 
+#if OPENSSL_VERSION_MAJOR < 3
+#error "latchd and LatchClient need OpenSSL 3.0 or newer"
+#endif
+
 /// Chooses the protocol of `tls_speak`, if the client offers it.
 static int tls_choose(SSL *ssl, const unsigned char **chosen, unsigned char *length,
                       const unsigned char *offered, unsigned int count, void *unused) {
@@ -68,18 +72,27 @@ static inline int tls_add_chain(SSL_CTX *context, X509 *certificate) {
     return (int)SSL_CTX_add1_chain_cert(context, certificate);
 }
 
-/// Verifies the context's own certificate by the authorities that it trusts. Returns X509_V_OK or the error.
-static inline int tls_verify_own(SSL_CTX *context) {
-    int result = X509_V_ERR_UNSPECIFIED;
+/// Verifies the context's own certificate by the authorities that it trusts. Returns the finished check with its
+/// error and its chain, or NULL. The caller frees it.
+static inline X509_STORE_CTX *tls_verify_own(SSL_CTX *context) {
     STACK_OF(X509) *chain = NULL;
     X509_STORE_CTX *check = X509_STORE_CTX_new();
     SSL_CTX_get0_chain_certs(context, &chain);
-    if (check != NULL
-        && X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(context),
-                               SSL_CTX_get0_certificate(context), chain))
-        result = X509_verify_cert(check) == 1 ? X509_V_OK : X509_STORE_CTX_get_error(check);
-    X509_STORE_CTX_free(check);
-    return result;
+    if (check == NULL
+        || !X509_STORE_CTX_init(check, SSL_CTX_get_cert_store(context),
+                                SSL_CTX_get0_certificate(context), chain)) {
+        X509_STORE_CTX_free(check);
+        return NULL;
+    }
+    if (X509_verify_cert(check) != 1 && X509_STORE_CTX_get_error(check) == X509_V_OK)
+        X509_STORE_CTX_set_error(check, X509_V_ERR_UNSPECIFIED);
+    return check;
+}
+
+static inline int tls_count(const STACK_OF(X509) *list) { return sk_X509_num(list); }
+
+static inline X509 *tls_certificate(const STACK_OF(X509) *list, int place) {
+    return sk_X509_value(list, place);
 }
 
 /// Copies the URI name of a certificate. Returns its length, or -1 unless there is exactly one that fits.

@@ -2,8 +2,10 @@ package import Sockets
 
 /// The certificate of a server, and the clients that need a new one before an old authority may go.
 package struct CertificateReport: Sendable {
-    /// The time until the server's certificate ends.
+    /// The time until the server's certificate ends, or an authority that it stands on.
     package let secondsLeft: Int
+    /// A sentence for each certificate that is near its end.
+    package let warnings: [String]
     /// The number of the authority that has issued it.
     package let authority: UInt64
     /// Some of the clients that show the certificate of another authority, with their addresses.
@@ -25,7 +27,8 @@ extension ConnectionShard {
             ? members.values.lazy.compactMap { $0.outdatedClient(of: own) }
                 .prefix(Self.longestList) + credentials.outdatedReaders : []
         return CertificateReport(
-            secondsLeft: own.secondsLeft, authority: own.authority,
+            secondsLeft: own.secondsLeft, warnings: own.nearEnds.map(\.warning),
+            authority: own.authority,
             outdatedClients: Set(outdated).sorted(), problem: credentials.problem)
     }
 }

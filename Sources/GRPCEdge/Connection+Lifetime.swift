@@ -53,12 +53,15 @@ extension Connection {
 
     /// Asks the client to connect again if an authority has left the server's files: the client's
     /// certificate may stand on it. Also asks a client with an old certificate from time to time,
-    /// because clients read their files only when they connect. A thousand clients do it within ten
-    /// seconds, not at once.
+    /// and once when its certificate comes near its end, because clients read their files only when
+    /// they connect. A thousand clients do it within ten seconds, not at once.
     private func renewIfOutdated() {
         guard !endsForRenewal, let tls, let own = settings.credentials?.current else { return }
         let isAskedAgain = liveness.sweeps % Self.sweepsWithOldCertificate == 0
-        guard tls.epoch != own.epoch || isAskedAgain && isOutdated(beside: own) else { return }
+        guard
+            tls.epoch != own.epoch
+                || isAskedAgain && (tls.reviewClient(for: own) || isOutdated(beside: own))
+        else { return }
         endsForRenewal = true
         let delay = Int64.random(in: 0...Int64(shard.members.count) * 10)
         loop.scheduleTask(in: .milliseconds(delay)) {

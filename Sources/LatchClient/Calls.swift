@@ -125,6 +125,7 @@ final class Calls: Sendable {
                     case .retry(let code, let reason):
                         log.record(endpoint, code, reason, mayBeDone: mayBeDone(after: error))
                         recordOutcome(of: endpoint, failed: true)
+                        if let trouble = certificateTrouble { throw trouble }
                     }
                 }
             }

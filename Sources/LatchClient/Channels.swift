@@ -29,6 +29,9 @@ final class Channels: Sendable {
         transportSettings = transport
     }
 
+    /// Nil: the client speaks plaintext.
+    var certificate: OwnCertificate? { transportSettings.certificate }
+
     /// Returns the client for `endpoint` at once. The first call on it makes the connection.
     /// - Throws: ``LatchError`` after ``shutdown()``.
     func channel(for endpoint: Endpoint) throws(LatchError) -> Channel {

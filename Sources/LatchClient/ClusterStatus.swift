@@ -35,6 +35,8 @@ public struct ClusterStatus: Sendable, Hashable {
     public internal(set) var nodes: [Node]
     /// The result of a write. Nil if none was tried.
     package internal(set) var trial: Trial?
+    /// The cause, if certificates keep this client from all nodes.
+    package var certificateTrouble: String?
 
     init(nodes: [Node]) {
         self.nodes = nodes

@@ -88,6 +88,7 @@ extension LatchCluster {
             case .retry(let code, let reason): log.record(endpoint, code, reason)
             case .fail(let error): throw error
             }
+            if let trouble = calls.certificateTrouble { throw trouble }
             let elapsed = ContinuousClock.now - start
             guard elapsed < calls.settings.timeout else { throw log.summary(after: elapsed) }
         }

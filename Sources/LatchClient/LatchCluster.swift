@@ -73,7 +73,9 @@ public final class LatchCluster: Sendable {
     /// list are asked too. A node that does not answer is in the result, with the reason.
     /// - Throws: ``LatchError`` (`mixedClusters`), `CancellationError`.
     public func status() async throws -> ClusterStatus {
-        try await ClusterStatus.query(calls)
+        var status: ClusterStatus = try await ClusterStatus.query(calls)
+        status.certificateTrouble = calls.certificateTrouble?.message
+        return status
     }
 
     /// Returns the status of one node: the first one that answers.

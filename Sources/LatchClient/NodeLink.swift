@@ -9,9 +9,14 @@ import Synchronization
 struct NotConnected: Error, CustomStringConvertible {
     /// The message for the user: it says what to do.
     let description: String
+    /// Whether every attempt fails until one side gets other certificates.
+    let isAboutCertificates: Bool
 
     /// - Parameter error: The error of the attempt to connect.
     init(_ error: any Error) {
+        isAboutCertificates =
+            (error as? NotConnected)?.isAboutCertificates
+            ?? ((error as? TLSFailure)?.mayPass == false)
         description =
             switch error {
             case let known as NotConnected: known.description

@@ -75,7 +75,7 @@ public struct NodeStatus: Sendable, Hashable {
 
 /// The certificate of a node, and those of its clients.
 public struct CertificateStatus: Sendable, Hashable {
-    /// The time until the node's certificate ends. Negative if it has ended.
+    /// The time until the node's certificate or an authority above it ends. Negative after that.
     public var timeLeft: Duration
     /// The number of the authority that has issued it.
     public var authority: UInt64
@@ -85,6 +85,9 @@ public struct CertificateStatus: Sendable, Hashable {
     /// The reason why the newest files cannot be used, so that the older ones stay in use. Nil if
     /// they are in use.
     public var problem: String?
+    /// A sentence for each certificate that is near its end or past it: the node's own, an
+    /// authority, or a client's. Nodes that know only level 1 send none.
+    public var warnings: [String] = []
 }
 
 /// The status of one member, as another node sees it.
@@ -159,7 +162,8 @@ extension NodeStatus {
                 : CertificateStatus(
                     timeLeft: .seconds(node.certificateSeconds), authority: node.authority,
                     outdatedClients: node.outdatedClients,
-                    problem: node.certificateProblem.isEmpty ? nil : node.certificateProblem),
+                    problem: node.certificateProblem.isEmpty ? nil : node.certificateProblem,
+                    warnings: node.certificateWarnings),
             isInsecure: node.insecure, level: node.level, knownLevel: node.knownLevel,
             sinceConfiguration: .milliseconds(Int64(clamping: node.configurationAgeMs)),
             configurationProblem: node.configurationProblem.isEmpty

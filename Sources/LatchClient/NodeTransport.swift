@@ -41,6 +41,7 @@ package final class NodeTransport: ClientTransport {
         var others: [NodeLink] = []
         /// The number of failed attempts to connect since the last success.
         var failures = 0
+        var wasConnected: Bool = false
         /// The calls that wait for a connection, oldest first. Some may have given up.
         var waiting: ArraySlice<EventLoopPromise<NodeLink>> = []
     }
@@ -74,6 +75,14 @@ package final class NodeTransport: ClientTransport {
     package var retryThrottle: RetryThrottle? { nil }
 
     package func config(forMethod descriptor: MethodDescriptor) -> MethodConfig? { nil }
+
+    /// The failure of the last attempt, if there has never been a connection.
+    var failureFromTheStart: NotConnected? {
+        state.withLock { state in
+            guard !state.wasConnected, case .idle(_, let failure) = state.phase else { return nil }
+            return failure
+        }
+    }
 
     // MARK: Its life
 
@@ -244,6 +253,7 @@ package final class NodeTransport: ClientTransport {
             case (.shutDown, .failure): break
             case (_, .success(let link)):
                 state.failures = 0
+                state.wasConnected = true
                 state.phase = .connected(link)
             case (_, .failure(let error)):
                 let pause = min(

@@ -61,6 +61,8 @@ final class Observer: Sendable {
                 if failures == 1 {
                     buffer.add(newest.interrupted(by: "the stream broke (\(endpoint): \(reason))"))
                 }
+            } else if let trouble = calls.certificateTrouble {
+                throw trouble
             } else if elapsed >= calls.settings.timeout {
                 throw log.summary(after: elapsed)
             }

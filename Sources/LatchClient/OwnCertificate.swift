@@ -9,6 +9,9 @@ package final class OwnCertificate: Sendable {
     /// - Parameter directory: The directory with `ca.crt`, `tls.crt` and `tls.key`.
     package init(directory: String) { self.directory = directory }
 
+    /// Whether the files could be used at some time.
+    var wasRead: Bool { known.withLock { $0 != nil } }
+
     /// Returns the newest certificate that can be used. Files that are half copied change nothing.
     /// This blocks: call it on no event loop.
     func newest() throws(TLSFailure) -> Credentials {
@@ -16,8 +19,36 @@ package final class OwnCertificate: Sendable {
             _ = live.refresh()
             return live.current
         }
-        let live = try LiveCredentials(directory: directory)
+        let live: LiveCredentials
+        do {
+            live = try LiveCredentials(directory: directory)
+        } catch {
+            throw TLSFailure("the certificate in \(directory) cannot be used: \(error)")
+        }
         known.withLock { $0 = live }
         return live.current
+    }
+}
+
+extension Calls {
+    /// The error of a client that has never reached a node, if certificates are a cause. That is a
+    /// mistake of its set-up. A client that was connected waits for new files instead.
+    var certificateTrouble: LatchError? {
+        guard let directory = settings.tls else { return nil }
+        var attempts: [LatchError.Attempt] = []
+        var cause: LatchError.Attempt?
+        for endpoint in endpoints {
+            guard let failure = try? channels.channel(for: endpoint).transport.failureFromTheStart
+            else { return nil }
+            attempts.append(LatchError.Attempt(endpoint: endpoint, reason: failure.description))
+            if failure.isAboutCertificates { cause = cause ?? attempts.last }
+        }
+        guard let cause else { return nil }
+        guard channels.certificate?.wasRead == true else {
+            return LatchError(.refused, cause.reason)
+        }
+        return LatchError(
+            .refused, "TLS with the certificate in \(directory) fails at \(cause)",
+            attempts: attempts.filter { $0.reason != cause.reason })
     }
 }

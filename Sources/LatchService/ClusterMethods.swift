@@ -43,6 +43,7 @@ extension LatchService {
                 $0.node.knownLevel = UInt32(settings.level)
                 if let certificates = call.certificates {
                     $0.node.certificateSeconds = Int64(certificates.secondsLeft)
+                    $0.node.certificateWarnings = certificates.warnings
                     $0.node.authority = certificates.authority
                     $0.node.outdatedClients = certificates.outdatedClients
                     $0.node.certificateProblem = certificates.problem.map { "\($0)" } ?? ""

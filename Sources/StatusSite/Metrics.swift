@@ -31,8 +31,13 @@ enum Metrics {
             })
         if let credentials = settings.credentials {
             page.gauge(
-                "latchd_certificate_seconds", "Time until the node's certificate ends.",
+                "latchd_certificate_seconds",
+                "Time until the node's certificate or an authority above it ends.",
                 credentials.current.secondsLeft)
+            page.gauge(
+                "latchd_certificates_ending",
+                "Certificates near their end or past it: the node's, authorities' and clients'.",
+                credentials.current.nearEnds.count)
             page.gauge(
                 "latchd_certificate_unusable", "1 if its newest files cannot be used.",
                 credentials.problem == nil ? 0 : 1)

@@ -42,6 +42,7 @@ extension ClusterStatus {
             "sessions": own?.sessions, "latches": own?.latches,
             "state_digest": own.map { hexadecimal($0.stateDigest) },
             "certificate_seconds": own?.certificate?.timeLeft.components.seconds,
+            "certificate_warnings": own?.certificate?.warnings,
             "certificate_problem": own?.certificate?.problem, "insecure": own?.isInsecure,
             "configuration_age_ms": own.map { milliseconds($0.sinceConfiguration) },
             "configuration_problem": own?.configurationProblem,

@@ -58,11 +58,15 @@ func statusText(_ status: ClusterStatus, _ paint: Paint = .none) -> String {
 
 private func warnings(_ node: NodeStatus) -> [String] {
     var warnings: [String] = []
-    // Certificates are renewed by hand, so the warning begins 60 days before their end.
-    if let left = node.certificate?.timeLeft.components.seconds, left < 60 * 86_400 {
-        let end = left > 0 ? "ends in \(left / 86_400) days" : "has ended"
-        warnings.append(
-            "The certificate of node \(node.id) \(end). Renew all of them: latchctl cert rotate")
+    var ends: [String] = node.certificate?.warnings ?? []
+    // A released node tells only the time that is left.
+    if node.knownLevel < 2, let left = node.certificate?.timeLeft.components.seconds {
+        let end: CertificateEnd = CertificateEnd(
+            name: "the certificate of node \(node.id)", secondsLeft: Int(left), lifetime: .max)
+        if end.isNear { ends = [end.warning] }
+    }
+    for end in ends {
+        warnings.append("Node \(node.id) warns: \(printable(end)); \(CertificateEnd.advice).")
     }
     if let problem = node.certificate?.problem {
         warnings.append(
@@ -198,6 +202,7 @@ private func verdict(_ status: ClusterStatus) -> String {
         return
             "\(name)NO LEADER, as far as \(knowing) can tell. A majority of the nodes must be up and reach each other."
     case .unreachable:
+        if let trouble = status.certificateTrouble { return "NO CONNECTION: \(printable(trouble))" }
         return
             "NO NODE ANSWERED. Check that they run and that --endpoints names their client addresses."
     }

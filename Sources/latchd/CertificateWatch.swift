@@ -9,13 +9,12 @@ struct CertificateWatch {
 
     private static let interval = Duration.seconds(10)
     private static let day = 86_400
-    /// Warnings begin so many days before the end.
-    private static let noticeDays = 60
 
-    /// Runs until the task is cancelled. Each warning is repeated daily.
+    /// Runs until the task is cancelled.
     func run() async {
         var told: TLSFailure?
-        var (nextComplaint, nextWarning) = (ContinuousClock.now, ContinuousClock.now)
+        var nextComplaint = ContinuousClock.now
+        var reminders: Reminders = Reminders()
         while !Task.isCancelled {
             // A file may block, so a thread for such work reads it.
             let news = try? await NIOThreadPool.singleton.runIfActive { credentials.refresh() }
@@ -23,7 +22,7 @@ struct CertificateWatch {
             case .unchanged: told = nil
             case .replaced:
                 told = nil
-                nextWarning = .now
+                reminders = Reminders()
                 logger.notice("new certificates are in use")
             case .unusable(let failure):
                 guard failure != told || nextComplaint <= .now else { break }
@@ -33,22 +32,29 @@ struct CertificateWatch {
                     "the certificates have changed, but cannot be used; the old ones stay",
                     metadata: ["reason": "\(failure)"])
             }
-            if nextWarning <= .now, let warning = Self.warning(credentials.current.secondsLeft) {
-                nextWarning = .now + .seconds(Self.day)
+            for warning in reminders.due(of: credentials.current.nearEnds, at: .now) {
                 logger.warning("\(warning)")
             }
             try? await Task.sleep(for: Self.interval)
         }
     }
 
-    /// Returns the warning for a certificate that ends in so many seconds, if one is due.
-    static func warning(_ secondsLeft: Int) -> String? {
-        let advice = "make new ones with latchctl cert rotate, and copy them"
-        if secondsLeft <= 0 {
-            return
-                "this node's certificate has ended: open connections go on, but no new one begins; \(advice)"
+    /// Spaces the warnings about each certificate.
+    struct Reminders {
+        private var next: [String: ContinuousClock.Instant] = [:]
+
+        /// Returns the warnings to log now. Each comes daily, at least four times in its notice,
+        /// and at once when the certificate has ended.
+        mutating func due(of ends: [CertificateEnd], at now: ContinuousClock.Instant) -> [String] {
+            next = next.filter { $0.value > now }
+            return ends.compactMap { end -> String? in
+                let key: String = end.hasEnded ? end.warning : end.name
+                guard next[key] == nil else { return nil }
+                next[key] = now + .seconds(end.hasEnded ? day : min(day, end.notice / 4))
+                let effect: String =
+                    end.hasEnded ? ": open connections go on, but no new one begins with it" : ""
+                return "\(end.warning)\(effect); \(CertificateEnd.advice)"
+            }
         }
-        guard secondsLeft < noticeDays * day else { return nil }
-        return "this node's certificate ends in \(secondsLeft / day) days; \(advice)"
     }
 }

@@ -42,10 +42,38 @@ extension FailoverTests {
                 let list = try await cluster.latchctl(["list"], as: "node-2")
                 #expect(list.text.contains("may only ask for the status"), "\(list.text)")
 
+                // The time limit is longer than the test waits, so these refusals come at once.
+                try await cluster.makeForeignClient("foreign")
+                for (folder, cause) in [
+                    ("missing", "missing/ca.crt cannot be read"),
+                    ("foreign", "no authority in ca.crt has signed it"),
+                ] {
+                    for (verb, code) in [
+                        ("list", 1), ("status", 2), ("watch a", 1), ("backup b", 1),
+                        ("run --quiet a", 122),
+                    ] {
+                        let words = verb.split(separator: " ").map(String.init)
+                        let end = try await cluster.latchctl(
+                            words + ["--timeout", "1h"] + (code == 122 ? ["--", "true"] : []),
+                            as: folder)
+                        let first = end.text.prefix { $0 != "\n" }
+                        #expect(end.code == code && first.contains(cause), "\(verb): \(end.text)")
+                        #expect(!end.text.contains("Check that"), "\(end.text)")
+                    }
+                }
+
+                // A program whose files come late goes on when they are there.
+                let client = try cluster.client(as: "payments")
+                let unready = await #expect(throws: LatchError.self) {
+                    try await client.nodeStatus()
+                }
+                #expect(unready?.code == .refused)
                 #expect(try await cluster.latchctl(["cert", "client", "payments"]).code == 0)
                 #expect(try await cluster.latchctl(["cert", "client", "payments"]).code == 1)
                 _ = try await cluster.access("allow", "payments", "hold", "payments/*")
-                let client = try cluster.client(as: "payments")
+                _ = try await eventually("the new files in use", within: 30) {
+                    try? await client.nodeStatus()
+                }
                 try await client.withLatch("payments/primary", ttl: .seconds(3)) { grant in
                     let term = try await client.status().currentTerm
                     let load = Load(client)
@@ -58,7 +86,7 @@ extension FailoverTests {
                     #expect(
                         early.text.contains(
                             "the old authority is still needed by payments at 127.0.0.1. "
-                                + "(--force drops it all the same)"),
+                                + "Copy the new files to them, and restart the clients"),
                         "\(early.text)")
                     // The nodes ask their clients to connect again.
                     try await cluster.withEvents {
@@ -104,6 +132,29 @@ extension FailoverTests {
                 let client = try cluster.client(as: "admin")
                 try await client.withLatch("a") { grant in #expect(grant.isValid) }
                 await client.shutdown()
+            }
+        }
+
+        @Test("further names are added to the certificates of nodes, and a rotation keeps them")
+        func furtherNames() async throws {
+            try await SecureCluster.with { cluster in
+                func make(_ host: String) async throws -> (code: Int32, text: String) {
+                    try await cluster.latchctl(["cert", "cluster", "node1.yaml", "--host", host])
+                }
+                for host in ["Latchd.latchd.svc", "fd00:0::7", "*.example.org"] {
+                    #expect(try await make(host).code == 0)
+                }
+                let again = try await make("fd00::7")
+                #expect(again.text == "All certificates are there already.\n")
+                for wrong in ["a:7401", "a,URI:spiffe://secure/client/admin", "", "*.10.0.0.1"] {
+                    #expect(try await make(wrong).code == 64, "\(wrong)")
+                }
+                #expect(try await cluster.latchctl(["cert", "rotate"]).code == 0)
+                #expect(
+                    try await cluster.hosts(of: "node-2") == [
+                        "127.0.0.1", "localhost", "::1", "latchd.latchd.svc", "fd00::7",
+                        "*.example.org",
+                    ])
             }
         }
 

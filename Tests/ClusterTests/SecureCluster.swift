@@ -188,6 +188,19 @@ actor SecureCluster {
         #expect(nodes[Int(id) - 1].output.contains("too many connections from 127.0.0.1"))
     }
 
+    /// Makes a directory with the certificate of an administrator, by another authority.
+    func makeForeignClient(_ name: String) throws {
+        let path = "\(folder.path)/\(name)"
+        try FileManager.default.createDirectory(atPath: path, withIntermediateDirectories: true)
+        try credentials(.client("admin"), by: Authority(cluster: "other")).current.files
+            .write(to: path)
+    }
+
+    /// The names and addresses in the certificate of a directory.
+    func hosts(of name: String) throws -> [String] {
+        try Authority.hosts(in: Credentials.Files(directory: "\(folder.path)/\(name)").certificate)
+    }
+
     /// The resident bytes of a node.
     func memory(of id: UInt32) throws -> Int {
         let path = "/proc/\(nodes[Int(id) - 1].pid)/statm"

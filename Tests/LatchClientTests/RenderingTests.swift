@@ -98,9 +98,16 @@ struct RenderingTests {
         node.certificate = CertificateStatus(
             timeLeft: .seconds(3 * 86_400), authority: 1, outdatedClients: [], problem: "no key")
         let lines = statusText(Sample.status([node])).split(separator: "\n").suffix(3)
-        #expect(lines.first?.hasPrefix("The certificate of node 1 ends in 3 days.") == true)
+        #expect(
+            lines.first?.hasPrefix("Node 1 warns: the certificate of node 1 ends in 3 days") == true
+        )
         #expect(lines.contains { $0.hasPrefix("Node 1 cannot use its newest certificate: no key") })
         #expect(lines.last == "Node 1 also serves strangers: its file says insecure: true")
+        // A newer node knows the lifetime, and decides itself.
+        node.knownLevel = 2
+        #expect(!statusText(Sample.status([node])).contains("warns"))
+        node.certificate?.warnings = ["ca.crt ends"]
+        #expect(statusText(Sample.status([node])).contains("Node 1 warns: ca.crt ends; latchctl"))
     }
 
     @Test("the status does not call a node down that only this machine cannot reach")

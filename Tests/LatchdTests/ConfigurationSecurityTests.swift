@@ -78,10 +78,22 @@ struct ConfigurationSecurityTests {
                 == ["6:11: insecure: \"yes\" is neither true nor false."])
     }
 
-    @Test("the end of a certificate is announced 60 days before")
+    @Test("the log repeats a warning daily, sooner for a short life, and at once at the end")
     func notice() {
-        #expect(CertificateWatch.warning(60 * 86_400) == nil)
-        #expect(CertificateWatch.warning(59 * 86_400)?.contains("ends in 59 days") == true)
-        #expect(CertificateWatch.warning(-1)?.contains("has ended") == true)
+        var reminders = CertificateWatch.Reminders()
+        let start = ContinuousClock.now
+        func due(after seconds: Int) -> [String] {
+            let ends = [
+                CertificateEnd(name: "a", secondsLeft: 59 * 86_400 - seconds, lifetime: .max),
+                CertificateEnd(name: "b", secondsLeft: 8_000 - seconds, lifetime: 86_400),
+            ]
+            return reminders.due(of: ends, at: start + .seconds(seconds))
+                .map { String($0.prefix { $0 != ";" && $0 != ":" }) }
+        }
+        #expect(due(after: 0) == ["a ends in 59 days", "b ends in 2 hours"])
+        #expect(due(after: 10) == [])
+        #expect(due(after: 7_990) == ["b ends in 1 minute"])
+        #expect(due(after: 8_000) == ["b has ended"])
+        #expect(due(after: 86_400) == ["a ends in 58 days"])
     }
 }

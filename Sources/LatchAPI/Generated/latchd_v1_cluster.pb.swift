@@ -456,10 +456,17 @@ package nonisolated struct Latchd_V1_NodeStatus: @unchecked Sendable {
     set {_uniqueStorage()._stateDigest = newValue}
   }
 
-  /// Seconds until the node's certificate ends, or since its end if negative. 0 if the node has none.
+  /// Seconds until the node's certificate or an authority above it ends, or since then if negative. 0 if the node has
+  /// no certificate.
   package var certificateSeconds: Int64 {
     get {_storage._certificateSeconds}
     set {_uniqueStorage()._certificateSeconds = newValue}
+  }
+
+  /// A sentence for each certificate that is near its end or past it: the node's own, an authority, or a client's.
+  package var certificateWarnings: [String] {
+    get {_storage._certificateWarnings}
+    set {_uniqueStorage()._certificateWarnings = newValue}
   }
 
   /// The authority that has issued the certificate: the first 8 bytes of its key identifier. 0 if there is none.
@@ -1110,7 +1117,7 @@ nonisolated extension Latchd_V1_StatusResponse: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".NodeStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}version\0\u{1}role\0\u{1}ready\0\u{3}uptime_ms\0\u{1}level\0\u{3}known_level\0\u{4}\u{3}current_term\0\u{3}leader_id\0\u{3}commit_index\0\u{3}last_applied\0\u{3}last_log_index\0\u{3}snapshot_index\0\u{2}\u{3}problems\0\u{3}durable_index\0\u{1}sessions\0\u{1}latches\0\u{3}state_digest\0\u{4}\u{8}certificate_seconds\0\u{1}authority\0\u{3}outdated_clients\0\u{3}certificate_problem\0\u{1}insecure\0\u{3}configuration_age_ms\0\u{3}configuration_problem\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}version\0\u{1}role\0\u{1}ready\0\u{3}uptime_ms\0\u{1}level\0\u{3}known_level\0\u{4}\u{3}current_term\0\u{3}leader_id\0\u{3}commit_index\0\u{3}last_applied\0\u{3}last_log_index\0\u{3}snapshot_index\0\u{2}\u{3}problems\0\u{3}durable_index\0\u{1}sessions\0\u{1}latches\0\u{3}state_digest\0\u{4}\u{8}certificate_seconds\0\u{1}authority\0\u{3}outdated_clients\0\u{3}certificate_problem\0\u{1}insecure\0\u{3}configuration_age_ms\0\u{3}configuration_problem\0\u{4}\u{15}certificate_warnings\0")
 
   fileprivate class _StorageClass {
     var _id: UInt32 = 0
@@ -1132,6 +1139,7 @@ nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf
     var _latches: UInt64 = 0
     var _stateDigest: UInt64 = 0
     var _certificateSeconds: Int64 = 0
+    var _certificateWarnings: [String] = []
     var _authority: UInt64 = 0
     var _outdatedClients: [String] = []
     var _certificateProblem: String = String()
@@ -1167,6 +1175,7 @@ nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf
       _latches = source._latches
       _stateDigest = source._stateDigest
       _certificateSeconds = source._certificateSeconds
+      _certificateWarnings = source._certificateWarnings
       _authority = source._authority
       _outdatedClients = source._outdatedClients
       _certificateProblem = source._certificateProblem
@@ -1216,6 +1225,7 @@ nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf
         case 34: try { try decoder.decodeSingularBoolField(value: &_storage._insecure) }()
         case 35: try { try decoder.decodeSingularUInt64Field(value: &_storage._configurationAgeMs) }()
         case 36: try { try decoder.decodeSingularStringField(value: &_storage._configurationProblem) }()
+        case 57: try { try decoder.decodeRepeatedStringField(value: &_storage._certificateWarnings) }()
         default: break
         }
       }
@@ -1303,6 +1313,9 @@ nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf
       if !_storage._configurationProblem.isEmpty {
         try visitor.visitSingularStringField(value: _storage._configurationProblem, fieldNumber: 36)
       }
+      if !_storage._certificateWarnings.isEmpty {
+        try visitor.visitRepeatedStringField(value: _storage._certificateWarnings, fieldNumber: 57)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -1331,6 +1344,7 @@ nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf
         if _storage._latches != rhs_storage._latches {return false}
         if _storage._stateDigest != rhs_storage._stateDigest {return false}
         if _storage._certificateSeconds != rhs_storage._certificateSeconds {return false}
+        if _storage._certificateWarnings != rhs_storage._certificateWarnings {return false}
         if _storage._authority != rhs_storage._authority {return false}
         if _storage._outdatedClients != rhs_storage._outdatedClients {return false}
         if _storage._certificateProblem != rhs_storage._certificateProblem {return false}

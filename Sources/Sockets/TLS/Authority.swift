@@ -132,6 +132,16 @@ extension Authority {
         }
     }
 
+    /// Returns the names and IP addresses in the first certificate of a text.
+    package static func hosts(in certificate: [UInt8]) throws(TLSFailure) -> [String] {
+        let first: Owned = try PEM.certificates(certificate)[0]
+        return try PEM.text(ofNamesIn: first).split(separator: ", ").compactMap { name -> String? in
+            if name.hasPrefix("DNS:") { return String(name.dropFirst(4)) }
+            guard name.hasPrefix("IP Address:") else { return nil }
+            return Endpoint(host: String(name.dropFirst(11)), port: 1)?.host
+        }
+    }
+
     /// Makes a new certificate and key with the names and uses of an older certificate.
     package func renew(_ old: [UInt8]) throws(TLSFailure) -> Issued {
         let old = try PEM.certificates(old)[0]

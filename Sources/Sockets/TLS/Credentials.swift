@@ -1,8 +1,9 @@
 import COpenSSL
+import Synchronization
 
 /// The certificate and key of this process, and the authorities that it trusts.
 ///
-/// A value never changes. ``LiveCredentials`` makes a new one when the files change.
+/// They never change. ``LiveCredentials`` makes a new value when the files change.
 package final class Credentials: Sendable {
     /// The contents of a directory: `ca.crt`, `tls.crt` and `tls.key`, the names of a Kubernetes
     /// TLS secret.
@@ -19,19 +20,25 @@ package final class Credentials: Sendable {
             self.key = key
         }
 
-        /// Reads the three files of a directory.
+        /// Reads the three files of a directory. A key in `tls.crt` stands in for `tls.key`.
         package init(directory: String) throws(TLSFailure) {
-            func read(_ name: String) throws(TLSFailure) -> [UInt8] {
-                do {
-                    return try FileBytes.read(
-                        "\(directory)/\(name)", atMost: 256 << 10, isRepeated: true)
-                } catch {
-                    throw TLSFailure("\(directory)/\(name) cannot be read: \(error.message)")
-                }
+            authorities = try Self.read("\(directory)/ca.crt")
+            certificate = try Self.read("\(directory)/tls.crt")
+            do {
+                key = try Self.read("\(directory)/tls.key")
+            } catch {
+                guard PEM.hasKey(certificate) else { throw error }
+                key = certificate
             }
-            authorities = try read("ca.crt")
-            certificate = try read("tls.crt")
-            key = try read("tls.key")
+        }
+
+        /// Reads one file with certificates or a key.
+        package static func read(_ path: String) throws(TLSFailure) -> [UInt8] {
+            do {
+                return try FileBytes.read(path, atMost: 256 << 10, isRepeated: true)
+            } catch {
+                throw TLSFailure("\(path) cannot be read: \(error.message)")
+            }
         }
 
         /// Writes the three files into a directory that exists. Only their owner may read the key.
@@ -53,7 +60,11 @@ package final class Credentials: Sendable {
     }
 
     /// The limit on the certificates that a stranger may send, in bytes.
-    private static let largestChain = 16 << 10
+    static let largestChain = 16 << 10
+    /// Some clients come for a moment only, so an absent one counts for so long.
+    static let memory: Duration = .seconds(900)
+    /// The limit on the clients that a node names in one report.
+    static let mostClients: Int = 20
 
     let context: Owned
     package let files: Files
@@ -61,6 +72,9 @@ package final class Credentials: Sendable {
     /// The number of the authority that has issued the certificate. See ``Authority/number``.
     package let authority: UInt64
     private let trusted: Set<[UInt8]>
+    let trust: Trust
+    /// The ends that are near, of the certificates that clients have shown.
+    private let clients: Mutex<[String: NotedEnds]> = Mutex([:])
     /// Whether an authority replaces another one, so that certificates of both are in use. The
     /// older one then vouches for the newer one's key.
     package let isRotating: Bool
@@ -73,32 +87,31 @@ package final class Credentials: Sendable {
     /// - Parameter old: The credentials that these replace.
     package init(_ files: Files, replacing old: Credentials? = nil) throws(TLSFailure) {
         let authorities = try PEM.certificates(files.authorities, of: "ca.crt")
-        let chain = try PEM.certificates(files.certificate, of: "tls.crt")
-        let key = try PEM.key(files.key)
+        var chain = try PEM.certificates(files.certificate, of: "tls.crt")
+        let key = try PEM.key(files.key, of: "tls.key")
+        // The key tells the own certificate from those of the authorities, in any order.
+        let place: Int? = chain.firstIndex { X509_check_private_key($0.pointer, key.pointer) == 1 }
+        guard let place else {
+            throw TLSFailure("tls.key is not the key of tls.crt; copy both of them")
+        }
+        chain.insert(chain.remove(at: place), at: 0)
         let context = try Owned(SSL_CTX_new(TLS_method()), SSL_CTX_free)
-        guard tls_restrict(context.pointer, Self.largestChain) == 1,
-            SSL_CTX_use_certificate(context.pointer, chain[0].pointer) == 1
-        else { throw .newest }
-        guard X509_check_private_key(chain[0].pointer, key.pointer) == 1,
-            SSL_CTX_use_PrivateKey(context.pointer, key.pointer) == 1
-        else { throw TLSFailure("tls.key is not the key of tls.crt; copy both of them") }
-        for certificate in chain.dropFirst() {
-            guard tls_add_chain(context.pointer, certificate.pointer) == 1 else { throw .newest }
+        guard tls_restrict(context.pointer, Self.largestChain) == 1 else { throw .newest }
+        guard SSL_CTX_use_certificate(context.pointer, chain[0].pointer) == 1,
+            SSL_CTX_use_PrivateKey(context.pointer, key.pointer) == 1,
+            chain.dropFirst().allSatisfy({ tls_add_chain(context.pointer, $0.pointer) == 1 })
+        else {
+            throw TLSFailure(
+                "OpenSSL refuses tls.crt (\(TLSFailure.newest)); sign with SHA-256, and \(TLSFailure.keys)"
+            )
         }
-        let store = SSL_CTX_get_cert_store(context.pointer)
         var trusted: Set<[UInt8]> = []
-        for authority in authorities {
-            guard X509_STORE_add_cert(store, authority.pointer) == 1 else { throw .newest }
-            trusted.insert(try PEM.text(ofCertificate: authority))
-        }
+        for authority in authorities { trusted.insert(try PEM.text(ofCertificate: authority)) }
         guard let identity = PeerIdentity(certificate: chain[0].pointer) else {
             throw TLSFailure(
                 "tls.crt names no node and no client; latchctl cert makes one that does")
         }
-        let verification = tls_verify_own(context.pointer)
-        guard verification == X509_V_OK else {
-            throw TLSFailure("tls.crt: \(TLSFailure.words(forVerification: Int(verification)))")
-        }
+        trust = try Trust(authorities, in: context)
         self.context = context
         self.files = files
         self.identity = identity
@@ -114,24 +127,36 @@ package final class Credentials: Sendable {
         epoch = old.map { $0.epoch + ($0.trusted.isSubset(of: trusted) ? 0 : 1) } ?? 0
     }
 
-    /// Returns a warning if everybody on the machine can read the key in a directory.
-    package static func exposure(ofKeyIn directory: String) -> String? {
-        let key = "\(directory)/tls.key"
-        guard FileBytes.isPublic(key) else { return nil }
-        return "everybody on this machine can read \(key), and then be its owner: chmod 600 \(key)."
+    /// Returns the warnings about files that work, but let in more than their owner may think.
+    package func risks(in directory: String) -> [String] {
+        let secrets: [String] = ["tls.key"] + (PEM.hasKey(files.certificate) ? ["tls.crt"] : [])
+        return secrets.map { "\(directory)/\($0)" }.filter(FileBytes.isPublic).map { key in
+            "everybody on this machine can read \(key), and then be its owner: chmod 600 \(key)."
+        } + [trust.excess].compactMap(\.self)
     }
 
-    /// The time until the certificate ends. Negative if it has ended.
-    package var secondsLeft: Int {
-        SSL_CTX_get0_certificate(context.pointer).map(remainingSeconds) ?? 0
-    }
-}
+    /// The time until the certificate ends, or an authority that it stands on. Negative after that.
+    package var secondsLeft: Int { trust.secondsLeft }
 
-/// Returns the time until a certificate ends. Negative if it has ended.
-func remainingSeconds(of certificate: OpaquePointer) -> Int {
-    var (days, seconds): (Int32, Int32) = (0, 0)
-    ASN1_TIME_diff(&days, &seconds, nil, X509_get0_notAfter(certificate))
-    return Int(days) * 86_400 + Int(seconds)
+    /// The ends that are near or past: of the own certificate, of every authority, and of the
+    /// certificates that clients have shown lately.
+    package var nearEnds: [CertificateEnd] {
+        let shown: [CertificateEnd] = clients.withLock { clients in
+            clients.values.filter { $0.since + Self.memory > .now }.flatMap(\.current)
+        }
+        return trust.ends(of: identity.name).filter(\.isNear) + shown.sorted { $0.name < $1.name }
+    }
+
+    /// Notes the ends of the certificates that a client shows.
+    func note(_ ends: [CertificateEnd], ofClient name: String) {
+        let near: [CertificateEnd] = ends.filter(\.isNear)
+        clients.withLock { clients in
+            clients[name] = nil
+            guard !near.isEmpty else { return }
+            clients = clients.filter { $0.value.since + Self.memory > .now }
+            if clients.count < Self.mostClients { clients[name] = NotedEnds(near) }
+        }
+    }
 }
 
 extension PeerIdentity {

@@ -17,32 +17,38 @@ package final class LiveCredentials: Sendable {
         var outdatedReaders: [String: ContinuousClock.Instant] = [:]
     }
 
-    /// Readers come for a moment only, so an absent one counts for so long.
-    private static let memory = Duration.seconds(900)
-    private static let mostReaders = 20
-
     private let directory: String
     private let owner: PeerIdentity?
+    private let dials: Bool
     private let state: Mutex<State>
 
     /// Reads the directory.
     ///
-    /// - Parameter owner: The identity that the certificate must have. Nil: any.
-    package init(directory: String, of owner: PeerIdentity? = nil) throws(TLSFailure) {
+    /// - Parameters:
+    ///   - owner: The node that listens with the certificate. Nil: anybody, who only dials.
+    ///   - dials: Whether the certificate must be able to open connections.
+    package init(
+        directory: String, of owner: PeerIdentity? = nil, dials: Bool = true
+    ) throws(TLSFailure) {
         self.directory = directory
         self.owner = owner
-        state = Mutex(
-            State(credentials: try Self.read(Credentials.Files(directory: directory), owner)))
+        self.dials = dials
+        let files: Credentials.Files = try Credentials.Files(directory: directory)
+        state = Mutex(State(credentials: try Self.read(files, owner, dials)))
     }
 
     private static func read(
-        _ files: Credentials.Files, _ owner: PeerIdentity?, replacing old: Credentials? = nil
+        _ files: Credentials.Files, _ owner: PeerIdentity?, _ dials: Bool,
+        replacing old: Credentials? = nil
     ) throws(TLSFailure) -> Credentials {
         let credentials = try Credentials(files, replacing: old)
         guard credentials.identity == owner ?? credentials.identity else {
             throw TLSFailure(
                 "tls.crt is for \(credentials.identity), not for \(owner ?? credentials.identity)")
         }
+        let rehearsal: Rehearsal = try Rehearsal(credentials)
+        if case .node? = owner?.role, let failure = rehearsal.asListener { throw failure }
+        if dials, let failure = rehearsal.asDialler { throw failure }
         return credentials
     }
 
@@ -55,7 +61,7 @@ package final class LiveCredentials: Sendable {
     /// The readers of the status site that still need the authority that goes.
     package var outdatedReaders: [String] {
         state.withLock { state in
-            state.outdatedReaders.filter { $0.value + Self.memory > .now }.keys.sorted()
+            state.outdatedReaders.filter { $0.value + Credentials.memory > .now }.keys.sorted()
         }
     }
 
@@ -69,9 +75,9 @@ package final class LiveCredentials: Sendable {
                 return
             }
             state.outdatedReaders = state.outdatedReaders.filter {
-                $0.key != reader && $0.value + Self.memory > .now
+                $0.key != reader && $0.value + Credentials.memory > .now
             }
-            if state.outdatedReaders.count < Self.mostReaders {
+            if state.outdatedReaders.count < Credentials.mostClients {
                 state.outdatedReaders[reader] = .now
             }
         }
@@ -87,7 +93,7 @@ package final class LiveCredentials: Sendable {
                 state.withLock { $0.problem = nil }
                 return .unchanged
             }
-            let new = try Self.read(files, owner, replacing: old)
+            let new = try Self.read(files, owner, dials, replacing: old)
             state.withLock { $0 = State(credentials: new) }
             return .replaced
         } catch {

@@ -50,6 +50,8 @@ package final class TLSHandler: ChannelDuplexHandler {
     private var hasHeard = false
     private var hasAnswered = false
     private var failure: TLSFailure?
+    /// The client at the other end with its address, and the ends of its certificates.
+    private var client: (name: String, ends: NotedEnds, wasNear: Bool)?
 
     /// The party at the other end. It is known when the first bytes arrive.
     package private(set) var caller = Caller.nobody("the TLS handshake is not over")
@@ -177,7 +179,9 @@ extension TLSHandler {
         switch step {
         case .incomplete: break
         case .done: finishHandshake(session, context)
-        case .ended: fail(TLSFailure("it ended the connection during the TLS handshake"), context)
+        case .ended:
+            let reason: String = "it ended the connection during the TLS handshake"
+            fail(TLSFailure(reason, mayPass: true), context)
         case .failed(let failure): fail(failure, context)
         }
     }
@@ -186,9 +190,30 @@ extension TLSHandler {
         caller = session.caller(of: credentials.identity.cluster)
         authority = session.authority
         if let objection { return fail(TLSFailure(objection), context) }
+        if case .known(let identity) = caller, case .client = identity.role {
+            let address: String = context.remoteAddress?.ipAddress ?? "an unknown address"
+            let name: String = "\(identity.name) at \(address)"
+            let ends: [CertificateEnd] = session.ends(of: name, beside: credentials.trust)
+            client = (name, NotedEnds(ends), ends.contains(where: \.isNear))
+            credentials.note(ends, ofClient: name)
+        }
         phase = .established(session)
         sendWaitingWrites(context)
         read(session, context)
+    }
+
+    /// Looks again at the certificates of a client that stays connected. If they were near their
+    /// end when it came, `own` goes on warning of them.
+    ///
+    /// - Returns: Whether they have come near their end since. Only a new connection shows whether
+    ///   the client has newer ones.
+    package func reviewClient(for own: Credentials) -> Bool {
+        guard let client else { return false }
+        let ends: [CertificateEnd] = client.ends.current
+        if client.wasNear { own.note(ends, ofClient: client.name) }
+        // Close to an end, the client may not get a new connection.
+        return !client.wasNear && ends.contains(where: \.isNear) && own.secondsLeft > 600
+            && ends.allSatisfy { $0.secondsLeft > $0.notice / 2 }
     }
 
     private func sendWaitingWrites(_ context: ChannelHandlerContext) {

@@ -129,6 +129,17 @@ final class TLSSession: @unchecked Sendable {
         return tls_key_number(X509_get0_authority_key_id(certificate))
     }
 
+    /// Returns the ends of the other side's certificate, and of its authorities that `trust` lacks.
+    func ends(of owner: String, beside trust: Trust) -> [CertificateEnd] {
+        let chain: [OpaquePointer] = certificates(in: SSL_get0_verified_chain(ssl.pointer))
+        guard let leaf = chain.first else { return [] }
+        return [CertificateEnd(of: leaf, named: "the certificate of \(owner)", above: leaf)]
+            + chain.dropFirst().filter { !trust.knows($0) }.map { authority in
+                CertificateEnd(
+                    of: authority, named: "\(authorityName(authority)) of \(owner)", above: leaf)
+            }
+    }
+
     /// Returns who is at the other end, after the handshake.
     func caller(of cluster: String) -> Caller {
         guard let certificate = SSL_get1_peer_certificate(ssl.pointer) else {

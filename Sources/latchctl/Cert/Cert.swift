@@ -52,8 +52,12 @@ struct CertCluster: AsyncParsableCommand {
             place that the key tls of its configuration names. Certificates that are there already stay as they are. \
             If the address of a node has changed, delete its directory and run this again.
 
+            gRPC in other languages checks that a node's certificate has the name that it dials. --host adds such a \
+            name, of a load balancer or a Kubernetes service. A node's certificate that lacks it is made anew.
+
             Examples:
               latchctl cert cluster latchd.yaml
+              latchctl cert cluster latchd.yaml --host latchd.latchd.svc
 
             Exit codes: 0 done, 1 something is wrong, 78 the file cannot be used.
             """)
@@ -63,6 +67,22 @@ struct CertCluster: AsyncParsableCommand {
         completion: .file(extensions: ["yaml", "yml"]))
     var file: String
 
+    @Option(
+        name: .customLong("host"),
+        help: ArgumentHelp(
+            "A further name or IP address of all nodes. May be repeated.", valueName: "name"),
+        transform: Self.host)
+    var furtherHosts: [String] = []
+
+    /// Returns the one spelling of a name, a name after `*.`, or an IP address.
+    @Sendable static func host(_ text: String) throws -> String {
+        let star: String = text.hasPrefix("*.") ? "*." : ""
+        guard let endpoint = Endpoint(host: String(text.dropFirst(star.count)), port: 1),
+            !endpoint.host.contains("%"), star.isEmpty || endpoint.socketAddress == nil
+        else { throw ValidationError("Write one host name or IP address, without a port.") }
+        return star + endpoint.host
+    }
+
     func run() async throws {
         let lines = try members().split(separator: "\n").map(String.init)
         try await Cert.complaining {
@@ -70,10 +90,10 @@ struct CertCluster: AsyncParsableCommand {
             var issuer = try Issuer.openOrCreate(cluster: cluster)
             for line in lines.dropFirst() {
                 let words = line.split(separator: " ").map(String.init)
-                let hosts = words.dropFirst() + ["localhost", "127.0.0.1", "::1"]
                 try issuer.issue(
                     "node-\(words[0])", .node(UInt16(words[0]) ?? 0),
-                    hosts: hosts.reduce(into: []) { if !$0.contains($1) { $0.append($1) } })
+                    hosts: words.dropFirst() + ["localhost", "127.0.0.1", "::1"],
+                    further: furtherHosts)
             }
             try issuer.issue("admin", .client("admin"))
             issuer.report()
@@ -140,7 +160,7 @@ struct CertRotate: AsyncParsableCommand {
 
             --finish asks the nodes first, and does nothing while a node or a connected client shows an old \
             certificate. A program that is not connected is not noticed. Clients read their new files when they \
-            connect; the nodes ask them to do so every five minutes.
+            connect; the nodes ask them to do so every five minutes. Restart programs that read them only once.
 
             Examples:
               latchctl cert rotate
@@ -202,8 +222,14 @@ struct CertCheck: AsyncParsableCommand {
     func run() async throws {
         try await Cert.complaining {
             let credentials = try Credentials(Credentials.Files(directory: directory))
+            let rehearsal: Rehearsal = try Rehearsal(credentials)
+            if case .node = credentials.identity.role, let failure = rehearsal.asListener {
+                throw failure
+            }
+            if let failure = rehearsal.asDialler { throw failure }
             Console.say("\(credentials.identity), until \(month(in: credentials.secondsLeft))")
-            if let exposure = Credentials.exposure(ofKeyIn: directory) { Console.say(exposure) }
+            for end in credentials.nearEnds { Console.say(end.warning) }
+            for risk in credentials.risks(in: directory) { Console.say(risk) }
         }
     }
 }

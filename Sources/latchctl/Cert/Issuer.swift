@@ -62,16 +62,24 @@ struct Issuer {
         return issuer
     }
 
-    /// Makes a directory with a certificate. Does nothing if it is there.
+    /// Makes a directory with a certificate. Does nothing if one is there that has all names of
+    /// `further`. A certificate that is made anew keeps its names.
     mutating func issue(
-        _ directory: String, _ role: PeerIdentity.Role, hosts: [String] = []
+        _ directory: String, _ role: PeerIdentity.Role, hosts: [String] = [], further: [String] = []
     ) throws {
         guard let identity = PeerIdentity(cluster: try authority.cluster, role) else {
             throw TLSFailure(
                 "\(directory) is no name: use lower-case letters, digits, '-', '.' and '_'; anonymous is reserved"
             )
         }
-        guard !FileManager.default.fileExists(atPath: "\(directory)/tls.crt") else { return }
+        var hosts: [String] = hosts + further
+        if FileManager.default.fileExists(atPath: "\(directory)/tls.crt") {
+            guard !further.isEmpty else { return }
+            let known: [String] = try Authority.hosts(in: Self.read("\(directory)/tls.crt"))
+            guard !further.allSatisfy(known.contains) else { return }
+            hosts = known + hosts
+        }
+        hosts = hosts.reduce(into: []) { if !$0.contains($1) { $0.append($1) } }
         let issued = try authority.issue(identity, hosts: hosts)
         try Self.makeDirectory(directory)
         let purpose =
@@ -125,7 +133,11 @@ struct Issuer {
         }
         guard users.isEmpty else {
             let names = users.sorted().joined(separator: ", ")
-            throw TLSFailure("the old authority is still needed by \(names). \(Self.force)")
+            throw TLSFailure(
+                """
+                the old authority is still needed by \(names). Copy the new files to them, \
+                and restart the clients among them. \(Self.force)
+                """)
         }
     }
 
@@ -186,11 +198,7 @@ struct Issuer {
     }
 
     private static func read(_ path: String) throws -> [UInt8] {
-        do {
-            return try FileBytes.read(path, atMost: 256 << 10, isRepeated: true)
-        } catch {
-            throw TLSFailure("\(path) cannot be read: \(error.message)")
-        }
+        try Credentials.Files.read(path)
     }
 
     /// Makes a directory for its owner only, unless it is there, as a volume of a container is.

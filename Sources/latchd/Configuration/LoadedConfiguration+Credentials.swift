@@ -1,8 +1,8 @@
 import Sockets
 
 extension LoadedConfiguration {
-    /// Reads this node's certificates, if the file has the key `tls`. Adds a warning if everybody
-    /// can read the key.
+    /// Reads this node's certificates, if the file has the key `tls`. Adds warnings about their
+    /// risks.
     mutating func readCredentials(file: String) throws(ConfigurationFailure) -> LiveCredentials? {
         guard let directory = configuration.tlsDirectory else { return nil }
         do throws(TLSFailure) {
@@ -10,11 +10,17 @@ extension LoadedConfiguration {
             guard let owner = PeerIdentity(cluster: name, .node(configuration.node)) else {
                 throw TLSFailure("the cluster's name cannot stand in a certificate")
             }
-            let credentials = try LiveCredentials(directory: directory, of: owner)
-            if let exposure = Credentials.exposure(ofKeyIn: directory) {
+            // A node that is alone dials nobody until another one joins.
+            let credentials = try LiveCredentials(
+                directory: directory, of: owner, dials: configuration.members.count > 1)
+            var risks: [String] = credentials.current.risks(in: directory)
+            if let failure = try Rehearsal(credentials.current).asDialler {
+                risks.append("\(failure). Until then no other node can join.")
+            }
+            for risk in risks {
                 warnings.append(
                     ConfigurationProblem(
-                        position: places["tls"] ?? .start, path: "tls", message: exposure))
+                        position: places["tls"] ?? .start, path: "tls", message: risk))
             }
             return credentials
         } catch {

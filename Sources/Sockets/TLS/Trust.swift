@@ -1,0 +1,107 @@
+import COpenSSL
+
+/// The authorities of `ca.crt`, and the way from the own certificate to one of them.
+struct Trust: Sendable {
+    private let authorities: [Owned]
+    /// The own certificate, and then each one that has signed the one before.
+    private let chain: [Owned]
+    /// The authorities beside the chain that had not ended when the files were read.
+    private let others: [Owned]
+
+    /// Lets `context` trust the authorities, and verifies its own certificate by them.
+    init(_ listed: [Owned], in context: Owned) throws(TLSFailure) {
+        let authorities: [Owned] = listed.filter {
+            X509_check_ca($0.pointer) != 0 || Self.signs($0, $0)
+        }
+        let store: OpaquePointer? = SSL_CTX_get_cert_store(context.pointer)
+        for authority in authorities {
+            guard X509_STORE_add_cert(store, authority.pointer) == 1 else { throw .newest }
+        }
+        // An authority counts without its root. If all roots are there, their limits count too.
+        if authorities.contains(where: { one in !authorities.contains { Self.signs($0, one) } }) {
+            X509_STORE_set_flags(store, UInt(X509_V_FLAG_PARTIAL_CHAIN))
+        }
+        let check: Owned = try Owned(tls_verify_own(context.pointer), X509_STORE_CTX_free)
+        var chain: [Owned] = []
+        for certificate in certificates(in: X509_STORE_CTX_get0_chain(check.pointer)) {
+            X509_up_ref(certificate)
+            chain.append(try Owned(certificate, X509_free))
+        }
+        let result: Int32 = X509_STORE_CTX_get_error(check.pointer)
+        guard result == X509_V_OK, !chain.isEmpty else {
+            let depth: Int = Int(X509_STORE_CTX_get_error_depth(check.pointer))
+            guard depth > 0, depth < chain.count, !TLSFailure.lacksAuthority(result) else {
+                throw TLSFailure("tls.crt: \(TLSFailure.words(forVerification: result))")
+            }
+            let name: String = authorityName(chain[depth].pointer)
+            let file: String = Self.file(of: chain[depth], authorities)
+            throw TLSFailure("\(file): \(TLSFailure.words(forVerification: result, of: name))")
+        }
+        self.authorities = authorities
+        self.chain = chain
+        others = authorities.filter { authority in
+            remainingSeconds(of: authority.pointer) > 0
+                && !chain.contains { X509_cmp($0.pointer, authority.pointer) == 0 }
+        }
+    }
+
+    private static func signs(_ issuer: Owned, _ certificate: Owned) -> Bool {
+        X509_check_issued(issuer.pointer, certificate.pointer) == X509_V_OK
+            || issuer === certificate && X509_self_signed(issuer.pointer, 0) == 1
+    }
+
+    private static func file(of certificate: Owned, _ authorities: [Owned]) -> String {
+        authorities.contains { X509_cmp($0.pointer, certificate.pointer) == 0 }
+            ? "ca.crt" : "tls.crt"
+    }
+
+    /// The time until the own certificate, or one that it stands on, ends.
+    var secondsLeft: Int {
+        chain.map { remainingSeconds(of: renewed($0).pointer) }.min() ?? 0
+    }
+
+    /// Returns the ends of the own certificate and of all authorities, the earliest first.
+    func ends(of owner: String) -> [CertificateEnd] {
+        let leaf: Owned = chain[0]
+        var ends: [CertificateEnd] = []
+        for certificate in [leaf] + (chain.dropFirst() + others).map(renewed) {
+            let file: String = Self.file(of: certificate, authorities)
+            let name: String =
+                certificate === leaf
+                ? "the certificate of \(owner)"
+                : "\(authorityName(certificate.pointer)) in \(file) of \(owner)"
+            let end: CertificateEnd = CertificateEnd(
+                of: certificate.pointer, named: name, above: leaf.pointer)
+            if !ends.contains(end) { ends.append(end) }
+        }
+        return ends.sorted { $0.secondsLeft < $1.secondsLeft }
+    }
+
+    /// Whether the own files have this authority.
+    func knows(_ certificate: OpaquePointer) -> Bool {
+        (chain + authorities).contains { X509_cmp($0.pointer, certificate) == 0 }
+    }
+
+    /// Returns the certificate of `ca.crt` with the same name and key that ends last, or this one.
+    private func renewed(_ certificate: Owned) -> Owned {
+        authorities.reduce(certificate) { last, other in
+            X509_subject_name_cmp(other.pointer, last.pointer) == 0
+                && EVP_PKEY_eq(X509_get0_pubkey(other.pointer), X509_get0_pubkey(last.pointer)) == 1
+                && remainingSeconds(of: other.pointer) > remainingSeconds(of: last.pointer)
+                ? other : last
+        }
+    }
+
+    /// A warning if `ca.crt` has an authority above the one that has signed the own certificate.
+    var excess: String? {
+        // In a rotation, an authority of latchd stands above the one that replaces it.
+        guard chain.count > 2, let top = chain.last,
+            (try? Authority(certificate: PEM.text(ofCertificate: top), key: []).cluster) == nil
+                || X509_get_pathlen(top.pointer) != 1
+        else { return nil }
+        return """
+            ca.crt has \(authorityName(top.pointer)), so every authority below it can make nodes and \
+            administrators. If it signs for others too, let ca.crt have only \(authorityName(chain[1].pointer)).
+            """
+    }
+}
