@@ -26,17 +26,34 @@ extension LatchNode {
         }
         if !calls.early.isEmpty {
             for waiter in calls.early.removeExpired(at: now) { fail(waiter, .outcomeUnknown) }
-            let retry = settings.gapTimeoutMilliseconds
-            // Until an entry of this term is applied, the missing id may still come in an earlier
-            // leader's entry.
-            if raft.leader != nil, hasAppliedInTerm {
-                for late in calls.early.overdue(at: now, retryAfterMilliseconds: retry) {
-                    calls.add(
-                        .closeGap(late.session, requestID: late.requestID), waiter: .nobody,
-                        deadline: now.advanced(
-                            byMilliseconds: settings.requestTimeoutMilliseconds))
-                }
-            }
+        }
+        closeOverdueGaps(at: now)
+    }
+
+    /// The moment at which a call that begins to wait for missing request ids gives them up. That
+    /// must happen before the call's own time is over, or the gap would stay open for ever.
+    var endOfGap: Instant {
+        let half = settings.requestTimeoutMilliseconds / 2
+        return now.advanced(byMilliseconds: min(settings.gapTimeoutMilliseconds, half))
+    }
+
+    /// Makes the request ids void that a command or a Get has awaited for too long (AQ7).
+    private func closeOverdueGaps(at now: Instant) {
+        // Until an entry of this term is applied, the missing id may still come in an earlier
+        // leader's entry.
+        guard !calls.early.isEmpty || reads.hasParked, raft.leader != nil, hasAppliedInTerm else {
+            return
+        }
+        let retry = settings.gapTimeoutMilliseconds
+        let deadline = now.advanced(byMilliseconds: settings.requestTimeoutMilliseconds)
+        let room = max(0, tuning.maximumPendingCalls - calls.count)
+        let gaps =
+            calls.early.overdue(at: now, retryAfterMilliseconds: retry)
+            + reads.overdue(at: now, retryAfterMilliseconds: retry).prefix(room)
+        for gap in gaps {
+            calls.add(
+                .closeGap(gap.session, requestID: gap.requestID), waiter: .nobody,
+                deadline: deadline)
         }
     }
 

@@ -127,8 +127,7 @@ extension LatchNode {
         if case .early = answer, let request = call.request {
             calls.early.add(
                 call.waiter, session: request.session, requestID: request.id,
-                closeGapAt: now.advanced(byMilliseconds: settings.gapTimeoutMilliseconds),
-                deadline: call.deadline)
+                closeGapAt: endOfGap, deadline: call.deadline)
         } else if case .probe = call.waiter {
             calls.requeueLost(before: call.number)
             if calls.hasWaiting { queueTurn() }

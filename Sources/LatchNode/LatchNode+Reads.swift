@@ -25,8 +25,7 @@ extension LatchNode {
             if let result = answer(read.query, for: read.caller) {
                 outbox.complete(read.sink, with: result)
             } else if case .get(_, let session, _) = read.query {
-                let patience = now.advanced(byMilliseconds: settings.gapTimeoutMilliseconds)
-                reads.park(read, for: session, until: min(read.deadline, patience))
+                reads.park(read, for: session, closeGapAt: endOfGap)
             }
         }
     }

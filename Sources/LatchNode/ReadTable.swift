@@ -8,6 +8,8 @@ struct PendingRead {
     let caller: Caller
     let sink: any ReplySink
     let deadline: Instant
+    /// For a Get that waits for commands of its session: the moment to give them up.
+    var closeGapAt: Instant = .never
 }
 
 /// Linearizable reads in rounds. All reads that wait when a round begins share its read index
@@ -59,6 +61,7 @@ struct ReadTable {
     var isEmpty: Bool {
         waiting.isEmpty && waitingObservers == nil && rounds.isEmpty && parked.isEmpty
     }
+    var hasParked: Bool { !parked.isEmpty }
     /// Whether a read or an observer waits, and another round may begin.
     var canBegin: Bool {
         (!waiting.isEmpty || waitingObservers != nil) && rounds.count < maximumRounds
@@ -131,7 +134,8 @@ struct ReadTable {
 
     /// The earliest moment at which a read or a round has waited too long.
     var nextDeadline: Instant {
-        var next = parked.values.joined().map(\.deadline) + waiting.prefix(1).map(\.deadline)
+        var next = parked.values.joined().map { min($0.deadline, $0.closeGapAt) }
+        next += waiting.prefix(1).map(\.deadline)
         for round in rounds {
             next += round.reads.prefix(1).map(\.deadline)
             if round.index == nil { next.append(round.retry) }
@@ -159,11 +163,27 @@ struct ReadTable {
         return answerable
     }
 
-    /// Makes a read wait for earlier commands of `session`, but not past `deadline`.
-    mutating func park(_ read: PendingRead, for session: SessionID, until deadline: Instant) {
-        parked[session, default: []].append(
-            PendingRead(
-                query: read.query, caller: read.caller, sink: read.sink, deadline: deadline))
+    /// Makes a read wait for earlier commands of `session`. If it waits again, it keeps its moment.
+    mutating func park(_ read: PendingRead, for session: SessionID, closeGapAt: Instant) {
+        var read = read
+        read.closeGapAt = min(read.closeGapAt, closeGapAt)
+        parked[session, default: []].append(read)
+    }
+
+    /// The highest request id of each session that a read has awaited for too long, ascending by
+    /// session. It is overdue again after `retry`, because the first attempt may be lost.
+    mutating func overdue(
+        at now: Instant, retryAfterMilliseconds retry: UInt64
+    ) -> [(session: SessionID, requestID: UInt64)] {
+        parked.keys.sorted().compactMap { session in
+            var highest: UInt64?
+            for (place, read) in (parked[session] ?? []).enumerated() where read.closeGapAt <= now {
+                guard case .get(_, _, let requestID) = read.query else { continue }
+                highest = max(highest ?? 0, requestID)
+                parked[session]?[place].closeGapAt = now.advanced(byMilliseconds: retry)
+            }
+            return highest.map { (session, $0) }
+        }
     }
 
     /// Removes and returns the reads that wait for a leader and whose callers can ask another node.

@@ -187,7 +187,8 @@ struct CommandContractTests {
             async let read = caller.get(requestID: 1)
             try await caller.latch("p", requestID: 1)
             try await #expect(read.latch.participants == ["p"])
-            try await #expect(caller.get(requestID: 9).header.status == .error)
+            try await #expect(caller.get(requestID: 9).latch.participants == ["p"])
+            try await #expect(caller.latch("q", requestID: 10).latch.participants == ["p", "q"])
         }
     }
 

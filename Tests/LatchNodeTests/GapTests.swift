@@ -43,4 +43,61 @@ struct GapTests {
         }
         #expect(latch.participants == ["p5"])
     }
+
+    private func participants(_ result: NodeResult?) -> [String]? {
+        switch result {
+        case .latch(let latch, _), .answer(.latched(let latch, _), _): latch.participants
+        default: nil
+        }
+    }
+
+    @Test(
+        "a Get gives up a refused request id; then no call of the session waits (AQ7)",
+        arguments: [5_000, 600] as [UInt64])
+    func getAfterRefusal(requestTimeout: UInt64) throws {
+        let stage = try NodeStage {
+            ($0.requestTimeoutMilliseconds, $0.tuning.maximumSubscribers) = (requestTimeout, 0)
+        }
+        stage.node.startOnLoop()
+        let session = stage.open()
+        stage.apply(.join(.demo, session, requestID: 1, participant: "a"))
+        let watch = ConnectionSink(loop: stage.loop)
+        stage.node.submit(.subscribe(.openStream(.demo, session, requestID: 2, index: 0), watch))
+        let get = ReadQuery.get(.demo, session, requestID: 2)
+        #expect(participants(stage.call { .read(get, $0) }) == ["a"])
+        guard case .failed(.overloaded)? = watch.result else {
+            Issue.record("the stream was not refused")
+            return
+        }
+        let began = stage.loop.now
+        #expect(participants(stage.call { .read(get, $0) }) == ["a"])
+        let join = Command.join(.demo, session, requestID: 3, participant: "b")
+        #expect(participants(stage.call { .command(join, $0) }) == ["a", "b"])
+        #expect(stage.loop.now - began < .milliseconds(50))
+    }
+
+    @Test("a Get still sees a command that comes late, but in time")
+    func getBeforeCommand() throws {
+        let stage = try NodeStage()
+        stage.node.startOnLoop()
+        let session = stage.open()
+        let read = ResultSink(loop: stage.loop)
+        stage.node.submit(.read(.get(.demo, session, requestID: 1), read))
+        stage.loop.advanceTime(by: .milliseconds(950))
+        #expect(read.isWaiting)
+        stage.apply(.join(.demo, session, requestID: 1, participant: "a"))
+        stage.wait { !read.isWaiting }
+        #expect(participants(read.result) == ["a"])
+    }
+
+    @Test("a gap ends also if a request has less time than the wait for a gap")
+    func shortRequests() throws {
+        let stage = try NodeStage { $0.requestTimeoutMilliseconds = 600 }
+        stage.node.startOnLoop()
+        let session = stage.open()
+        #expect(
+            stage.apply(.join(.demo, session, requestID: 2, participant: "a")) == .refused(.gap))
+        let next = Command.join(.demo, session, requestID: 3, participant: "b")
+        #expect(participants(stage.call { .command(next, $0) }) == ["b"])
+    }
 }

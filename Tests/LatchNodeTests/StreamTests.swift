@@ -5,7 +5,7 @@ import NIOEmbedded
 import Testing
 
 /// One connection of an Events stream, from its client's point of view.
-private final class ConnectionSink: SubscriberSink, @unchecked Sendable {
+final class ConnectionSink: SubscriberSink, @unchecked Sendable {
     let loop: any EventLoop
     private(set) var result: NodeResult?
     private(set) var frames: [Frame] = []

@@ -243,14 +243,14 @@ struct ReadTableTests {
         table.resolve(round, LogIndex(7))
         table.restartOverdue(at: at(350))
         #expect(table.nextDeadline == at(900))
-        table.park(read(900), for: 5, until: at(80))
+        table.park(read(900), for: 5, closeGapAt: at(80))
         #expect(table.nextDeadline == at(80))
     }
 
     @Test("a read that waits for its session's commands is checked again when the session advances")
     func parked() {
         var table = ReadTable(firstNumber: 1, patienceMilliseconds: 300)
-        table.park(read(), for: 5, until: at(50))
+        table.park(read(), for: 5, closeGapAt: at(50))
         table.sessionAdvanced(4)
         #expect(table.takeAnswerable(lastApplied: LogIndex(9)).isEmpty)
         table.sessionAdvanced(4)
@@ -265,7 +265,7 @@ struct ReadTableTests {
         table.add(read(10))
         _ = table.begin(at: at(0))
         table.add(read(20))
-        table.park(read(90), for: 5, until: at(10))
+        table.park(read(10), for: 5, closeGapAt: at(5))
         #expect(
             table.removeExpired(at: at(10)).map(\.wasParked).sorted { !$0 && $1 } == [false, true])
         #expect(table.removeExpired(at: at(20)).count == 1)
