@@ -244,15 +244,19 @@ final class Acquisition: Participation {
         plan.isOfSession = true
         while case let last = tracker.current, last.end == nil, last.withdrawalIndex == index {
             if (try? await calls.perform(plan) { try await self.acquire(in: $0) }) != nil {
-                // The order matters: `abandon` plans the Release by this lifetime or a later one.
-                let lifetime = lease.lifetime
-                if !state.withLock({ $0.isGivenUp }) {
-                    update { $0.mend(withdrawal: index, lifetime: lifetime, at: $1) }
-                }
+                mend(withdrawal: index)
                 if !tracker.current.isWithdrawn || tracker.end != nil { return }
             }
             try? await Task.sleep(for: lease.schedule.backoff.maximum, clock: .continuous)
         }
+    }
+
+    /// Lets a confirmed grant follow the lease again, unless its Release is planned.
+    func mend(withdrawal index: UInt64) {
+        // The order matters: `abandon` plans the Release by this lifetime or a later one.
+        let lifetime = lease.lifetime
+        guard !state.withLock({ $0.isGivenUp }) else { return }
+        update { $0.mend(withdrawal: index, lifetime: lifetime, at: $1) }
     }
 
     /// Changes the tracker, and gives up if the participation is over.

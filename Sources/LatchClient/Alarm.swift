@@ -42,3 +42,15 @@ final class Alarm: Sendable {
         }
     }
 }
+
+extension Task where Success == Void, Failure == Never {
+    /// Waits until this task ends, `limit` has passed, or the waiting task is cancelled.
+    func wait(atMost limit: Duration) async {
+        let alarm = Alarm()
+        Task {
+            await self.value
+            alarm.ring()
+        }
+        await alarm.wait(until: .now + limit)
+    }
+}

@@ -10,13 +10,19 @@ final class CallHandler: ChannelDuplexHandler {
     typealias OutboundIn = RPCRequestPart<[UInt8]>
     typealias OutboundOut = HTTP2Frame.FramePayload
 
+    /// The server, as the head of each request names it.
+    struct Origin: Sendable {
+        let scheme: String
+        let authority: String
+    }
+
     /// The largest message that the client accepts, in bytes.
     private static let maximumMessageBytes = 64 << 20
     /// One byte for the compression flag (0: none), and four for the length.
     private static let prefixBytes = 5
 
     private let method: MethodDescriptor
-    private let authority: String
+    private let origin: Origin
     /// The message of a request that has only one. It waits for the end of the request, so that
     /// head, message and end leave in one write.
     private var onlyMessage = ByteBuffer()
@@ -26,9 +32,9 @@ final class CallHandler: ChannelDuplexHandler {
     private var hasHead = false
     private var hasEnded = false
 
-    init(_ method: MethodDescriptor, authority: String) {
+    init(_ method: MethodDescriptor, origin: Origin) {
         self.method = method
-        self.authority = authority
+        self.origin = origin
     }
 
     // MARK: The request
@@ -67,8 +73,8 @@ final class CallHandler: ChannelDuplexHandler {
 
     private func head(_ metadata: Metadata) -> HPACKHeaders {
         var headers: HPACKHeaders = [
-            ":method": "POST", ":scheme": "http", ":path": "/\(method.fullyQualifiedMethod)",
-            ":authority": authority, "te": "trailers", "content-type": "application/grpc",
+            ":method": "POST", ":scheme": origin.scheme, ":path": "/\(method.fullyQualifiedMethod)",
+            ":authority": origin.authority, "te": "trailers", "content-type": "application/grpc",
         ]
         for (name, value) in metadata { headers.add(name: name, value: value.encoded()) }
         return headers

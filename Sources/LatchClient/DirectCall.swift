@@ -6,7 +6,7 @@ import SwiftProtobuf
 /// no task and no timer of its own, so Acquire and Release use it instead of the generated client.
 struct DirectCall: Sendable {
     /// Completes when the caller stops waiting. Fail it to drop the call: the stream then gets a
-    /// short time to end by itself, because a node counts every stream that a client resets.
+    /// short time to end by itself, see ``grace``.
     typealias End = EventLoopPromise<Void>
 
     let method: MethodDescriptor
@@ -18,6 +18,10 @@ struct DirectCall: Sendable {
     let patience: Duration
     /// Receives each response. Returns true if the caller needs nothing more of this stream.
     let onResponse: @Sendable ([UInt8]) throws -> Bool
+
+    /// How long a stream that nobody waits for may take to end by itself. Proxies and older nodes
+    /// close the connection of a client that resets many streams.
+    static let grace: Duration = .seconds(2)
 
     static let silence = RPCError(code: .deadlineExceeded, message: "no answer in time")
 }
@@ -50,9 +54,6 @@ final class DirectCallHandler: ChannelInboundHandler {
     typealias InboundIn = RPCResponsePart<[UInt8]>
     typealias OutboundOut = RPCRequestPart<[UInt8]>
 
-    /// How long a stream that nobody waits for may take to end by itself.
-    private static let grace: Duration = .seconds(2)
-
     private let call: DirectCall
     private let end: DirectCall.End
     private let channel: any Channel
@@ -70,7 +71,7 @@ final class DirectCallHandler: ChannelInboundHandler {
         watch.allow(call.timeout, to: self)
         end.futureResult.assumeIsolated().whenComplete { _ in
             self.isAwaited = false
-            if self.watch.watches(self) { self.watch.allow(Self.grace, to: self) }
+            if self.watch.watches(self) { self.watch.allow(DirectCall.grace, to: self) }
         }
     }
 

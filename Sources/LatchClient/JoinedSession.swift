@@ -89,11 +89,16 @@ final class JoinedSession: Participation {
 
     /// Follows the place and the time until the participation is over or the task is cancelled.
     private func keepPlace() async {
-        await withTaskGroup(of: Void.self) { group in
-            group.addTask { await self.tracker.watchTime() }
-            group.addTask { await self.follow() }
-            await group.next()
-            group.cancelAll()
+        let following = Task { await follow() }
+        await tracker.watchTime()
+        if tracker.end == .resigned {
+            // The node ends the stream with the session.
+            Task {
+                await following.wait(atMost: DirectCall.grace)
+                following.cancel()
+            }
+        } else {
+            following.cancel()
         }
         // Close the session only if the participant never held the latch. The work of a former
         // holder may still run, and no other participant may hold the latch before its end. So the
@@ -155,6 +160,7 @@ final class JoinedSession: Participation {
     private func follow() async {
         // Prefer the node of the keep-alives, so that both streams leave a dead node together.
         try? await stream.run(preferring: { keeper.endpoint }) { endpoint in
+            guard self.tracker.end == nil else { return }
             let attempt = try await self.calls.attempt(
                 at: endpoint, timeout: nil, isOfSession: true)
             try await attempt.latches.join(
@@ -163,7 +169,7 @@ final class JoinedSession: Participation {
                 for try await message in response.messages {
                     self.stream.noteHeard()
                     self.receive(message)
-                    if self.tracker.end != nil { return }
+                    if let end = self.tracker.end, end != .resigned { return }
                 }
                 throw RPCError.endOfStream
             }

@@ -151,6 +151,7 @@ final class LeasePool: Sendable {
             Task { await lease.revokeIfIdle(since: .now, within: Self.shutdownTime) }
         }
         for revocation in revocations { await revocation.value }
+        await keeper.waitIfEnding(atMost: Self.shutdownTime)
     }
 }
 

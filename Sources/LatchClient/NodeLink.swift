@@ -47,12 +47,15 @@ final class NodeLink: Sendable {
     let channel: any Channel
     private let streams: NIOHTTP2Handler.AsyncStreamMultiplexer<Void>
     private let directStreams: NIOHTTP2Handler.StreamMultiplexer
+    private let origin: CallHandler.Origin
     private let watch: NIOLoopBound<SilenceWatch>
     private let state = Mutex(State())
 
     private init(
-        _ channel: any Channel, _ streams: NIOHTTP2Handler.AsyncStreamMultiplexer<Void>
+        _ channel: any Channel, _ streams: NIOHTTP2Handler.AsyncStreamMultiplexer<Void>,
+        _ origin: CallHandler.Origin
     ) throws {
+        self.origin = origin
         self.channel = channel
         self.streams = streams
         directStreams = try channel.pipeline.syncOperations.handler(type: NIOHTTP2Handler.self)
@@ -82,7 +85,7 @@ final class NodeLink: Sendable {
                     .channelOption(.tcpOption(.tcp_nodelay), value: 1)
                     .channelInitializer { channel in
                         channel.eventLoop.makeCompletedFuture {
-                            try configure(channel, credentials, made)
+                            try configure(channel, to: endpoint, credentials, made)
                         }
                     }
                     .connect(to: endpoint, resolver: NameResolver(on: loop, names: settings.names))
@@ -106,18 +109,22 @@ final class NodeLink: Sendable {
     }
 
     private static func configure(
-        _ channel: any Channel, _ credentials: Credentials?, _ made: EventLoopPromise<NodeLink>
+        _ channel: any Channel, to endpoint: Endpoint, _ credentials: Credentials?,
+        _ made: EventLoopPromise<NodeLink>
     ) throws {
         let pipeline = channel.pipeline.syncOperations
         if let credentials {
             // Any node of the cluster may answer. Its certificate says that it is one.
-            try pipeline.addHandler(TLSHandler(diallingWith: credentials, .http2, to: nil))
+            try pipeline.addHandler(
+                TLSHandler(diallingWith: credentials, .http2, to: nil, at: endpoint))
         }
         let streams = try pipeline.configureAsyncHTTP2Pipeline(mode: .client) {
             // Nodes open no streams to clients.
             $0.eventLoop.makeSucceededVoidFuture()
         }
-        try pipeline.addHandler(LinkKeeper(NodeLink(channel, streams), made))
+        let origin = CallHandler.Origin(
+            scheme: credentials == nil ? "http" : "https", authority: "\(endpoint)")
+        try pipeline.addHandler(LinkKeeper(NodeLink(channel, streams, origin), made))
     }
 
     /// Succeeds when the connection is closed.
@@ -163,12 +170,12 @@ final class NodeLink: Sendable {
 
     /// Opens the HTTP/2 stream for one call.
     /// - Throws: ``NotConnected`` if the connection is gone.
-    func open(_ method: MethodDescriptor, authority: String) async throws -> Stream {
+    func open(_ method: MethodDescriptor) async throws -> Stream {
         do {
             return try await streams.openStream { channel in
                 channel.eventLoop.makeCompletedFuture {
                     try channel.pipeline.syncOperations.addHandler(
-                        CallHandler(method, authority: authority))
+                        CallHandler(method, origin: self.origin))
                     return try NIOAsyncChannel(
                         wrappingChannelSynchronously: channel,
                         configuration: .init(isOutboundHalfClosureEnabled: true))
@@ -181,14 +188,14 @@ final class NodeLink: Sendable {
     }
 
     /// Starts a call that ``callBegan()`` has counted. It counts until its stream is closed.
-    func start(_ call: DirectCall, authority: String, end: DirectCall.End) {
+    func start(_ call: DirectCall, end: DirectCall.End) {
         let opened = directStreams.createStreamChannel { channel in
             channel.closeFuture.whenComplete { _ in self.callEnded() }
             return channel.eventLoop.makeCompletedFuture {
                 // A stream on a closed connection would neither begin nor end.
                 guard self.isOpen else { throw ChannelError.ioOnClosedChannel }
                 try channel.pipeline.syncOperations.addHandlers(
-                    CallHandler(call.method, authority: authority),
+                    CallHandler(call.method, origin: self.origin),
                     DirectCallHandler(call, end: end, channel: channel, watch: self.watch.value))
             }
         }

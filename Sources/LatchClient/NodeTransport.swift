@@ -47,7 +47,6 @@ package final class NodeTransport: ClientTransport {
     }
 
     private let endpoint: Endpoint
-    private let authority: String
     private let settings: Settings
     private let state = Mutex(State())
     /// Succeeds when the last connection is closed after ``beginGracefulShutdown()``.
@@ -56,7 +55,6 @@ package final class NodeTransport: ClientTransport {
 
     package init(endpoint: Endpoint, settings: Settings = Settings()) {
         self.endpoint = endpoint
-        authority = "\(endpoint)"
         self.settings = settings
         end = Self.group.next().makePromise()
     }
@@ -157,7 +155,7 @@ package final class NodeTransport: ClientTransport {
         }
         let end = link.channel.eventLoop.makePromise(of: Void.self)
         onStart(end)
-        link.start(call, authority: authority, end: end)
+        link.start(call, end: end)
         try await end.getOrFailOnCancel()
     }
 
@@ -169,7 +167,7 @@ package final class NodeTransport: ClientTransport {
             do {
                 let link = try await link()
                 do {
-                    return (link, try await link.open(method, authority: authority))
+                    return (link, try await link.open(method))
                 } catch {
                     link.callEnded()
                     throw error

@@ -22,6 +22,8 @@ final class SessionKeeper: Sendable {
         var isWeak = false
         /// Whether an answer on the current stream was a decision.
         var wasUseful = false
+        /// Whether the current stream has had its last beat.
+        var isEnding = false
     }
 
     private let calls: Calls
@@ -62,6 +64,16 @@ final class SessionKeeper: Sendable {
         alarm.ring()
     }
 
+    /// Waits for the end of the stream, if nothing is left to renew. A connection that is closed
+    /// with unread bytes ends with a reset.
+    func waitIfEnding(atMost limit: Duration) async {
+        let (running, sessions) = state.withLock { ($0.running, Array($0.sessions.values)) }
+        let isEnding = sessions.allSatisfy {
+            if case .lease(let lease) = $0 { lease.isClosed } else { false }
+        }
+        if isEnding { await running?.wait(atMost: limit) }
+    }
+
     // MARK: Running
 
     /// Sends beats over one stream after the other, as long as there are sessions.
@@ -74,7 +86,7 @@ final class SessionKeeper: Sendable {
                     state.endpoint = nil
                     return nil
                 }
-                (state.isWeak, state.wasUseful) = (false, false)
+                (state.isWeak, state.wasUseful, state.isEnding) = (false, false, false)
                 state.endpoint = calls.order()[0]
                 return state.endpoint
             }
@@ -155,7 +167,7 @@ final class SessionKeeper: Sendable {
                 } catch {
                     // Another node may do better, whatever the error is.
                 }
-                return .failed
+                return self.state.withLock { $0.isEnding } ? .idle : .failed
             }
             group.addTask { await self.feed(feed) }
             let end = await group.next() ?? .idle
@@ -180,7 +192,10 @@ final class SessionKeeper: Sendable {
                 let isStalled = state.isWeak || state.book.stallsAt.map { $0 <= now } ?? false
                 return (due, next, state.sessions.isEmpty, isStalled)
             }
-            if isIdle { return .idle }
+            if isIdle {
+                await finish(requests)
+                return .idle
+            }
             calls.refreshKnowledge()
             if let error = calls.wrongListError { return .hopeless(error) }
             if isStalled { return .failed }
@@ -188,6 +203,16 @@ final class SessionKeeper: Sendable {
             await alarm.wait(until: next)
         }
         return .failed
+    }
+
+    /// Ends the requests, and lets the node end the stream. A new session does not wait for that.
+    private func finish(_ requests: AsyncStream<Latchd_V1_KeepAliveRequest>.Continuation) async {
+        state.withLock { ($0.isEnding, $0.endpoint) = (true, nil) }
+        requests.finish()
+        let limit = ContinuousClock.now + DirectCall.grace
+        while !Task.isCancelled, .now < limit, state.withLock({ $0.sessions.isEmpty }) {
+            await alarm.wait(until: limit)
+        }
     }
 
     private func request(_ beat: BeatBook.Beat, in state: State) -> Latchd_V1_KeepAliveRequest {

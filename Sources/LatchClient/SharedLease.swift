@@ -222,9 +222,11 @@ final class SharedLease: Sendable {
         }
         guard isEnding else { return }
         let message = Latchd_V1_RevokeLeaseRequest.with { $0.leaseID = id }
-        _ = try? await calls.perform(calls.planToLeave(within: timeout)) {
+        let response = try? await calls.perform(calls.planToLeave(within: timeout)) {
             try await $0.latches.revokeLease(message, options: $0.options)
         }
+        // The node now ends the WatchLease stream, and that closes the lease.
+        if response != nil { await state.withLock { $0.running }?.wait(atMost: timeout) }
         _ = close()
     }
 

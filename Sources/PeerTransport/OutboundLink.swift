@@ -171,7 +171,7 @@ extension OutboundLink {
                 let pipeline = channel.pipeline.syncOperations
                 if let credentials = transport.configuration.credentials?.current {
                     try pipeline.addHandler(
-                        TLSHandler(diallingWith: credentials, to: peer.id.number))
+                        TLSHandler(diallingWith: credentials, to: peer.id.number, at: endpoint))
                 }
                 try pipeline.addHandler(connection)
             } catch {

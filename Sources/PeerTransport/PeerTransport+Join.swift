@@ -78,7 +78,7 @@ extension PeerTransport {
     ) async throws -> JoinAnswer {
         try await ClientBootstrap.ask(
             endpoint, on: loop, within: .seconds(5),
-            tls: { credentials.map { TLSHandler(diallingWith: $0, to: node) } },
+            tls: { credentials.map { TLSHandler(diallingWith: $0, to: node, at: endpoint) } },
             { try $0.addHandler(JoinHandler(request, $1)) })
     }
 }

@@ -25,7 +25,9 @@ enum PeerPages {
                     let bytes: Data? = try? await ClientBootstrap.ask(
                         page, on: group.next(), within: patience,
                         tls: {
-                            credentials.map { TLSHandler(diallingWith: $0, .http1, to: id.number) }
+                            credentials.map {
+                                TLSHandler(diallingWith: $0, .http1, to: id.number, at: page)
+                            }
                         },
                         { pipeline, promise in
                             try pipeline.addHTTPClientHandlers()

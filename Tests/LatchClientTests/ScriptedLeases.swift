@@ -30,7 +30,7 @@ final class ScriptedLeases: Sendable {
         var refusedReleases = 0
         var releases: [(requestID: UInt64, at: ContinuousClock.Instant)] = []
         var revoked: [UInt64] = []
-        var watches: [Call] = []
+        var watchesOfLease: [UInt64: [Call]] = [:]
         var renewals: [Latchd_V1_LeaseRenewal] = []
         /// The leases whose renewals get the answer that the cluster cannot decide.
         var undecided: Set<UInt64> = []
@@ -41,6 +41,7 @@ final class ScriptedLeases: Sendable {
         var forgotten = 0
         var index: UInt64 = 0
 
+        var watches: [Call] { Array(watchesOfLease.values.joined()) }
         var released: [UInt64] { releases.map(\.requestID) }
     }
 
@@ -131,10 +132,16 @@ final class ScriptedLeases: Sendable {
                 self.change { $0.revoked.append(request.leaseID) }
                 ScriptedNode.send(Latchd_V1_RevokeLeaseResponse(), on: call)
                 call.finish()
+                for watch in self.seen.watchesOfLease[request.leaseID] ?? [] {
+                    watch.loop.execute {
+                        ScriptedNode.send(Latchd_V1_LeaseState.with { $0.state = .lost }, on: watch)
+                        watch.finish()
+                    }
+                }
             },
             method("WatchLease", .serverStreaming) { (call, request: Latchd_V1_WatchLeaseRequest) in
                 let news = self.state.withLock { state in
-                    state.watches.append(call)
+                    state.watchesOfLease[request.leaseID, default: []].append(call)
                     return state.news(of: request.leaseID, after: request.knownLosses)
                 }
                 ScriptedNode.send(news, on: call)

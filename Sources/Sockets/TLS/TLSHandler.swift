@@ -39,6 +39,7 @@ package final class TLSHandler: ChannelDuplexHandler {
     private let credentials: Credentials
     private let side: Side
     private let application: ApplicationProtocol?
+    private var endpoint: Endpoint?
     private var phase = Phase.new
     private var waitingWrites: [(ByteBuffer, EventLoopPromise<Void>?)] = []
     /// Whether another thread works on the handshake. Nothing is read meanwhile.
@@ -77,10 +78,12 @@ package final class TLSHandler: ChannelDuplexHandler {
     /// Creates the side that opens a connection.
     ///
     /// - Parameter node: The id of the node that must answer. Nil: any node of the cluster.
+    /// - Parameter endpoint: The dialled address. Proxies choose the server by its host name.
     package init(
         diallingWith credentials: Credentials, _ application: ApplicationProtocol? = nil,
-        to node: UInt16?
+        to node: UInt16?, at endpoint: Endpoint? = nil
     ) {
+        self.endpoint = endpoint
         self.credentials = credentials
         self.application = application
         side = .dialler(wants: node)
@@ -117,6 +120,7 @@ extension TLSHandler {
     private func dial(_ context: ChannelHandlerContext) {
         guard case .dialler = side, case .new = phase else { return }
         guard let session = makeSession(.dialler, context) else { return }
+        if let endpoint { session.nameServer(at: endpoint) }
         finish(session.shakeHands(), of: session, context)
     }
 

@@ -54,6 +54,18 @@ final class TLSSession: @unchecked Sendable {
         }
     }
 
+    /// Puts the host name into the greeting. An IP address or a final dot must not stand there
+    /// (RFC 6066 §3).
+    func nameServer(at endpoint: Endpoint) {
+        guard endpoint.socketAddress == nil, !endpoint.host.contains(":") else { return }
+        let name = endpoint.host.hasSuffix(".") ? String(endpoint.host.dropLast()) : endpoint.host
+        _ = name.withCString {
+            SSL_ctrl(
+                ssl.pointer, SSL_CTRL_SET_TLSEXT_HOSTNAME, Int(TLSEXT_NAMETYPE_host_name),
+                UnsafeMutableRawPointer(mutating: $0))
+        }
+    }
+
     /// Takes encrypted bytes from the socket.
     func take(_ encrypted: ByteBuffer) {
         encrypted.withUnsafeReadableBytes { bytes in
