@@ -3,7 +3,7 @@ import NIOCore
 import NIOHTTP1
 import Sockets
 
-/// One GET or HEAD request.
+/// One request for a page.
 struct PageRequest: Sendable {
     let path: String
     /// The parameters of the query. If a name is there twice, the first one counts.
@@ -13,7 +13,8 @@ struct PageRequest: Sendable {
     init(uri: String) {
         // Browsers send a space as "+".
         let parts = URLComponents(string: uri.replacing("+", with: "%20"))
-        path = parts?.path ?? ""
+        // The absolute form, which proxies send, may have no path.
+        path = parts.map { $0.path.isEmpty ? "/" : $0.path } ?? ""
         let pairs = (parts?.queryItems ?? []).map { ($0.name, $0.value ?? "") }
         query = Dictionary(pairs) { first, _ in first }
     }
@@ -37,6 +38,10 @@ final class PageHandler: ChannelInboundHandler {
     private let routes: Routes
     private let tls: TLSHandler?
     private var isAnswering = false
+    /// Whether the client has closed its half of the connection. It may still read.
+    private var isInputClosed = false
+    /// Succeeds when the socket has taken the newest answer.
+    private var lastAnswer: EventLoopFuture<Void>?
     /// Closes the connection unless the client reads its answer in time.
     private var deadline: Scheduled<Void>?
 
@@ -49,17 +54,18 @@ final class PageHandler: ChannelInboundHandler {
         // No request needs a body, so a body is ignored.
         guard case .head(let head) = unwrapInboundIn(data) else { return }
         isAnswering = true
-        let hasBody =
-            head.headers.contains(name: "content-length")
-            || head.headers.contains(name: "transfer-encoding")
-        guard head.method == .GET || head.method == .HEAD, !hasBody else {
-            var answer = routes.plain(.methodNotAllowed, "this site only answers GET and HEAD\n")
-            answer.headers.add(name: "allow", value: "GET, HEAD")
+        // HAProxy checks the health with OPTIONS.
+        guard [.GET, .HEAD, .OPTIONS].contains(head.method) else {
+            var answer = routes.plain(
+                .methodNotAllowed, "this site only answers GET, HEAD and OPTIONS\n")
+            answer.headers.add(name: "allow", value: "GET, HEAD, OPTIONS")
             return send(answer, to: head, keepsAlive: false, context)
         }
         guard isCurrent(context) else { return context.close(promise: nil) }
         let (routes, request) = (routes, PageRequest(uri: head.uri))
-        if let refusal = routes.refusal(of: request, by: tls?.caller ?? .unchecked) {
+        if let refusal = routes.refusal(of: request, with: head, at: context.localAddress?.port)
+            ?? routes.refusal(of: request, by: tls?.caller ?? .unchecked)
+        {
             return send(refusal, to: head, keepsAlive: false, context)
         }
         context.eventLoop.makeFutureWithTask { await routes.answer(request) }
@@ -82,7 +88,12 @@ final class PageHandler: ChannelInboundHandler {
     /// request begins a new one, so that readers show their newest certificate.
     private func keepsAlive(_ head: HTTPRequestHead) -> Bool {
         let isRotating = tls != nil && routes.settings.credentials?.current.isRotating == true
-        return head.isKeepAlive && !isRotating
+        let hasBody =
+            head.headers["content-length"].contains { Int($0) != 0 }
+            || head.headers.contains(name: "transfer-encoding")
+        // The decoder reads nothing after an offer to upgrade, such as Java's offer of HTTP/2.
+        return head.isKeepAlive && !isRotating && !hasBody
+            && !head.headers.contains(name: "upgrade")
     }
 
     private func send(
@@ -92,18 +103,24 @@ final class PageHandler: ChannelInboundHandler {
         isAnswering = false
         var headers = answer.headers
         headers.add(name: "content-length", value: "\(answer.body.readableBytes)")
-        let closes = !keepsAlive || headers["connection"].contains("close")
-        if closes { headers.replaceOrAdd(name: "connection", value: "close") }
+        let closes = !keepsAlive || isInputClosed || headers["connection"].contains("close")
+        if closes || request.version == .http1_0 {
+            headers.replaceOrAdd(name: "connection", value: closes ? "close" : "keep-alive")
+        }
         let head = HTTPResponseHead(version: .http1_1, status: answer.status, headers: headers)
         context.write(wrapOutboundOut(.head(head)), promise: nil)
         if request.method != .HEAD {
             context.write(wrapOutboundOut(.body(.byteBuffer(answer.body))), promise: nil)
         }
         let sent = context.eventLoop.makePromise(of: Void.self)
+        lastAnswer = sent.futureResult
         context.writeAndFlush(wrapOutboundOut(.end(nil)), promise: sent)
-        if closes {
-            sent.futureResult.assumeIsolated().whenComplete { _ in context.close(promise: nil) }
-        }
+        if closes { close(after: sent.futureResult, context) }
+    }
+
+    private func close(after answer: EventLoopFuture<Void>?, _ context: ChannelHandlerContext) {
+        guard let answer else { return context.close(promise: nil) }
+        answer.assumeIsolated().whenComplete { _ in context.close(promise: nil) }
     }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {
@@ -118,6 +135,10 @@ final class PageHandler: ChannelInboundHandler {
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         if event is IdleStateHandler.IdleStateEvent, !isAnswering { context.close(promise: nil) }
+        if event as? ChannelEvent == .inputClosed {
+            isInputClosed = true
+            if !isAnswering { close(after: lastAnswer, context) }
+        }
         context.fireUserInboundEventTriggered(event)
     }
 

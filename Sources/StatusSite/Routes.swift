@@ -5,7 +5,7 @@ import NIOCore
 import NIOHTTP1
 import Sockets
 
-/// Answers the requests for all paths. The site only reads, and accepts only GET and HEAD.
+/// Answers the requests for all paths. The site only reads.
 struct Routes: Sendable {
     let settings: SiteSettings
     let node: LatchNode

@@ -16,7 +16,7 @@ package final class StatusSite: Sendable {
     /// threads never end, so a connection may still use its loop after the site has ended.
     private static let group = MultiThreadedEventLoopGroup.singleton
 
-    /// A connection without input is closed after this time.
+    /// A connection without a request is closed after this time.
     private static let idleTimeout = TimeAmount.seconds(30)
 
     private let settings: SiteSettings
@@ -51,6 +51,7 @@ package final class StatusSite: Sendable {
         let (routes, viewers) = (routes, viewers)
         let listener = try await ServerBootstrap(group: Self.group)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
+            .childChannelOption(.allowRemoteHalfClosure, value: true)
             .childChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     try Self.configure(channel, routes, viewers)
@@ -71,13 +72,14 @@ package final class StatusSite: Sendable {
             TLSHandler(listeningWith: $0, .http1, on: HandshakeThreads.forClients)
         }
         if let tls { try pipeline.addHandler(tls) }
-        try pipeline.addHandler(IdleStateHandler(readTimeout: idleTimeout))
+        // A browser sends the cookies of all ports of a host, and proxies add their tokens.
         var limits = NIOHTTPDecoderLimitConfiguration()
-        limits.maxHeaderFieldSize = 8 << 10
-        limits.maxHeaderListSize = 16 << 10
-        limits.maxHeaderFieldCount = 64
+        limits.maxHeaderFieldSize = 32 << 10
+        limits.maxHeaderListSize = 64 << 10
+        limits.maxHeaderFieldCount = 200
         try pipeline.configureHTTPServerPipeline(
             withEncoderConfiguration: .init(), withDecoderLimitConfiguration: limits)
+        try pipeline.addHandler(IdleStateHandler(readTimeout: idleTimeout))
         try pipeline.addHandler(PageHandler(routes, behind: tls))
     }
 

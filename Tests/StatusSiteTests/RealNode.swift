@@ -129,6 +129,24 @@ final class RealNode: Sendable {
         }
     }
 
+    /// Sends `request` as it is, and returns all that the site sends until it closes.
+    func exchange(_ request: String, closesOutput: Bool = false) async throws -> String {
+        let channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+            .connect(host: "127.0.0.1", port: port) { channel in
+                channel.eventLoop.makeCompletedFuture {
+                    try NIOAsyncChannel<ByteBuffer, ByteBuffer>(
+                        wrappingChannelSynchronously: channel)
+                }
+            }
+        return try await channel.executeThenClose { inbound, _ in
+            try await channel.channel.writeAndFlush(ByteBuffer(string: request))
+            if closesOutput { channel.channel.close(mode: .output, promise: nil) }
+            var text = ""
+            for try await part in inbound { text += String(buffer: part) }
+            return text
+        }
+    }
+
     /// Opens an encrypted connection for several readings of the metrics. Each returns the answer,
     /// or nil if the site has closed the connection.
     func withConnection(
