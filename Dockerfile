@@ -3,7 +3,7 @@
 FROM swift:6.3-bookworm AS build
 RUN apt-get update -qq \
     && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
-        libnghttp2-dev libsqlite3-dev libssl-dev pkg-config \
+        libnghttp2-dev libsqlite3-dev libssl-dev zlib1g-dev pkg-config \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /build
 # Dependencies come first: they seldom change, so Docker reuses their layer.
@@ -20,7 +20,7 @@ RUN swift build -c release --static-swift-stdlib --product latchd \
 FROM debian:bookworm-slim
 RUN apt-get update -qq \
     && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
-        libnghttp2-14 libsqlite3-0 libssl3 libstdc++6 \
+        libnghttp2-14 libsqlite3-0 libssl3 libstdc++6 zlib1g \
     && rm -rf /var/lib/apt/lists/* \
     && groupadd --gid 7301 latchd \
     && useradd --uid 7301 --gid latchd --no-create-home --home-dir /var/lib/latchd --shell /usr/sbin/nologin latchd \

@@ -77,9 +77,10 @@ let package = Package(
         .systemLibrary(
             name: "CNGHTTP2", pkgConfig: "libnghttp2",
             providers: [.apt(["libnghttp2-dev"]), .brew(["nghttp2"])]),
+        .systemLibrary(name: "CZlib", providers: [.apt(["zlib1g-dev"])]),
         .target(
             name: "GRPCEdge",
-            dependencies: ["CNGHTTP2", "Sockets", nioCore, nioPosix],
+            dependencies: ["CNGHTTP2", "CZlib", "Sockets", nioCore, nioPosix],
             swiftSettings: strict),
 
         // The node and its client-facing side.
@@ -232,7 +233,7 @@ let package = Package(
         .testTarget(
             name: "GRPCEdgeTests",
             dependencies: [
-                "GRPCEdge", "Sockets", "CNGHTTP2", "LocalMachine", nioCore, nioPosix,
+                "GRPCEdge", "Sockets", "CNGHTTP2", "CZlib", "LocalMachine", nioCore, nioPosix,
             ],
             swiftSettings: strict),
         .testTarget(

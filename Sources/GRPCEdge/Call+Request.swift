@@ -54,9 +54,35 @@ extension Call {
     private func dispatch(_ request: UnsafeRawBufferPointer, _ connection: Connection) {
         let limit = connection.settings.maximumRequestBytes
         switch MessageReader.single(in: request, limit: limit) {
+        case .success(let message) where MessageReader.isCompressed(request):
+            inflate(message) { method.handler(self, $0) }
         case .success(let message): method.handler(self, message)
-        case .failure(let failure): refuse(failure, seeing: request)
+        case .failure(let failure): refuse(failure, seeing: visibleMessage(of: request))
         }
+    }
+
+    /// Calls `body` with the decompressed message, or ends the call.
+    private func inflate(
+        _ message: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer) -> Void
+    ) {
+        guard isCompressible else {
+            let text = "a message is compressed, but the request names no grpc-encoding"
+            return refuse(GRPCStatusFailure(.internalError, text))
+        }
+        guard let inflation = connection?.inflate(message) else { return }
+        inflation.bytes.withUnsafeBytes { bytes in
+            if let failure = inflation.failure {
+                refuse(failure, seeing: bytes)
+            } else {
+                body(bytes)
+            }
+        }
+    }
+
+    /// Returns the message of a request, or nothing if a service cannot read it.
+    private func visibleMessage(of request: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer {
+        let hidden = MessageReader.isCompressed(request) ? request.count : FramedMessage.prefixBytes
+        return UnsafeRawBufferPointer(rebasing: request.dropFirst(hidden))
     }
 
     /// The limit on the bytes that a service sees of a request that is refused for its size.
@@ -67,22 +93,22 @@ extension Call {
         let seenBytes = method.refusal == nil ? 0 : Self.refusedBytes
         guard let failure = request.earlyFailure(seeing: seenBytes) else { return }
         let taken = request.kept.take()
-        taken.withKept { refuse(failure, seeing: $0) }
+        taken.withKept { refuse(failure, seeing: visibleMessage(of: $0)) }
         release(taken.storedBytes, connection)
     }
 
     /// Ends the call with an error of the server itself.
     ///
-    /// - Parameter request: the received part of the request, with the prefix of its message.
+    /// - Parameter message: the received part of the message.
     private func refuse(
         _ failure: GRPCStatusFailure,
-        seeing request: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0)
+        seeing message: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0)
     ) {
         guard isOpen, failure.isForSize, let refusal = method.refusal else {
             return interrupt(with: failure.status, trailers: failure.trailers)
         }
-        let message = request.dropFirst(FramedMessage.prefixBytes).prefix(Self.refusedBytes)
-        refusal(self, failure.status, UnsafeRawBufferPointer(rebasing: message))
+        let start = UnsafeRawBufferPointer(rebasing: message.prefix(Self.refusedBytes))
+        refusal(self, failure.status, start)
     }
 
     // MARK: - Memory
@@ -180,6 +206,7 @@ extension Call {
         switch step {
         case .wait: return false
         case .message(let message): onMessage?(message)
+        case .compressed(let message): inflate(message) { onMessage?($0) }
         case .end: onHalfClose?()
         case .refuse(let failure): refuse(failure)
         }

@@ -60,6 +60,10 @@ package final class Call: @unchecked Sendable {
     var answer: AnswerState
     /// The bytes of the request that still lie in the connection's read buffer.
     var borrowed: UnsafeRawBufferPointer?
+    /// Whether the request has announced a compression.
+    var isCompressible = false
+    /// Whether HTTP/2 has taken bytes of the answer.
+    private(set) var isAnswered = false
     private var expiry: NIOScheduledCallback?
 
     // For the method's meter, see MethodMeter.swift. `methodIndex` is nil after the end is counted.
@@ -140,7 +144,9 @@ extension Call {
         if bufferedBytes < before, let connection {
             connection.queuedBytes &-= before &- bufferedBytes
             connection.takenBytes &+= before &- bufferedBytes
-            connection.earnIdleFrames()
+            connection.earnIdleFrames(bytes: before &- bufferedBytes)
+            if !isAnswered { connection.earnResets() }
+            isAnswered = true
             if isOpen, hasNews { connection.becameWritable(self) }
         }
         return filled

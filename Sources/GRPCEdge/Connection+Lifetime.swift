@@ -14,16 +14,9 @@ extension Connection {
         liveness.greeted()
     }
 
-    /// The client has answered a PING.
-    func pongReceived() {
-        liveness.ponged()
-    }
-
     /// Runs once for each tick of the shard's timer.
     func sweep() {
-        idleFrames = min(
-            idleFrames &+ settings.maximumIdleFrames / 20, settings.maximumIdleFrames)
-        resets = min(resets &+ settings.maximumResets / 30, settings.maximumResets)
+        allowances.sweep()
         switch liveness.sweep() {
         case .none:
             break

@@ -4,8 +4,9 @@ extension Connection {
     // MARK: - Request headers
 
     /// A header block starts. Blocks never interleave (RFC 9113 §4.3).
-    func headersBegan(streamID: Int32) {
+    func headersBegan(streamID: Int32, isRequest: Bool) {
         head = RequestHead()
+        head.isRequest = isRequest
         headStreamID = streamID
         liveness.headBegan()
     }
@@ -18,20 +19,29 @@ extension Connection {
         if streamID == headStreamID { liveness.headEnded() }
     }
 
-    /// Takes one header field. Returns false if the header list is too long.
+    /// Takes one header field. Returns false if the header list is so long that the server
+    /// does not read it to its end. A shorter one above the limit gets a status.
     func headerReceived(
         name: UnsafeBufferPointer<UInt8>, value: UnsafeBufferPointer<UInt8>
     ) -> Bool {
         head.take(
             name: name, value: value, methods: shared.methods, addressee: settings.addressee)
-        return head.listBytes <= settings.maximumHeaderListBytes
+        let limit = settings.maximumHeaderListBytes
+        return head.listBytes <= limit || head.isRequest && head.listBytes <= 4 * limit
     }
 
     /// A header block is complete. A request opens a call or is refused.
-    func headersEnded(streamID: Int32, isRequest: Bool) {
+    func headersEnded(streamID: Int32) {
         liveness.headEnded()
-        guard isRequest, let session else { return }
+        guard head.isRequest, let session else { return }
         earnIdleFrames()
+        guard head.listBytes <= settings.maximumHeaderListBytes else {
+            let message =
+                "the request has \(head.listBytes) bytes of metadata; the limit is "
+                + "\(settings.maximumHeaderListBytes)"
+            refuse(streamID, GRPCStatusFailure(.resourceExhausted, message), session)
+            return spendFaultyStream()
+        }
         switch head.refusal(by: settings.addressee) {
         case .http(let fields):
             var block = HeaderBlock()
@@ -64,8 +74,12 @@ extension Connection {
         }
         let deadline = head.deadline()
         let call = Call(streamID: streamID, method: method, deadline: deadline, connection: self)
-        guard session.adopt(call) else { return }
-        link(call)
+        guard link(call) else {
+            let message = "too many calls are open on this server; try again later"
+            return refuse(streamID, GRPCStatusFailure(.resourceExhausted, message), session)
+        }
+        guard session.adopt(call) else { return unlink(call) }
+        call.isCompressible = head.encoding == .zlib
         call.noteBegan(self, method: index)
         if deadline != nil { newDeadlines.append(call) }
         if method.kind == .bidirectional {
@@ -82,13 +96,29 @@ extension Connection {
 
     // MARK: - Open calls
 
-    private func link(_ call: Call) {
+    /// The calls that each connection may have open in any case.
+    private static let assuredCalls: Int = 1024
+    /// The memory that each further call takes from the server's limit for requests.
+    private static let bytesOfCall: Int = 2 << 10
+
+    /// Returns false if the server has no memory for the call.
+    private func link(_ call: Call) -> Bool {
+        guard
+            callCount < Self.assuredCalls
+                || shared.reserveRequestBytes(Self.bytesOfCall, for: client)
+        else { return false }
+        callCount &+= 1
         call.next = firstCall
         firstCall?.previous = call
         firstCall = call
+        return true
     }
 
     private func unlink(_ call: Call) {
+        callCount &-= 1
+        if callCount >= Self.assuredCalls {
+            shared.releaseRequestBytes(Self.bytesOfCall, of: client)
+        }
         if let previous = call.previous {
             previous.next = call.next
         } else {
@@ -142,38 +172,6 @@ extension Connection {
         }
         guard readerPace.isAbandoned(taken: takenBytes, waiting: waiting, liveness) else { return }
         forEachCall { if $0.isUpToReader { dropSlowReader($0) } }
-    }
-
-    // MARK: - Frames without work
-
-    /// Raises the allowance for frames without work. Each request and each answer brings some:
-    /// window updates, and the PING frames by which many clients measure bandwidth.
-    func earnIdleFrames() {
-        idleFrames = min(idleFrames &+ 4, settings.maximumIdleFrames)
-    }
-
-    /// Counts a frame that asks for no work. A flood of them costs the server more than the client
-    /// (CVE-2019-9512, -9515, -9518), even if the client reads all answers.
-    func spendIdleFrame() {
-        idleFrames &-= 1
-        if idleFrames < 0 { endFlood("too many frames without work") }
-    }
-
-    /// Counts a stream that the client has reset. Also counts one that the server has reset because
-    /// of a client's error or because the client does not read.
-    ///
-    /// To open and reset streams costs the server more than the client, whoever resets them
-    /// (CVE-2023-44487, Rapid Reset; CVE-2025-8671, MadeYouReset). libnghttp2 reports its own limit
-    /// as an internal error.
-    func spendReset() {
-        resets &-= 1
-        if resets < 0 { endFlood("too many streams were reset") }
-    }
-
-    private func endFlood(_ reason: String) {
-        guard !isClosing else { return }
-        report(reason)
-        session?.terminate()
     }
 
     /// The client has left with a GOAWAY without an error, but the frame names a stream that cannot

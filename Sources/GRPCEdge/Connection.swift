@@ -35,16 +35,14 @@ final class Connection: @unchecked Sendable {
     /// The stream of the newest header block.
     var headStreamID: Int32 = 0
     unowned(unsafe) var firstCall: Call?
+    var callCount = 0
     var newDeadlines: [Call] = []
     var writableCalls: [Call] = []
 
     // Liveness and the end, see Connection+Lifetime.swift.
     var liveness: Liveness
     var readerPace = ReaderPace()
-    /// How many more frames without work the client may send for now.
-    var idleFrames: Int
-    /// How many more streams the client may reset, or cause the server to reset, for now.
-    var resets: Int
+    var allowances: Allowances
     var isDraining = false
     var isClosing = false
     var isReported = false
@@ -74,8 +72,7 @@ final class Connection: @unchecked Sendable {
         self.shard = shard
         settings = shared.settings
         loop = shard.loop
-        idleFrames = settings.maximumIdleFrames
-        resets = settings.maximumResets
+        allowances = Allowances(settings)
         liveness = Liveness(settings)
     }
 
@@ -131,6 +128,7 @@ extension Connection: ChannelInboundHandler, ChannelOutboundHandler {
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         isReading = true
         guard !isClosing else { return }
+        liveness.ponged()
         let buffer = unwrapInboundIn(data)
         if session == nil {
             greet(buffer)

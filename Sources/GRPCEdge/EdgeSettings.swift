@@ -14,8 +14,9 @@ package struct EdgeSettings: Sendable {
     package var maximumBufferedBytesPerCall = 8 << 20
     /// The bytes that the calls of one connection may queue. A call that exceeds this is cancelled.
     package var maximumBufferedBytesPerConnection = 64 << 20
-    /// The number of calls that may be open at once on one connection.
-    package var maximumConcurrentStreams = 1024
+    /// The number of calls that may be open at once on one connection. Stock clients put all
+    /// calls on one connection, and at this limit even the call that frees a latch waits.
+    package var maximumConcurrentStreams = 16_384
     /// The size limit of a request's header list, in bytes, counted as in RFC 9113 §6.5.2.
     package var maximumHeaderListBytes = 16 << 10
     /// The number of connections that may be open at once. The server closes any further one.
@@ -27,11 +28,11 @@ package struct EdgeSettings: Sendable {
     /// The number of frames without work that a connection may send beyond those that its requests
     /// and answers allow. These are PING, SETTINGS, PRIORITY, WINDOW_UPDATE and empty DATA frames.
     package var maximumIdleFrames = 10_000
-    /// The number of streams that a connection may reset, or cause the server to reset, at once.
-    /// Each sweep gives one thirtieth of it back. A client may give up all its calls at once.
+    /// The number of rapid resets that a connection may send in one sweep. Also the number of
+    /// streams that it may make the server reset at once; each sweep gives a thirtieth back.
     package var maximumResets = 2_000
-    /// The interval between PING frames. The server closes a connection that has not answered a
-    /// PING when the next one is due.
+    /// The interval between PING frames. The server closes a connection that has sent nothing
+    /// since a PING when the next one is due.
     package var pingIntervalSeconds = 30
     /// The time limit for the HTTP/2 preface. The server closes a connection that exceeds it.
     package var handshakeTimeoutMilliseconds = 10_000

@@ -30,6 +30,7 @@ package final class GRPCServer: Sendable {
         methods: [Method], settings: EdgeSettings, group: any EventLoopGroup,
         onEvent: @escaping @Sendable (EdgeEvent) -> Void
     ) {
+        HTTP2Session.prepareLibrary()
         let shared = EdgeShared(methods: methods, settings: settings, events: EventGate(onEvent))
         self.shared = shared
         self.group = group

@@ -7,6 +7,12 @@ import CNGHTTP2
 /// callbacks when it deletes a session; then `Connection.cancelAllCalls` releases the references.
 final class HTTP2Session {
     private let session: OpaquePointer
+    /// Nil if the library counts these frames itself.
+    private var continuations: ContinuationCounter? =
+        http2_can_limit_continuations() ? nil : ContinuationCounter()
+
+    /// Calls the library once. So one that is too old ends the start, and not the first connection.
+    static func prepareLibrary() { _ = optionTable }
 
     /// Returns nil if memory is short or a setting is outside of the range that HTTP/2 allows.
     init?(connection: Connection) {
@@ -21,7 +27,8 @@ final class HTTP2Session {
             entry(NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, settings.maximumConcurrentStreams),
             entry(NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, settings.maximumHeaderListBytes),
             entry(NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, Self.streamWindowBytes),
-            entry(NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES, 1),
+            // SETTINGS_NO_RFC7540_PRIORITIES, which older versions pass on without a name for it.
+            nghttp2_settings_entry(settings_id: 9, value: 1),
         ]
         let none = UInt8(NGHTTP2_FLAG_NONE.rawValue)
         guard nghttp2_submit_settings(session, none, &entries, entries.count) == 0,
@@ -40,6 +47,7 @@ final class HTTP2Session {
 
     /// Processes bytes from the client. Returns the reason if the connection must end.
     func receive(_ bytes: UnsafeRawBufferPointer) -> String? {
+        if continuations?.accepts(bytes) == false { return "too many CONTINUATION frames" }
         let base = bytes.assumingMemoryBound(to: UInt8.self).baseAddress
         let result = nghttp2_session_mem_recv(session, base, bytes.count)
         return result < 0 ? reason(Int32(truncatingIfNeeded: result)) : nil
@@ -124,7 +132,6 @@ final class HTTP2Session {
 
     // MARK: - The connection
 
-    /// Sends a PING. The answer arrives in `Connection.pongReceived`.
     func ping() {
         nghttp2_submit_ping(session, UInt8(NGHTTP2_FLAG_NONE.rawValue), nil)
     }
@@ -208,12 +215,14 @@ private func entry(_ id: nghttp2_settings_id, _ value: Int) -> nghttp2_settings_
 nonisolated(unsafe) private let optionTable: OpaquePointer? = {
     var options: OpaquePointer?
     guard nghttp2_option_new(&options) == 0 else { return nil }
-    // Higher than the limit of `Connection.spendReset`, which acts first and names the reason.
-    nghttp2_option_set_stream_reset_rate_limit(options, 10_000, 330)
+    // The library counts every reset. `Connection.resetReceived` knows which ones are rapid.
+    http2_limit_resets(options, 1 << 40, 1 << 40)
+    // Frames that the library discards without a callback.
+    http2_limit_glitches(options, 10_000, 2_000)
     // PING and SETTINGS acknowledgements that may wait for a client that does not read.
     nghttp2_option_set_max_outbound_ack(options, 1000)
     nghttp2_option_set_max_settings(options, 32)
-    nghttp2_option_set_max_continuations(options, 8)
+    http2_limit_continuations(options, ContinuationCounter.limit)
     nghttp2_option_set_no_closed_streams(options, 1)
     // `credit` returns flow-control credit after the bytes are processed.
     nghttp2_option_set_no_auto_window_update(options, 1)
@@ -225,7 +234,8 @@ nonisolated(unsafe) private let callbackTable: OpaquePointer? = {
     guard nghttp2_session_callbacks_new(&table) == 0 else { return nil }
     nghttp2_session_callbacks_set_on_begin_headers_callback(table) { _, frame, user in
         guard let frame, let user else { return callbackFailure }
-        with(user) { $0.headersBegan(streamID: frame.pointee.hd.stream_id) }
+        let isRequest = frame.pointee.headers.cat == NGHTTP2_HCAT_REQUEST
+        with(user) { $0.headersBegan(streamID: frame.pointee.hd.stream_id, isRequest: isRequest) }
         return 0
     }
     nghttp2_session_callbacks_set_on_header_callback(table) {
@@ -297,6 +307,10 @@ private func withCall(
     return true
 }
 
+private func isOpen(_ streamID: Int32, in session: OpaquePointer?) -> Bool {
+    nghttp2_session_get_stream_remote_close(session, streamID) >= 0
+}
+
 private func frameReceived(
     _ session: OpaquePointer?, _ frame: UnsafePointer<nghttp2_frame>, _ connection: Connection
 ) {
@@ -310,21 +324,16 @@ private func frameReceived(
             connection.spendIdleFrame()
         }
     case NGHTTP2_HEADERS.rawValue:
-        let isRequest = frame.pointee.headers.cat == NGHTTP2_HCAT_REQUEST
-        connection.headersEnded(streamID: head.stream_id, isRequest: isRequest)
+        connection.headersEnded(streamID: head.stream_id)
         if isFinal { withCall(session, head.stream_id) { $0.requestEnded() } }
-    case NGHTTP2_PING.rawValue where head.flags & acknowledgement != 0:
-        connection.pongReceived()
     case NGHTTP2_SETTINGS.rawValue where head.flags & acknowledgement != 0:
         break
     case NGHTTP2_SETTINGS.rawValue:
         connection.settingsReceived()
         connection.spendIdleFrame()
-    case NGHTTP2_RST_STREAM.rawValue:
-        connection.spendIdleFrame()
-        connection.spendReset()
-    case NGHTTP2_GOAWAY.rawValue:
-        break
+    case NGHTTP2_RST_STREAM.rawValue where isOpen(head.stream_id, in: session):
+        let isCall = withCall(session, head.stream_id) { connection.resetReceived(of: $0) }
+        if !isCall { connection.resetReceived(of: nil) }
     default:  // default: open set (frame types)
         connection.spendIdleFrame()
     }
@@ -349,7 +358,7 @@ private func frameSent(
         guard code != NGHTTP2_NO_ERROR.rawValue, code != NGHTTP2_REFUSED_STREAM.rawValue else {
             return
         }
-        with(user) { $0.spendReset() }
+        with(user) { $0.spendFaultyStream() }
     } else if UInt32(head.type) == NGHTTP2_GOAWAY.rawValue {
         let goAway = frame.pointee.goaway
         guard goAway.error_code != NGHTTP2_NO_ERROR.rawValue else { return }

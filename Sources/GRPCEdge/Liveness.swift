@@ -43,6 +43,7 @@ struct Liveness {
     }
 
     mutating func greeted() { isGreeted = true }
+    /// Any bytes of the client count as the answer to a PING, which may wait behind large messages.
     mutating func ponged() { isAwaitingPong = false }
     mutating func headBegan() { headBeganInSweep = sweeps }
     mutating func headEnded() { headBeganInSweep = nil }

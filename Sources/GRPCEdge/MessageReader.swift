@@ -55,18 +55,15 @@ struct MessageReader {
         guard bytes[0] <= 1 else {
             return .bad(GRPCStatusFailure(.internalError, "a message starts with an unknown flag"))
         }
-        guard bytes[0] == 0 else {
-            // This status must name the accepted encodings (gRPC, Compression).
-            let accepted = [(name: "grpc-accept-encoding", value: "identity")]
-            let message = "compressed messages are not supported"
-            return .bad(GRPCStatusFailure(.unimplemented, message, trailers: accepted))
-        }
         guard length <= limit else {
             let message = "a message of \(length) bytes exceeds the limit of \(limit)"
             return .bad(GRPCStatusFailure(.resourceExhausted, message))
         }
         return .message(length: length)
     }
+
+    /// Returns whether the message whose prefix begins `bytes` is compressed.
+    static func isCompressed(_ bytes: UnsafeRawBufferPointer) -> Bool { bytes.first == 1 }
 
     /// Returns the message in `bytes`, a whole request that must contain exactly one message.
     static func single(

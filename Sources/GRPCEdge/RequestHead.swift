@@ -10,6 +10,9 @@ struct RequestHead {
     }
 
     private(set) var methodIndex: Int?
+    /// False for the trailers of a request.
+    var isRequest = true
+    private(set) var encoding = MessageEncoding.identity
     private var isPost = false
     private var isGRPC = false
     private var takesTrailers = false
@@ -26,7 +29,7 @@ struct RequestHead {
         addressee: Addressee?
     ) {
         listBytes &+= name.count &+ value.count &+ 32
-        // The length of a name rules out most fields. Only these five and the addressee matter.
+        // The length of a name rules out most fields. Only these six and the addressee matter.
         switch name.count {
         case 2: if name.equals("te") { takesTrailers = value.equals("trailers") }
         case 5: if name.equals(":path") { methodIndex = methods.index(of: value) }
@@ -38,6 +41,7 @@ struct RequestHead {
                 timeout = GRPCTimeout.parse(value)
                 isTimeoutMalformed = timeout == nil
             }
+        case 13 where name.equals("grpc-encoding"): encoding = MessageEncoding(value)
         default: if addressee?.isOther(name: name, value: value) == true { isMisdirected = true }
         }
     }
@@ -63,7 +67,8 @@ struct RequestHead {
         guard methodIndex != nil else {
             return .grpc(GRPCStatusFailure(.unimplemented, "this server has no such method"))
         }
-        return nil
+        // Clients compress only the messages that shrink. So the first call fails, not a later one.
+        return encoding == .unknown ? .grpc(MessageEncoding.refusal) : nil
     }
 
     /// Accepts "application/grpc", alone or followed by "+" or ";".

@@ -8,6 +8,8 @@ struct RequestState {
         case wait
         /// Give this message to the service.
         case message(UnsafeRawBufferPointer)
+        /// Decompress this message, and give it to the service.
+        case compressed(UnsafeRawBufferPointer)
         /// Tell the service that the last message was delivered.
         case end
         /// End the call with this error.
@@ -107,11 +109,11 @@ struct RequestState {
     mutating func next(in bytes: inout UnsafeRawBufferPointer, unreadBytes: Int) -> Step {
         guard !isPaused(unreadBytes) else { return .wait }
         let step = first(in: bytes)
-        if case .message(let message) = step {
-            let end = message.count + FramedMessage.prefixBytes
-            bytes = UnsafeRawBufferPointer(rebasing: bytes[end...])
-        }
-        return step
+        guard case .message(let message) = step else { return step }
+        let isCompressed = MessageReader.isCompressed(bytes)
+        let end = message.count + FramedMessage.prefixBytes
+        bytes = UnsafeRawBufferPointer(rebasing: bytes[end...])
+        return isCompressed ? .compressed(message) : step
     }
 
     /// Takes the kept bytes out if the service may have a message of them now.

@@ -63,9 +63,10 @@ let package = Package(
             dependencies: ["BinaryCoding", "RaftCore", "Sockets", nioCore, nioPosix],
             swiftSettings: watched),
         .systemLibrary(name: "CNGHTTP2", pkgConfig: "libnghttp2"),
+        .systemLibrary(name: "CZlib"),
         .target(
             name: "GRPCEdge",
-            dependencies: ["CNGHTTP2", "Sockets", nioCore, nioPosix],
+            dependencies: ["CNGHTTP2", "CZlib", "Sockets", nioCore, nioPosix],
             swiftSettings: watched),
         .target(
             name: "LatchNode",

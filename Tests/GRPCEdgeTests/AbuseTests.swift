@@ -9,6 +9,9 @@ extension GRPCEdgeTests {
             /// MadeYouReset (CVE-2025-8671): the client makes the server reset its calls, with a
             /// body longer than announced or with a window that is too large.
             case bodyTooLong, windowTooLarge
+            /// Rapid resets of calls that the server refuses, or answers at once.
+            case resetRefused, resetUnread
+            case pingAnswer, compressionBomb
 
             /// Returns the frames of one burst. `first` is the number of its first frame.
             func burst(_ first: Int, count: Int) -> [UInt8] {
@@ -21,6 +24,15 @@ extension GRPCEdgeTests {
                 case .rapidReset:
                     return RawPeer.open("/t.T/Hold", stream: stream)
                         + RawPeer.frame(3, flags: 0, stream: stream, [0, 0, 0, 8])
+                case .resetRefused:
+                    return RawPeer.open("/t.T/Nothing", stream: stream) + RawPeer.cancel(stream)
+                case .resetUnread:
+                    return RawPeer.call("/t.T/Echo", stream: stream) + RawPeer.cancel(stream)
+                case .pingAnswer:
+                    return RawPeer.frame(6, flags: 1, stream: 0, [1, 2, 3, 4, 5, 6, 7, 8])
+                case .compressionBomb:
+                    return RawPeer.frame(1, flags: 4, stream: stream, Self.gzipBlock)
+                        + RawPeer.frame(0, flags: 1, stream: stream, Self.bomb)
                 case .settings:
                     return RawPeer.frame(4, flags: 0, stream: 0, [0, 1, 0, 0, 16, 0])
                 case .ping:
@@ -49,18 +61,22 @@ extension GRPCEdgeTests {
                 }
             }
 
-            /// The headers of a call with more than 16 KiB of headers, which the server resets.
+            /// The headers of a call with more than 16 KiB of headers, which the server refuses.
             private static let largeBlock: [UInt8] = {
                 let filler = String(repeating: "z", count: 80)
                 let fields = (0..<150).flatMap { RawPeer.field("x-\($0)", filler) }
                 return RawPeer.requestBlock("/t.T/Hold") + fields
             }()
 
+            private static let gzipBlock =
+                RawPeer.requestBlock("/t.T/Hold") + RawPeer.field("grpc-encoding", "gzip")
+            private static let bomb = compressedMessage([UInt8](repeating: 0, count: 3 << 20))
+
             private static let shortBlock =
                 RawPeer.requestBlock("/t.T/Chat") + RawPeer.field("content-length", "1")
 
             /// The number of frames in one burst. Large frames fill the socket sooner.
-            var perBurst: Int { self == .largeHeaders ? 50 : 500 }
+            var perBurst: Int { [.largeHeaders, .compressionBomb].contains(self) ? 50 : 500 }
 
             /// The possible reasons in the GOAWAY. Newer versions of libnghttp2 end the connection
             /// at the first window that is too large.

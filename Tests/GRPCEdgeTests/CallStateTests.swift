@@ -35,7 +35,7 @@ extension RequestState {
     fileprivate mutating func afterHalfClose() -> String {
         switch finish() {
         case .wait: "wait"
-        case .message: "message"
+        case .message, .compressed: "message"
         case .end: "end"
         case .refuse(let failure): "\(failure.status.code)"
         }
@@ -201,7 +201,7 @@ struct RequestStateTests {
         #expect(code([0, 0, 0, 0]) == nil)
         #expect(code([0, 0, 0, 0, 1, 7]) == nil)
         #expect(code([0, 0, 0, 0, 1, 7, 7]) == .internalError)
-        #expect(code([1, 0, 0, 0, 1]) == .unimplemented)
+        #expect(code([2, 0, 0, 0, 1]) == .internalError)
         #expect(code([0, 0, 0, 0, 101]) == .resourceExhausted)
         // If a service answers such a request itself, it sees the first bytes.
         #expect(code([0, 0, 0, 0, 101], seeing: 6) == nil)

@@ -140,15 +140,20 @@ extension GRPCEdgeTests {
             }
         }
 
-        @Test("A header list beyond the limit resets its stream only")
+        @Test("A header list beyond the limit gets a status; a far longer one resets its stream")
         func headerList() async throws {
             try await withServer { test in
                 let client = try HTTP2Client(port: test.port)
                 let many = (0..<400).map { ("x-filler-\($0)", "0123456789") }
                 let id = client.open("/t.T/Echo", many)
                 client.end(id)
-                #expect(try client.finish(id).errorCode != 0)
-                #expect(try client.call("/t.T/Echo", [4]).messages == [[4]])
+                let answer = try client.finish(id)
+                #expect(answer.grpcStatus == 8)
+                #expect(answer.grpcMessage?.hasSuffix("metadata; the limit is 16384") == true)
+                let huge = (0..<2_000).map { ("x-\($0)", "0") }
+                #expect(try client.call("/t.T/Echo", [4], huge).errorCode != 0)
+                #expect(
+                    try client.call("/t.T/Echo", [4], Array(many.prefix(290))).messages == [[4]])
                 #expect(client.goAways == 0)
             }
         }
@@ -162,7 +167,7 @@ extension GRPCEdgeTests {
             } _: { test in
                 let client = try HTTP2Client(port: test.port)
                 let chat = client.open("/t.T/Chat")
-                let many = (0..<400).map { ("x-filler-\($0)", "0123456789") }
+                let many = (0..<2_000).map { ("x-\($0)", "0") }
                 // The other bad request has no path. HTTP/2 resets its stream by itself.
                 let bad =
                     isTooLong

@@ -112,4 +112,14 @@ final class RawPeer {
     static func open(_ path: String, stream: UInt32) -> [UInt8] {
         frame(1, flags: 4, stream: stream, requestBlock(path))
     }
+
+    /// A whole request with an empty message.
+    static func call(_ path: String, stream: UInt32) -> [UInt8] {
+        open(path, stream: stream) + frame(0, flags: 1, stream: stream, [0, 0, 0, 0, 0])
+    }
+
+    /// A RST_STREAM frame with the code CANCEL.
+    static func cancel(_ stream: UInt32) -> [UInt8] {
+        frame(3, flags: 0, stream: stream, [0, 0, 0, 8])
+    }
 }

@@ -52,17 +52,25 @@ extension GRPCEdgeTests {
             }
         }
 
-        @Test("Compressed messages are UNIMPLEMENTED")
-        func compressed() async throws {
+        @Test(
+            "An unknown compression fails at the first call; a wrongly compressed message is INTERNAL",
+            arguments: [
+                ("snappy", [0, 0, 0, 0, 1, 7], 12), (nil, compressedMessage([7]), 13),
+                ("identity", compressedMessage([7]), 13), ("gzip", [1, 0, 0, 0, 1, 7], 13),
+                ("gzip", [1, 0, 0, 0, 0], 13), ("gzip", compressedMessage([7], without: 1), 13),
+                ("gzip", compressedMessage([UInt8](repeating: 0, count: 4 << 20 + 1)), 8),
+            ] as [(String?, [UInt8], Int)])
+        func compressed(encoding: String?, body: [UInt8], status: Int) async throws {
             try await withServer { test in
                 let client = try HTTP2Client(port: test.port)
                 for path in ["/t.T/Echo", "/t.T/Chat"] {
-                    let id = client.open(path, [("grpc-encoding", "gzip")])
-                    client.sendRaw([1, 0, 0, 0, 1, 7], on: id)
+                    let id = client.open(path, encoding.map { [("grpc-encoding", $0)] } ?? [])
+                    client.sendRaw(body, on: id)
                     client.end(id)
                     let answer = try client.finish(id)
-                    #expect(answer.grpcStatus == 12)
-                    #expect(answer.fields["grpc-accept-encoding"] == "identity")
+                    #expect(answer.grpcStatus == status && answer.messages.isEmpty)
+                    let accepted = status == 12 ? "identity,deflate,gzip" : nil
+                    #expect(answer.fields["grpc-accept-encoding"] == accepted)
                 }
             }
         }

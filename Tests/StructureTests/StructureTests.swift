@@ -67,7 +67,7 @@ struct StructureTests {
     func manifest() throws {
         let manifest = Manifest(try #require(SourceTree.file("Package.swift")).text)
         // A system library has no dependencies.
-        let libraries = ["CNGHTTP2", "COpenSSL", "CProcess", "CSQLite"]
+        let libraries = ["CNGHTTP2", "COpenSSL", "CProcess", "CSQLite", "CZlib"]
         for rule in TargetRules.all where !libraries.contains(rule.name) {
             let declared = try #require(
                 manifest.dependencies[rule.name], "\(rule.name) is not declared")

@@ -31,8 +31,9 @@ enum TargetRules {
             name: "PeerTransport", targets: ["BinaryCoding", "RaftCore", "Sockets"],
             products: ["NIOCore", "NIOPosix"]),
         TargetRule(name: "CNGHTTP2", targets: []),
+        TargetRule(name: "CZlib", targets: []),
         TargetRule(
-            name: "GRPCEdge", targets: ["CNGHTTP2", "Sockets"],
+            name: "GRPCEdge", targets: ["CNGHTTP2", "CZlib", "Sockets"],
             products: ["NIOCore", "NIOPosix"]),
         TargetRule(
             name: "LatchNode",

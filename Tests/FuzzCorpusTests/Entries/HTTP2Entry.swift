@@ -57,6 +57,7 @@ enum HTTP2Connection {
             field(":method", "POST") + field(":scheme", "http") + field(":path", path)
             + field(":authority", "t") + field("content-type", "application/grpc")
             + field("te", "trailers") + field("grpc-timeout", "5S")
+            + field("grpc-encoding", "deflate")
         return frame(1, flags, stream, fields)
     }
 
@@ -68,7 +69,10 @@ enum HTTP2Connection {
         let calls =
             open("/t/Echo", 1) + data(1, "hello") + open("/t/Hold", 3) + data(3, "x")
             + open("/t/Chat", 5) + data(5, "a", 0) + data(5, "b")
+        let compressed: [UInt8] = [1, 0, 0, 0, 9, 0x78, 0x9C, 0x4B, 4, 0, 0, 0x62, 0, 0x62]
         let sessions: [[UInt8]] = [
+            open("/t/Echo", 1) + frame(0, 1, 1, compressed),
+            open("/t/Chat", 1) + frame(0, 1, 1, compressed + compressed),
             open("/t/Echo", 1) + data(1, "hello"), open("/t/Flood", 1) + data(1, ""), calls,
             open("/t/None", 1) + data(1, ""), open("/t/Echo", 1, 5),
             calls + frame(3, 0, 3, [0, 0, 0, 8]) + frame(6, 0, 0, [1, 2, 3, 4, 5, 6, 7, 8]),

@@ -1,0 +1,2 @@
+// The header of zlib (Debian: zlib1g-dev).
+#include <zlib.h>
