@@ -168,6 +168,16 @@ struct PersistenceTests {
         }
     }
 
+    @Test("a follower whose disk hangs holds back a limited number of answers (D20)")
+    func hangingFollower() throws {
+        var server = try TestServer.follower(term: 1)
+        let heartbeat = Message.Body.appendEntries(.heartbeat(after: 0, term: 0))
+        let writes = (0..<1_500).count { _ in server.receive(heartbeat, term: 2).persist != nil }
+        #expect(writes == 1_000)
+        server.persisted()
+        #expect(server.receive(heartbeat, term: 2).sendNow.count == 1)
+    }
+
     @Test("a proposal above the bound is taken where nothing waits, and nothing is taken beside it")
     func largeProposal() throws {
         var settings = RaftSettings()
