@@ -50,6 +50,7 @@ let package = Package(
     targets: [
         // The pure middle: no I/O, no clock, no randomness of its own.
         .target(name: "BinaryCoding", swiftSettings: strict),
+        .target(name: "PlainText", swiftSettings: strict),
         .target(name: "RaftCore", dependencies: ["BinaryCoding"], swiftSettings: strict),
         .target(
             name: "LatchMachine", dependencies: ["BinaryCoding", deque, persistentMaps],
@@ -60,7 +61,8 @@ let package = Package(
             name: "COpenSSL", pkgConfig: "openssl",
             providers: [.apt(["libssl-dev"]), .brew(["openssl@3"])]),
         .target(
-            name: "Sockets", dependencies: ["COpenSSL", nioCore, nioPosix], swiftSettings: strict),
+            name: "Sockets", dependencies: ["COpenSSL", "PlainText", nioCore, nioPosix],
+            swiftSettings: strict),
 
         // The three I/O modules. They do not know each other.
         .systemLibrary(
@@ -68,7 +70,7 @@ let package = Package(
             providers: [.apt(["libsqlite3-dev"]), .brew(["sqlite"])]),
         .target(
             name: "RaftStorage",
-            dependencies: ["BinaryCoding", "RaftCore", "CSQLite"],
+            dependencies: ["BinaryCoding", "RaftCore", "CSQLite", "PlainText"],
             swiftSettings: strict),
         .target(
             name: "PeerTransport",
@@ -195,6 +197,9 @@ let package = Package(
             path: "Tests/ReleasedAPI", packageAccess: false),
         .testTarget(
             name: "BinaryCodingTests", dependencies: ["BinaryCoding"], swiftSettings: strict),
+        .testTarget(
+            name: "PlainTextTests", dependencies: ["PlainText", "SeededRandom"],
+            swiftSettings: strict),
         .testTarget(
             name: "RaftCoreTests", dependencies: ["RaftCore", "BinaryCoding", "RaftSimulation"],
             exclude: ["Scenarios"],

@@ -4,6 +4,8 @@ import LatchClient
 import Synchronization
 
 /// Writes whole lines without a buffer, so that the reader of a pipe gets each line at once.
+///
+/// No control character passes but line feeds and latchctl's own colours.
 package enum Console {
     /// The exit code after SIGPIPE.
     package static let brokenPipe: Int32 = 141
@@ -27,8 +29,7 @@ package enum Console {
 
     /// Whether the answer is yes. Nil is the end of the input.
     package static func isYes(_ answer: String?) -> Bool {
-        let word = answer?.trimmingCharacters(in: .whitespaces).lowercased()
-        return word == "y" || word == "yes"
+        answer.flatMap(truth) == true
     }
 
     private static func writeOrExit(_ text: String, to descriptor: Int32) {
@@ -46,9 +47,22 @@ package enum Console {
         }
     }
 
+    /// Escapes the control characters that a caller has missed.
+    package static func harmless(_ text: String, mayHaveColours: Bool) -> String {
+        let parts = text.unicodeScalars.split(separator: "\u{1B}", omittingEmptySubsequences: false)
+        return parts.enumerated().map { place, part in
+            let isColour = ["[0m", "[31m", "[32m", "[33m"].contains {
+                mayHaveColours && part.starts(with: $0.unicodeScalars)
+            }
+            let escape = place == 0 ? "" : isColour ? "\u{1B}" : printable("\u{1B}")
+            return escape + printableLines(String(part))
+        }.joined()
+    }
+
     /// Returns 0, or the error that stopped the output.
     private static func write(_ text: String, to descriptor: Int32) -> Int32 {
-        FileBytes.send(Array(text.utf8), to: descriptor)
+        let shown = harmless(text, mayHaveColours: isatty(descriptor) == 1)
+        return FileBytes.send(Array(shown.utf8), to: descriptor)
     }
 }
 

@@ -1,4 +1,5 @@
 import Foundation
+import LatchClient
 
 /// A JSON object. A key without a value is left out.
 ///
@@ -31,6 +32,6 @@ package struct JSONObject: Encodable, ExpressibleByDictionaryLiteral {
         guard let bytes = try? encoder.encode(self) else {
             preconditionFailure("texts, whole numbers and truth values encode")
         }
-        return String(decoding: bytes, as: UTF8.self)
+        return printableJSON(bytes)
     }
 }

@@ -1,5 +1,6 @@
 import CProcess
 import Foundation
+import LatchClient
 
 /// The first code in the new process. It does what `posix_spawn` cannot do, and then replaces
 /// itself with the command.
@@ -40,7 +41,7 @@ package struct Trampoline {
         execvp(command[0], words)
         let reason = errno
         Console.complain(
-            "latchctl: cannot run \(String(cString: command[0])): \(String(cString: strerror(reason)))"
+            "latchctl: cannot run \(printable(String(cString: command[0]))): \(String(cString: strerror(reason)))"
         )
         exit(reason == ENOENT ? RunExit.notFound : RunExit.notExecutable)
     }

@@ -101,3 +101,14 @@ struct HeaderBlock {
         return isToken && !name.isEmpty
     }
 }
+
+extension GRPCStatus {
+    /// Whether a message is short enough to reach the client without a cut.
+    package static func arrivesWhole(_ message: String) -> Bool {
+        var block = HeaderBlock()
+        block.append("", encoding: message)
+        // Each % and its two digits stand for one byte.
+        return block.bytes.count - 2 * block.bytes.count { $0 == UInt8(ascii: "%") }
+            == message.utf8.count
+    }
+}

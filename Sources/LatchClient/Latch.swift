@@ -106,7 +106,7 @@ public final class Latch: Service {
 
     private func currentHold() throws -> LatchHold {
         guard let hold = hold.withLock({ $0 }) else {
-            throw LatchError(.grantLost, "this participant does not hold \"\(name)\"")
+            throw LatchError(.grantLost, "this participant does not hold \(quoted(name))")
         }
         return hold
     }

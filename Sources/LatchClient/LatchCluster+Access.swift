@@ -24,6 +24,16 @@ package struct AccessRules: Sendable {
             self.namespace = namespace
             self.latch = latch
         }
+
+        /// Whether both rules are for the same identity and the same latches.
+        package func hasLatches(of other: Self) -> Bool {
+            haveSameBytes(
+                [identity, namespace, latch], [other.identity, other.namespace, other.latch])
+        }
+
+        package static func == (left: Self, right: Self) -> Bool {
+            left.right == right.right && left.hasLatches(of: right)
+        }
     }
 
     package struct Change: Sendable {

@@ -43,7 +43,12 @@ public final class LatchCluster: Sendable {
     /// - Throws: ``LatchError`` (`invalidArgument`) if the list is empty or an endpoint is
     ///   malformed.
     public init(endpoints: [String], settings: LatchSettings = LatchSettings()) throws {
-        let parsed = try endpoints.map { text in
+        let parsed = try endpoints.flatMap(Endpoint.texts).map { text in
+            guard settings.tls != nil || !text.lowercased().hasPrefix("https:") else {
+                throw LatchError(
+                    .invalidArgument,
+                    "\(quoted(text)) asks for TLS, but no directory with certificates is given")
+            }
             do {
                 return try Endpoint(parsing: text)
             } catch {

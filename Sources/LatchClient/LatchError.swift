@@ -63,7 +63,7 @@ public struct LatchError: Error, Sendable, CustomStringConvertible {
 
     init(_ code: Code, _ message: String, attempts: [Attempt] = []) {
         self.code = code
-        self.message = message
+        self.message = printableLines(message)
         self.attempts = attempts
     }
 
@@ -87,7 +87,7 @@ struct AttemptLog: Sendable {
     mutating func record(
         _ endpoint: Endpoint, _ code: LatchError.Code, _ reason: String, mayBeDone: Bool = false
     ) {
-        let attempt = LatchError.Attempt(endpoint: endpoint, reason: reason)
+        let attempt = LatchError.Attempt(endpoint: endpoint, reason: printableLine(reason))
         if let place = attempts.firstIndex(where: { $0.endpoint == endpoint }) {
             attempts[place] = attempt
         } else {
@@ -105,11 +105,14 @@ struct AttemptLog: Sendable {
         guard mayBeDone, refusal.code == .notFound || refusal.code == .tokenMoved else {
             return refusal
         }
+        let commands = ["history", "queue"].map {
+            latchctlCommand($0, [name.name], namespace: name.namespace) ?? "latchctl \($0)"
+        }
         return LatchError(
             .outcomeUnknown,
             """
             \(refusal.message), but an earlier attempt, of which no answer came, may have done it; \
-            latchctl history \(name.name) and latchctl queue \(name.name) show what is
+            \(commands.joined(separator: " and ")) show what is
             """, attempts: attempts)
     }
 
@@ -133,12 +136,6 @@ struct AttemptLog: Sendable {
             }
         return LatchError(code, text, attempts: attempts)
     }
-}
-
-/// Converts to whole milliseconds: rounds toward zero, and saturates.
-package func milliseconds(_ duration: Duration) -> Int64 {
-    let (seconds, attoseconds) = duration.components
-    return Int64(clamping: Int128(seconds) * 1_000 + Int128(attoseconds / 1_000_000_000_000_000))
 }
 
 extension LatchError {

@@ -107,7 +107,7 @@ public final class LatchHold: Sendable {
 
     private func currentGrant() throws -> Grant {
         guard let grant else {
-            throw LatchError(.grantLost, "this participant does not hold \"\(name)\"")
+            throw LatchError(.grantLost, "this participant does not hold \(quoted(name))")
         }
         return grant
     }
@@ -148,7 +148,7 @@ public final class LatchHold: Sendable {
         // Compare the bytes, as the servers do: `==` also accepts equivalent spellings.
         guard waiting.contains(where: { $0.utf8.elementsEqual(participant.utf8) }) else {
             throw LatchError(
-                .notFound, "no participant \"\(participant)\" waits for \"\(name.name)\"")
+                .notFound, "no participant \(quoted(participant)) waits for \(quoted(name.name))")
         }
         participation.tracker.update { $0.endGrant(at: $1) }
         let message = Latchd_V1_HandOverRequest.with {

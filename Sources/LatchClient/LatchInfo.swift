@@ -58,6 +58,19 @@ public struct LatchInfo: Sendable, Hashable {
             fencingToken: state.fencingToken, value: state.value, sessionIDs: state.sessionIds,
             index: index, age: age)
     }
+
+    /// Compares texts by their bytes, as the nodes do.
+    public static func == (left: Self, right: Self) -> Bool {
+        left.shows(right) && left.index == right.index && left.age == right.age
+    }
+
+    /// Whether `other` shows the same state, whatever its index and age.
+    package func shows(_ other: Self) -> Bool {
+        term == other.term && fencingToken == other.fencingToken && sessionIDs == other.sessionIDs
+            && haveSameBytes(texts, other.texts)
+    }
+
+    private var texts: [String?] { [namespace, name, holder, value] + participants.map { $0 } }
 }
 
 /// One page of a list of latches.

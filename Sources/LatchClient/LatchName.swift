@@ -20,6 +20,10 @@ struct LatchName: Hashable, Sendable {
         self.name = name
     }
 
+    static func == (left: Self, right: Self) -> Bool {
+        haveSameBytes([left.namespace, left.name], [right.namespace, right.name])
+    }
+
     static func check(_ text: String, _ what: String) throws {
         let count = text.utf8.count
         guard count <= longest else {
@@ -27,4 +31,9 @@ struct LatchName: Hashable, Sendable {
                 .invalidArgument, "\(what) has \(count) bytes of UTF-8; the limit is \(longest)")
         }
     }
+}
+
+/// Compares texts as the nodes do. `==` takes two spellings of an accent for the same text.
+package func haveSameBytes(_ left: [String?], _ right: [String?]) -> Bool {
+    left.map { $0.map { Array($0.utf8) } } == right.map { $0.map { Array($0.utf8) } }
 }

@@ -26,6 +26,15 @@ public struct LatchTerm: Sendable, Hashable {
     /// A checksum over all terms of the latch up to this one. It reveals damage.
     public let chain: UInt64
 
+    /// Compares texts by their bytes, as the nodes do.
+    public static func == (left: Self, right: Self) -> Bool {
+        (left.term, left.fencingToken, left.sessionID, left.chain)
+            == (right.term, right.fencingToken, right.sessionID, right.chain)
+            && (left.began, left.ended, left.gap, left.overlapBound)
+                == (right.began, right.ended, right.gap, right.overlapBound)
+            && haveSameBytes([left.holder, left.endedBy], [right.holder, right.endedBy])
+    }
+
     /// The beginning or the end of a term.
     public struct Edge: Sendable, Hashable {
         /// The reason for the beginning or end.

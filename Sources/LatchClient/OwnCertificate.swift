@@ -48,7 +48,7 @@ extension Calls {
             return LatchError(.refused, cause.reason)
         }
         return LatchError(
-            .refused, "TLS with the certificate in \(directory) fails at \(cause)",
+            .refused, "TLS with the certificate in \(printable(directory)) fails at \(cause)",
             attempts: attempts.filter { $0.reason != cause.reason })
     }
 }

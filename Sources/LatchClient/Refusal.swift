@@ -103,7 +103,8 @@ struct Refusal: Error, Sendable {
 
     init(_ reason: RefusalReason, _ message: String) {
         self.reason = reason
-        self.message = message
+        // Older nodes send names as they are. Only a denial has a second line, with a command.
+        self.message = reason == .denied ? message : printableLine(message)
     }
 
     /// Reads `latchd-reason` and `latchd-message`. Nil if there is no reason.

@@ -99,6 +99,7 @@ final class SingleGrant: Sendable {
 
 extension LatchError {
     static func waitedTooLong(for latch: LatchName) -> LatchError {
-        LatchError(.waitedTooLong, "the latch \"\(latch.name)\" was not granted in the time given")
+        LatchError(
+            .waitedTooLong, "the latch \(quoted(latch.name)) was not granted in the time given")
     }
 }

@@ -287,16 +287,6 @@ extension LatchNode {
         return Sight(who, by: machine.access)
     }
 
-    private static func age(of change: AccessChange, at now: UInt64) -> String {
-        let seconds = (now - min(now, change.wallTimeMilliseconds)) / 1_000
-        return switch seconds {
-        case ..<120: "\(seconds) s ago"
-        case ..<7_200: "\(seconds / 60) minutes ago"
-        case ..<172_800: "\(seconds / 3_600) hours ago"
-        default: "\(seconds / 86_400) days ago"  // default: open set (numbers)
-        }
-    }
-
     /// Notices new rules: shows them to other threads, and judges the open observations again.
     func followRules() {
         guard machine.access.revision != gate.revision else { return }
@@ -306,13 +296,15 @@ extension LatchNode {
         gate.revision = machine.access.revision
         if let change = machine.access.changes.last {
             // After a backup was restored, this shows how old the rules are.
+            let wallTime = settings.wallClock()
+            let age = Duration.milliseconds(wallTime - min(wallTime, change.wallTimeMilliseconds))
             logger.notice(
                 "rules",
                 metadata: [
                     "count": "\(machine.access.rules.count)",
                     "revision": "\(machine.access.revision)",
                     "by": "\(change.by.isEmpty ? AccessRule.anonymous : change.by)",
-                    "changed": "\(Self.age(of: change, at: settings.wallClock()))",
+                    "changed": "\(readable(age)) ago",
                 ])
         }
         let gone = gate.dismiss(by: machine.access)

@@ -1,5 +1,6 @@
 import LatchMachine
 import LatchNode
+import Sockets
 
 /// The reason why a call failed, for the trailing metadata `latchd-reason` and `latchd-message`.
 ///
@@ -79,7 +80,7 @@ struct Subject {
 
     /// The name of the latch as messages show it.
     private var latch: String {
-        name.namespace.isEmpty ? "\"\(name.name)\"" : "\"\(name.namespace)/\(name.name)\""
+        quoted(name.namespace.isEmpty ? name.name : "\(name)")
     }
 
     var noSuchLatch: Failure {
@@ -124,7 +125,7 @@ struct Subject {
         case .noSuchParticipant:
             Failure(
                 .noSuchParticipant,
-                "latch \(latch) has no participant \"\(participant)\" that waits (for a hand-over) or "
+                "latch \(latch) has no participant \(quoted(participant)) that waits (for a hand-over) or "
                     + "belongs to the given session (for an eviction); nothing was done, GetLatch shows the "
                     + "participants")
         case .alreadyAcknowledged:

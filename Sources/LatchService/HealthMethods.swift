@@ -1,6 +1,7 @@
 import AtomixAPI
 import GRPCEdge
 import LatchNode
+import Sockets
 import SwiftProtobuf
 
 // The standard `grpc.health.v1.Health`. A node is SERVING while it has a link to the leader and
@@ -27,7 +28,7 @@ extension LatchService {
         }
         guard request.isKnown else {
             return call.finish(
-                GRPCStatus(.notFound, "this server has no service \"\(request.service)\""))
+                GRPCStatus(.notFound, "this server has no service \(quoted(request.service))"))
         }
         call.reply(Grpc_Health_V1_HealthCheckResponse(node.status.readiness))
     }

@@ -53,6 +53,7 @@ final class OutboundConnection: ChannelInboundHandler {
 
     func channelInactive(context: ChannelHandlerContext) {
         deadline?.cancel()
+        if phase != .established, phase != .closed { link.obstacle = PeerTransport.silentPort }
         phase = .closed
         link.closed(self)
     }

@@ -42,12 +42,16 @@ package enum JoinAnswer: Hashable, Sendable {
 }
 
 extension PeerTransport {
+    /// The reason to give if a port takes the connection and does not answer as a node does.
+    package static let silentPort =
+        "it did not answer as a peer port does; is it the client port, with peer and client swapped?"
+
     /// Decides about a node that wants to join, after a look whether others can reach it.
     func decide(
         _ request: JoinRequest, _ answer: @escaping @Sendable (JoinAnswer) -> Void
     ) {
         guard let endpoint = Endpoint(request.member.peer) else {
-            return answer(.refused("\"\(request.member.peer)\" is no address"))
+            return answer(.refused("\(quoted(request.member.peer)) is no address"))
         }
         let id = configuration.serverID
         guard let onJoin else { return answer(.later("node \(id.number) is starting")) }

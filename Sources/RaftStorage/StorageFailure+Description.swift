@@ -1,3 +1,5 @@
+import PlainText
+
 extension StorageFailure: CustomStringConvertible {
     /// The message for the log and the operator, in one line: it says what is wrong, where, and
     /// what to do.
@@ -29,7 +31,7 @@ extension StorageFailure: CustomStringConvertible {
         case .libraryTooOld(let found, let minimum):
             "The SQLite library is version \(found), at least \(minimum) is needed"
         case .foreignCluster(let path, let stored, let configured):
-            "\(path) belongs to cluster \"\(stored)\", the configuration says \"\(configured)\""
+            "\(path) belongs to cluster \(quoted(stored)), the configuration says \(quoted(configured))"
         case .foreignServer(let path, let stored, let configured):
             "\(path) belongs to server \(stored), the configuration says server \(configured)"
         case .newerLevel(let path, let stored, let known):
@@ -74,7 +76,8 @@ extension StorageFailure: CustomStringConvertible {
         case .directoryNotAccessible: "Give the user of this process read and write access"
         case .readOnlyFileSystem: "Look in the kernel log for disk errors; then mount it writable"
         case .writableByOthers(let paths):
-            "Make sure that nothing was changed, then run: chmod go-w \(paths.joined(separator: " "))"
+            "Make sure that nothing was changed, then run: chmod go-w "
+                + paths.map(shellWord).joined(separator: " ")
         case .foreignOwner(_, owner: 0, _):
             "Give the directory and its files to this user with chown -R, or name a subdirectory that "
                 + "this user can create (a volume's own root often belongs to root)"

@@ -1,4 +1,6 @@
 package import NIOCore
+// Every target with addresses also reads or prints text.
+@_exported public import PlainText
 
 /// The address of a node: a host name or an IP address, and a port.
 ///
@@ -49,15 +51,32 @@ extension Endpoint {
         package var bracketed: String?
 
         package var description: String {
-            "\"\(text)\" \(problem)"
+            "\(quoted(text)) \(problem)"
                 + (bracketed.map { " Write an IPv6 address in brackets: \($0)." } ?? "")
         }
     }
 
-    /// Parses `host:port`, `1.2.3.4:port` or `[ipv6]:port`. Does not look up names.
-    package init(parsing text: String) throws(Misspelling) {
+    /// Splits a list of addresses at commas, semicolons and white space. It drops quotes, which
+    /// some files of variables pass on.
+    package static func texts(inList list: String) -> [String] {
+        list.unicodeScalars
+            .split { $0.properties.isWhitespace || ",;\"'".unicodeScalars.contains($0) }
+            .map { String($0) }
+    }
+
+    /// Parses `host:port`, `1.2.3.4:port` or `[ipv6]:port`, also as a URL without a path. Does not
+    /// look up names.
+    package init(parsing typed: String) throws(Misspelling) {
         func misspelling(_ problem: String, bracketed: String? = nil) -> Misspelling {
-            Misspelling(text: text, problem: problem, bracketed: bracketed)
+            Misspelling(text: typed, problem: problem, bracketed: bracketed)
+        }
+        var text = typed.split(whereSeparator: \.isWhitespace).joined(separator: " ")
+        if let scheme = Self.schemes.first(where: { text.lowercased().hasPrefix($0) }) {
+            text.removeFirst(scheme.count)
+            if text.hasSuffix("/") { text.removeLast() }
+        }
+        guard !text.contains("/") else {
+            throw misspelling("has a path or an unknown scheme. Write only host:port.")
         }
         guard let colon = text.lastIndex(of: ":"), !text.hasSuffix("]") else {
             let host = text.hasSuffix("]") ? text : Self.name(text) ?? "node1"
@@ -96,6 +115,9 @@ extension Endpoint {
             "has a host with characters that host names do not have. Allowed are letters, digits, "
                 + "'-', '.' and '_'.")
     }
+
+    /// The beginnings of URLs that other programs want for an address.
+    private static let schemes = ["http://", "https://", "grpc://", "tcp://", "dns:///"]
 
     /// Returns the shortest spelling of `host` if it is an IP address, else nil.
     private static func address(_ host: String) -> String? {

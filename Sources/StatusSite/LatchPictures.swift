@@ -111,8 +111,9 @@ struct LatchPictures: Sendable {
 
 extension LatchView {
     fileprivate func contains(_ words: String) -> Bool {
-        "\(name.namespace)/\(name.name)".lowercased().contains(words)
-            || state.holder?.lowercased().contains(words) == true
+        // The bytes find a part that ends before an accent, the characters its other spelling.
+        ["\(name)", state.holder ?? ""].map { $0.lowercased() }
+            .contains { $0.utf8.contains(words.utf8) || $0.contains(words) }
     }
 }
 

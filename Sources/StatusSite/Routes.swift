@@ -42,9 +42,10 @@ struct Routes: Sendable {
             guard case .client = identity.role, request.path != "/metrics",
                 !node.access.allows(name, .observe, on: nil)
             else { return nil }
+            let command = latchctlCommand("access allow", [name, "observe", "*"], namespace: "*")
             text =
                 "\(name) may not observe all latches. An administrator can change that:\n"
-                + "  latchctl access allow \(name) observe '*' --namespace '*'\n"
+                + "  \(command ?? "latchctl access")\n"
         } else {
             // No rule opens the site to strangers, so the log must not suggest one for them.
             name = "a reader of the status site without a certificate"
@@ -134,7 +135,7 @@ struct Routes: Sendable {
         guard let value = await make(), let bytes = try? encoder.encode(value) else {
             return plain(.serviceUnavailable, "the node did not answer\n")
         }
-        return answer(.ok, "application/json", ByteBuffer(bytes: bytes))
+        return answer(.ok, "application/json", ByteBuffer(string: printableJSON(bytes)))
     }
 
     // MARK: Answers

@@ -27,7 +27,7 @@ struct Access: ParsableCommand {
     fileprivate static func report(
         _ text: String, _ nodes: (done: Int, all: Int, hasEffect: Bool)
     ) {
-        let count = "\(nodes.done) of \(nodes.all) nodes"
+        let count = "\(nodes.done) of \(counted(nodes.all, "node", "nodes"))"
         Console.say(
             nodes.hasEffect
                 ? "\(text) In force on \(count)."
@@ -73,6 +73,9 @@ struct AccessAllow: AsyncParsableCommand {
     @OptionGroup var cluster: ClusterOptions
 
     mutating func validate() throws {
+        if let problem = RuleFile.problem(identity: identity, namespace: options.namespace) {
+            throw ValidationError(problem)
+        }
         guard latch != nil || right == .admin else {
             throw ValidationError("Name the latches, for example '*'.")
         }
@@ -120,9 +123,12 @@ struct AccessDrop: AsyncParsableCommand {
 
     func run() async throws {
         func isMeant(_ rule: Rule) -> Bool {
-            rule.identity == identity
-                && (latch == nil || rule.latch == latch)
-                && (latch == nil && options.named == nil || rule.namespace == options.namespace)
+            let isOfAllNamespaces = latch == nil && options.named == nil
+            return rule.hasLatches(
+                of: Rule(
+                    identity: identity, right: rule.right,
+                    namespace: isOfAllNamespaces ? rule.namespace : options.namespace,
+                    latch: latch ?? rule.latch))
         }
         try await cluster.withCluster { cluster in
             let rules = try await cluster.access().rules
@@ -189,21 +195,20 @@ struct AccessApply: AsyncParsableCommand {
             Exit codes: 0 done, 1 refused, or no answer, 78 the file has a mistake, and nothing was done.
             """)
 
-    @Argument(help: "The file.", completion: .file()) var file: String
+    @Argument(help: "The file, or - for standard input.", completion: .file()) var file: String
     @OptionGroup var cluster: ClusterOptions
 
     func run() async throws {
         let rules: [AccessRules.Rule]
-        do {
-            rules = try RuleFile.rules(String(contentsOfFile: file, encoding: .utf8))
+        do throws(RuleFile.Mistake) {
+            rules = try RuleFile.read(file)
         } catch {
-            let reason = (error as? RuleFile.Mistake)?.description ?? error.localizedDescription
-            Console.complain("latchctl: \(file): \(reason)")
+            Console.complain("latchctl: \(printable(file)): \(error)")
             throw ExitCode(78)
         }
         try await cluster.withCluster { cluster in
             let nodes = try await cluster.changeAccess { _ in rules }
-            Access.report("\(rules.count) rules.", nodes)
+            Access.report("\(counted(rules.count, "rule", "rules")).", nodes)
         }
     }
 }
@@ -267,10 +272,6 @@ struct AccessLog: AsyncParsableCommand {
 }
 
 extension AccessRules.Rule {
-    fileprivate func hasLatches(of other: Self) -> Bool {
-        identity == other.identity && namespace == other.namespace && latch == other.latch
-    }
-
     fileprivate var sentence: String {
         right == .admin
             ? "\(printable(identity)) may change the rules, and do everything else"

@@ -43,9 +43,7 @@ struct ClusterOptions: ParsableArguments {
         _ option: String?, environment: [String: String] = ProcessInfo.processInfo.environment
     ) -> [String] {
         let fromEnvironment = environment[variable].flatMap { $0.isEmpty ? nil : $0 }
-        let text = option ?? fromEnvironment ?? defaultEndpoints
-        return text.split(separator: ",").map { $0.trimmingCharacters(in: .whitespaces) }
-            .filter { !$0.isEmpty }
+        return Endpoint.texts(inList: option ?? fromEnvironment ?? defaultEndpoints)
     }
 
     /// The directory from the option, else from the environment. It is absolute, because the
@@ -73,7 +71,7 @@ struct ClusterOptions: ParsableArguments {
         return nil
     }
 
-    /// - Throws: `RunFailure` if the environment variable has a mistake.
+    /// - Throws: `RunFailure` if the addresses cannot be used.
     func makeCluster() throws -> LatchCluster {
         var settings = LatchSettings()
         settings.tls = tlsDirectory
@@ -83,7 +81,11 @@ struct ClusterOptions: ParsableArguments {
         if let objection = Self.objection(to: texts) {
             throw RunFailure("\(Self.variable): \(objection)")
         }
-        return try LatchCluster(endpoints: texts, settings: settings)
+        do {
+            return try LatchCluster(endpoints: texts, settings: settings)
+        } catch {
+            throw RunFailure("\(error)")
+        }
     }
 
     /// Runs `body` with the cluster, and closes it afterwards. Turns errors into a message and an
@@ -142,35 +144,13 @@ struct ParticipantOptions: ParsableArguments {
     }
 }
 
-extension TimeSpan {
-    /// Parses the value of an option. Throws a `ValidationError` that shows the right form.
-    @Sendable static func parse(_ text: String) throws -> TimeSpan {
-        let digits = text.prefix { $0.isASCII && $0.isNumber }
-        guard !digits.isEmpty else {
-            throw ValidationError("Write a number and its unit, as in 250ms, 10s, 5m or 2h.")
-        }
-        guard let count = Int64(digits), count <= 1_000_000_000 else {
-            throw ValidationError("That is too long.")
-        }
-        switch text.dropFirst(digits.count) {
-        case "ms": return TimeSpan(.milliseconds(count))
-        case "s": return TimeSpan(.seconds(count))
-        case "m": return TimeSpan(.seconds(count * 60))
-        case "h": return TimeSpan(.seconds(count * 3_600))
-        case "":
-            throw ValidationError(
-                "The unit is missing: \(count)ms, \(count)s, \(count)m or \(count)h?")
-        default:  // default: open set (words)
-            throw ValidationError("The unit is ms, s, m or h, as in 250ms, 10s, 5m or 2h.")
-        }
-    }
-}
-
 /// Returns the error as text: the message, one line for each node, and advice.
 func explain(_ error: LatchError) -> String {
     var lines = ["latchctl: \(error.message)"]
     lines += error.attempts.map { "  \($0.endpoint)  \($0.reason)" }
-    if let advice = advice(for: error.code) { lines.append(advice) }
+    if let advice = advice(for: error.code), !error.message.contains(advice.dropLast()) {
+        lines.append(advice)
+    }
     return lines.joined(separator: "\n")
 }
 

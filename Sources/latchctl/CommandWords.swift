@@ -5,9 +5,9 @@
 func commandWords(_ text: String) -> [String]? {
     var words: [String] = []
     var word: String?
-    var quote: Character?
+    var quote: Unicode.Scalar?
     var isEscaped = false
-    for character in text {
+    for character in text.unicodeScalars {
         if isEscaped {
             word = (word ?? "") + String(character)
             isEscaped = false
@@ -18,7 +18,7 @@ func commandWords(_ text: String) -> [String]? {
         } else if quote == nil, character == "'" || character == "\"" {
             quote = character
             word = word ?? ""
-        } else if quote == nil, character.isWhitespace {
+        } else if quote == nil, character.properties.isWhitespace {
             if let ended = word { words.append(ended) }
             word = nil
         } else {

@@ -148,7 +148,8 @@ struct DeletionWish {
             default: "; \(spared) stay, since somebody holds them"  // default: open set (numbers)
             }
         guard prefix == nil, let latch = latches.first else {
-            return "deleted \(deletions.count { $0 != .spared }) latches \(place)\(stay)"
+            let deleted = deletions.count { $0 != .spared }
+            return "deleted \(counted(deleted, "latch", "latches")) \(place)\(stay)"
         }
         return spared == 0
             ? "deleted \(printable(latch.name)) \(place)"
@@ -187,7 +188,7 @@ struct DeletionWish {
     }
 
     private func count(_ latches: [LatchInfo]) -> String {
-        latches.count == 1 ? "1 latch" : "\(latches.count) latches"
+        counted(latches.count, "latch", "latches")
     }
 
     private func use(of latch: LatchInfo) -> String {

@@ -67,9 +67,3 @@ extension MemberStatus.Replication {
 
 /// Returns four hexadecimal digits, which make a name unique.
 func randomDigits() -> Substring { hexadecimal(UInt64.random(in: .min ... .max)).suffix(4) }
-
-/// Returns the value as sixteen hexadecimal digits.
-func hexadecimal(_ value: UInt64) -> String {
-    let digits = String(value, radix: 16)
-    return String(repeating: "0", count: 16 - digits.count) + digits
-}

@@ -1,5 +1,5 @@
 import ArgumentParser
-import CommandGuard
+import LatchClient
 
 /// The command `latchctl` with all its verbs.
 struct Latchctl: AsyncParsableCommand {
@@ -30,20 +30,44 @@ struct Latchctl: AsyncParsableCommand {
 }
 
 extension Latchctl {
+    /// Moves the common options from before the verb to behind it, where the parser wants them.
+    static func verbFirst(_ arguments: [String]) -> [String] {
+        let withValue = ["--endpoints", "--tls", "--timeout", "--namespace"]
+        var rest = arguments[...]
+        while let word = rest.first {
+            if withValue.contains(word) {
+                rest = rest.dropFirst(2)
+            } else if word == "--json" || withValue.contains(where: { word.hasPrefix($0 + "=") }) {
+                rest = rest.dropFirst()
+            } else {
+                break
+            }
+        }
+        let options = arguments[..<rest.startIndex]
+        var (verbs, choices) = ([String](), configuration.subcommands)
+        while let verb = choices.first(where: { name(of: $0) == rest.first }) {
+            verbs.append(rest.removeFirst())
+            choices = verb.configuration.subcommands
+        }
+        return verbs.isEmpty ? arguments : verbs + Array(options) + Array(rest)
+    }
+
+    private static func name(of verb: any ParsableCommand.Type) -> String {
+        verb.configuration.commandName ?? "\(verb)".lowercased()
+    }
+
     /// Returns a message if the first word is not a verb: an unknown word, or an option before the
     /// verb. The parser would only say "unexpected argument". Returns nil if the parser should
     /// judge.
     static func objection(to arguments: [String]) -> String? {
         guard let first = arguments.first else { return nil }
-        let verbs = configuration.subcommands.map { type in
-            type.configuration.commandName ?? "\(type)".lowercased()
-        }
+        let verbs = configuration.subcommands.map(name)
         guard first.hasPrefix("-") else {
             guard !(verbs + ["help"]).contains(first) else { return nil }
             let alike = first.isEmpty ? [] : verbs.filter { $0.hasPrefix(first.prefix(2)) }
             let guess = alike.isEmpty ? "" : " Did you mean \(alike.joined(separator: " or "))?"
             return """
-                there is no verb "\(printable(first))".\(guess)
+                there is no verb \(quoted(first)).\(guess)
                 The verbs: \(verbs.joined(separator: ", ")). latchctl --help explains them.
                 """
         }
@@ -51,7 +75,7 @@ extension Latchctl {
         guard let verb, !["-h", "--help", "--help-hidden", "--version"].contains(first),
             !first.hasPrefix("---")
         else { return nil }
-        return "options stand after the verb: latchctl \(verb) \(printable(first)) …"
+        return "this option stands after the verb: latchctl \(verb) \(printable(first)) …"
     }
 }
 

@@ -15,7 +15,7 @@ enum Main {
                 """)
             exit(RunExit.failure)
         }
-        let words = Array(CommandLine.arguments.dropFirst())
+        let words = Latchctl.verbFirst(Array(CommandLine.arguments.dropFirst()))
         switch words.first {
         case GuardProcess.mode: GuardProcess.main()
         case Trampoline.mode: Trampoline.main()
@@ -24,13 +24,13 @@ enum Main {
                 Console.complain("latchctl: \(objection)")
                 exit(ExitCode.validationFailure.rawValue)
             }
-            runCommand()
+            runCommand(words)
         }
     }
 
     /// Runs the command line while the main thread waits. With `dispatchMain()` the main thread
     /// would end, and `/proc/self/exe`, which starts the guard, would no longer work.
-    private static func runCommand() -> Never {
+    private static func runCommand(_ words: [String]) -> Never {
         // Open the standard streams that are closed. Otherwise a connection could get one of their
         // numbers, and receive the messages for the user.
         while case let descriptor = open("/dev/null", O_RDWR), descriptor >= 0 {
@@ -40,10 +40,28 @@ enum Main {
         }
         let isDone = DispatchSemaphore(value: 0)
         Task.detached {
-            await Latchctl.main()
+            await run(words)
             isDone.signal()
         }
         isDone.wait()
         exit(0)
+    }
+
+    private static func run(_ words: [String]) async {
+        do {
+            var command = try await Latchctl.asyncParseAsRoot(words)
+            if var waiting = command as? any AsyncParsableCommand {
+                try await waiting.run()
+            } else {
+                try command.run()
+            }
+        } catch {
+            // The parser repeats wrong arguments, and would print their control characters.
+            let code = Latchctl.exitCode(for: error)
+            let text = code.isSuccess ? "" : Latchctl.fullMessage(for: error)
+            guard !text.isEmpty else { Latchctl.exit(withError: error) }
+            Console.complain(text)
+            exit(code.rawValue)
+        }
     }
 }

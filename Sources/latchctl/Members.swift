@@ -119,7 +119,7 @@ struct ResizeMembers: AsyncParsableCommand {
         try await cluster.withCluster { cluster in
             try await cluster.resize(toVoters: count)
             telling.say(
-                "The cluster wants \(count) members that vote.",
+                "The cluster wants \(counted(count, "member that votes", "members that vote")).",
                 ["done": "resized", "size": count])
         }
     }

@@ -185,7 +185,10 @@ private func verdict(_ status: ClusterStatus) -> String {
     switch status.health {
     case .healthy(let leader):
         let view = status.leader ?? status.nodes.lazy.compactMap(\.status).first
-        let counts = view.map { ", \($0.latches) latches, \($0.sessions) sessions" } ?? ""
+        let counts =
+            view.map {
+                ", \(counted($0.latches, "latch", "latches")), \(counted($0.sessions, "session", "sessions"))"
+            } ?? ""
         let place = status.leader == nil ? " (not reachable from here)" : ""
         return "\(name)node \(leader) leads in term \(status.currentTerm)\(place)\(counts)."
     case .noQuorum(let leader, let followers, let needed):

@@ -2,12 +2,14 @@ import CommandGuard
 import LatchClient
 
 /// Text in columns. Each column is as wide as its longest cell, with two spaces between columns.
-/// The columns may have no titles.
+/// A very long cell moves only the rest of its own row. The columns may have no titles.
 struct Table {
     enum Alignment {
         case left
         case right
     }
+
+    private static let widest = 64
 
     let columns: [(title: String, alignment: Alignment)]
     private(set) var rows: [[String]] = []
@@ -32,12 +34,12 @@ struct Table {
         let lines = titles + rows
         let lineTones = titles.map { _ in [:] } + tones
         let widths = columns.indices.map { column in
-            lines.map { $0[column].count }.max() ?? 0
+            lines.map { $0[column].count }.filter { $0 <= Self.widest }.max() ?? 0
         }
         return zip(lines, lineTones).map { line, tones in
             var text = ""
             for (column, cell) in line.enumerated() {
-                let padding = String(repeating: " ", count: widths[column] - cell.count)
+                let padding = String(repeating: " ", count: max(0, widths[column] - cell.count))
                 let isLeft = columns[column].alignment == .left
                 let painted = paint(cell, tones[column])
                 text += column == 0 ? "" : "  "

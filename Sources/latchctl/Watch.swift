@@ -63,14 +63,6 @@ struct Watch: AsyncParsableCommand {
     }
 }
 
-extension LatchInfo {
-    /// Whether `other` shows the same state, whatever its index.
-    fileprivate func shows(_ other: LatchInfo) -> Bool {
-        term == other.term && fencingToken == other.fencingToken && value == other.value
-            && sessionIDs == other.sessionIDs && participants == other.participants
-    }
-}
-
 func watchJSON(_ latch: LatchInfo) -> JSONObject { ["event": "state", "latch": latch.json] }
 
 /// Returns the state of a watched latch as one line.

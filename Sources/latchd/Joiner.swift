@@ -100,8 +100,10 @@ struct Joiner {
                 throw failure
             } catch let error as CancellationError {
                 throw error
+            } catch let failure as ConnectFailure {
+                reason = "\(failure)"
             } catch {
-                reason = "\(error)"
+                reason = "\(PeerTransport.silentPort) (\(error))"
             }
             if ContinuousClock.now >= reminder {
                 reminder = ContinuousClock.now + .seconds(10)

@@ -112,9 +112,9 @@ struct LatchdCommand: AsyncParsableCommand {
         guard join || !setAside && !observer else {
             throw ValidationError("--set-aside and --observer have a meaning only with --join.")
         }
-        guard !join || !check && !bootstrap else {
+        guard !join || !bootstrap else {
             throw ValidationError(
-                "--join is for a cluster that runs, --bootstrap for a new one, --check starts nothing."
+                "--join is for a cluster that runs, --bootstrap for a new one."
             )
         }
         guard check || files.isEmpty else {
@@ -135,6 +135,7 @@ struct LatchdCommand: AsyncParsableCommand {
                 ? ConfigurationLoader.read(path: config) : ConfigurationLoader.load(path: config)
         }
         guard !members else { return print(MemberList.text(loaded)) }
+        if !bootstrap, join || !check { loaded.warnings.removeAll(where: \.isForNewCluster) }
         guard !check else {
             // Some check a file before they make certificates, or may not read the key.
             do throws(ConfigurationFailure) {
@@ -186,7 +187,7 @@ struct LatchdCommand: AsyncParsableCommand {
 
     /// Prints the problems, and returns the exit status for them.
     private func refusal(_ problems: String) -> ExitCode {
-        FileHandle.standardError.write(Data((problems + "\n").utf8))
+        FileHandle.standardError.write(Data((printableLines(problems) + "\n").utf8))
         return ExitCode(ExitStatus.badConfiguration.rawValue)
     }
 }

@@ -1,5 +1,6 @@
 import Foundation
 import Logging
+import Sockets
 
 /// The format of a log line. The same event always gives the same line.
 enum LogFormat: String, Sendable, CaseIterable {
@@ -25,7 +26,7 @@ enum LogFormat: String, Sendable, CaseIterable {
             let pairs = fields.map { key, value in
                 " \(Self.word(key))=\(Self.word(Self.spelled(value) { $0 }))"
             }
-            return "\(time) \(name)\(gap)\(Self.escaped(Self.cut(message)))\(pairs.joined())"
+            return "\(time) \(name)\(gap)\(printableLine(Self.cut(message)))\(pairs.joined())"
         case .json:
             let pairs = fields.map { key, value in
                 "\(Self.jsonText(key)):\(Self.spelled(value, Self.jsonText))"
@@ -35,65 +36,9 @@ enum LogFormat: String, Sendable, CaseIterable {
         }
     }
 
-    /// Escapes all characters that could end a line, move the cursor or reorder text.
-    static func escaped(_ text: String) -> String {
-        escape(text) { "\\u{\(String($0.value, radix: 16))}" }
-    }
-
-    /// Returns a JSON string. It is cut like every value.
-    static func jsonText(_ text: String) -> String {
-        let escaped = escape(cut(text), alsoQuotes: true) { scalar in
-            (UTF16.encode(scalar) ?? .init()).map { unit in
-                let digits = String(unit, radix: 16)
-                return "\\u" + String(repeating: "0", count: 4 - digits.count) + digits
-            }.joined()
-        }
-        return "\"\(escaped)\""
-    }
-
-    /// - Parameters:
-    ///   - alsoQuotes: Whether to escape `"` and `\` too.
-    ///   - spell: Returns the escape sequence for a character without a short one.
-    private static func escape(
-        _ text: String, alsoQuotes: Bool = false, _ spell: (Unicode.Scalar) -> String
-    ) -> String {
-        var escaped = ""
-        for scalar in text.unicodeScalars {
-            switch scalar {
-            case "\n": escaped += "\\n"
-            case "\r": escaped += "\\r"
-            case "\t": escaped += "\\t"
-            case "\"" where alsoQuotes, "\\" where alsoQuotes: escaped += "\\\(scalar)"
-            case _ where isUnprintable(scalar): escaped += spell(scalar)
-            case _: escaped.unicodeScalars.append(scalar)
-            }
-        }
-        return escaped
-    }
-
-    private static func isUnprintable(_ scalar: Unicode.Scalar) -> Bool {
-        if scalar.isASCII { return scalar.value < 0x20 || scalar.value == 0x7F }
-        switch scalar.properties.generalCategory {
-        case .control, .format, .lineSeparator, .paragraphSeparator, .privateUse, .unassigned:
-            return true
-        // default: open set, Unicode may add categories
-        default: return false
-        }
-    }
-
-    private static func cut(_ text: String) -> String {
-        guard text.utf8.count > longestValue else { return text }
-        return String(decoding: text.utf8.prefix(longestValue), as: UTF8.self) + "…"
-    }
-
-    /// Returns a logfmt word. It gets quotes if spaces, quotes or `=` would make it ambiguous.
-    private static func word(_ text: String) -> String {
-        let escaped = escaped(cut(text))
-        guard escaped.isEmpty || escaped.contains(where: { " \"=\\".contains($0) }) else {
-            return escaped
-        }
-        return jsonText(text)
-    }
+    private static func cut(_ text: String) -> String { shortened(text, to: longestValue) }
+    private static func word(_ text: String) -> String { logWord(cut(text)) }
+    private static func jsonText(_ text: String) -> String { jsonString(cut(text)) }
 
     /// Returns the value with every text in it spelled by `spell`.
     private static func spelled(

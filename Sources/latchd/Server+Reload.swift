@@ -18,7 +18,7 @@ extension Server {
             let last = running.configuration
             do throws(ConfigurationFailure) {
                 let next = try await readAgain()
-                for warning in next.warnings {
+                for warning in next.warnings where !warning.isForNewCluster {
                     logger.warning("configuration: \(warning.line(file: file))")
                 }
                 running.configuration = next.configuration

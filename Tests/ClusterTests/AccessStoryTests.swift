@@ -3,6 +3,7 @@ import Foundation
 import GRPCCore
 import LatchAPI
 import LatchClient
+import LocalMachine
 import Testing
 
 extension FailoverTests {
@@ -60,7 +61,31 @@ extension FailoverTests {
                 #expect(
                     try await cluster.access("can", "payments", "hold", "payments/x") == "yes\n")
                 await client.shutdown()
+                try await pasteSuggestions(in: cluster)
             }
+        }
+
+        /// An administrator pastes the command of a refusal into a real shell.
+        private func pasteSuggestions(in cluster: SecureCluster) async throws {
+            let names = ["a'\u{301};exit 7;#", "-b\u{1B}[2J\n", "caf\u{E9}", "cafe\u{301}"]
+            for name in names {
+                let get = ["get", "--namespace", "n s", "--", name]
+                let refused = try await cluster.latchctl(get, as: "payments")
+                let lines = refused.text.utf8.split(separator: 0x0A)
+                try #require(refused.code == 1 && lines.count == 2, "\(refused.text)")
+                let script =
+                    "latchctl() { \"$0\" \"$@\"; }; " + String(decoding: lines[1], as: UTF8.self)
+                let pasted = try await cluster.latchctl(
+                    ["run", "paste", "--", "sh", "-c", script, BuiltPrograms.latchctl.path],
+                    as: "admin")
+                #expect(pasted.code == 0, "\(pasted.text)")
+                let missing = try await cluster.latchctl(get, as: "payments")
+                #expect(missing.code == 4, "\(missing.text)")
+                #expect(missing.text.utf8.count { $0 < 0x20 } == 1, "one line, and one hint")
+                #expect(!(refused.text + pasted.text).utf8.contains(0x1B))
+            }
+            let rules = try await cluster.access("show")
+            #expect(rules.ranges(of: "\"n s\"").count == names.count, "\(rules)")
         }
 
         @Test(

@@ -201,6 +201,29 @@ extension FailoverTests {
             }
         }
 
+        @Test("a joining node names swapped ports, and does not warn of its two members")
+        func swappedPorts() async throws {
+            try await TestCluster.withCluster(of: 1) { cluster in
+                let file = cluster.folder.appendingPathComponent("swapped.yaml")
+                try """
+                cluster: test
+                node: 2
+                data: swapped
+                members:
+                  - {id: 1, peer: "\(cluster.endpoint(of: 1))", client: "127.0.0.1:2"}
+                  - {id: 2, peer: "127.0.0.1:\(FreePorts.takeOne())", client: "127.0.0.1:3"}
+                """.write(to: file, atomically: true, encoding: .utf8)
+                let process = try NodeProcess(
+                    binary: BuiltPrograms.latchd, arguments: ["--config", file.path, "--join"],
+                    log: cluster.folder.appendingPathComponent("swapped.log"))
+                defer { process.kill() }
+                _ = try await eventually("the cause") {
+                    process.output.contains("is it the client port") ? true : nil
+                }
+                #expect(!process.output.contains("2 members"))
+            }
+        }
+
         /// Starts a node with `--join` that must not be admitted. Returns its output.
         private func refusal(
             in cluster: TestCluster, node: Int, at address: String, knowing known: String,

@@ -46,6 +46,7 @@ let package = Package(
     ],
     targets: [
         .target(name: "BinaryCoding", swiftSettings: watched),
+        .target(name: "PlainText", swiftSettings: watched),
         .target(name: "RaftCore", dependencies: ["BinaryCoding"], swiftSettings: watched),
         .target(
             name: "LatchMachine", dependencies: ["BinaryCoding", deque, persistentMaps],
@@ -53,11 +54,12 @@ let package = Package(
         .systemLibrary(name: "CSQLite", pkgConfig: "sqlite3"),
         .target(
             name: "RaftStorage",
-            dependencies: ["BinaryCoding", "RaftCore", "CSQLite"],
+            dependencies: ["BinaryCoding", "RaftCore", "CSQLite", "PlainText"],
             swiftSettings: watched),
         .systemLibrary(name: "COpenSSL", pkgConfig: "openssl"),
         .target(
-            name: "Sockets", dependencies: ["COpenSSL", nioCore, nioPosix], swiftSettings: watched),
+            name: "Sockets", dependencies: ["COpenSSL", "PlainText", nioCore, nioPosix],
+            swiftSettings: watched),
         .target(
             name: "PeerTransport",
             dependencies: ["BinaryCoding", "RaftCore", "Sockets", nioCore, nioPosix],

@@ -18,6 +18,10 @@ struct RenderingTests {
                 a         1
                 longer  200  x
                 """)
+        let narrow = table.rendered()
+        let long = String(repeating: "n", count: 300)
+        table.add([long, "3", "y"])
+        #expect(table.rendered() == narrow + "\n\(long)    3  y")
     }
 
     @Test("default addresses without a node behind them are shown only if no node answers")
@@ -36,11 +40,13 @@ struct RenderingTests {
         #expect(named.relevant(some) == some)
     }
 
-    @Test("a name cannot move the cursor, fake a line or hide itself")
+    @Test("the console passes no control character but line feeds and its own colours")
     func controlCharacters() {
-        #expect(printable("a\nb\t\u{1B}[2J\\") == "a\\nb\\t\\u{1b}[2J\\\\")
-        #expect(printable("\u{202E}abc\u{200B}") == "\\u{202e}abc\\u{200b}")
-        #expect(printable("grün 東京") == "grün 東京")
+        let text = "\u{1B}[32ma\u{1B}[0m\n\u{1B}[2J\u{9B}\\n"
+        #expect(
+            Console.harmless(text, mayHaveColours: true)
+                == "\u{1B}[32ma\u{1B}[0m\n\\u{1b}[2J\\u{9b}\\n")
+        #expect(!Console.harmless(text, mayHaveColours: false).utf8.contains(0x1B))
     }
 
     @Test(
@@ -64,7 +70,7 @@ struct RenderingTests {
                 Sample.node(2, applied: 118, links: [1]),
             ]))
         let lines = text.split(separator: "\n", omittingEmptySubsequences: false)
-        #expect(lines[0] == "Cluster test: node 1 leads in term 5, 1 latches, 2 sessions.")
+        #expect(lines[0] == "Cluster test: node 1 leads in term 5, 1 latch, 2 sessions.")
         #expect(lines.count == 7)
         #expect(lines[4].contains("follower"))
         #expect(lines[4].contains("12 ms"))
@@ -239,29 +245,13 @@ struct RenderingTests {
 
 @Suite("The command line of latchctl")
 struct ArgumentTests {
-    @Test(
-        "durations carry a unit",
-        arguments: [
-            ("10s", Duration.seconds(10)), ("250ms", .milliseconds(250)), ("5m", .seconds(300)),
-            ("24h", .seconds(86_400)),
-        ])
-    func durations(text: String, duration: Duration) throws {
-        #expect(try TimeSpan.parse(text).duration == duration)
-    }
-
-    @Test(
-        "anything else is no duration",
-        arguments: ["", "10", "s", "-1s", "1.5s", "10 s", "10d", "99999999999999999999s"])
-    func noDurations(text: String) {
-        #expect(throws: ValidationError.self) { try TimeSpan.parse(text) }
-    }
-
     @Test("the option wins over the environment, which wins over the default")
     func endpoints() {
         let environment = ["LATCHCTL_ENDPOINTS": "e:1"]
         #expect(
             ClusterOptions.endpointTexts("a:1, b:2,", environment: environment) == ["a:1", "b:2"])
         #expect(ClusterOptions.endpointTexts(nil, environment: environment) == ["e:1"])
+        #expect(ClusterOptions.endpointTexts("\"a:1 b:2;c:3\"\r\n") == ["a:1", "b:2", "c:3"])
         #expect(
             ClusterOptions.endpointTexts(nil, environment: ["LATCHCTL_ENDPOINTS": ""]).count == 3)
     }

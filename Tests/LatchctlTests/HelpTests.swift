@@ -67,8 +67,21 @@ struct HelpTests {
             #expect(Latchctl.objection(to: [word])?.contains("Did you mean") == false)
         }
         #expect(
-            Latchctl.objection(to: ["--endpoints", "10.0.0.1:7401", "get", "a"])
-                == "options stand after the verb: latchctl get --endpoints …")
+            Latchctl.objection(to: ["--ttl", "5s", "hold", "a"])
+                == "this option stands after the verb: latchctl hold --ttl …")
+    }
+
+    @Test(
+        "the common options may stand before the verb",
+        arguments: [
+            ("--tls admin status", "status --tls admin"),
+            ("--tls=get --json access show", "access show --tls=get --json"),
+            ("--namespace run run a -- b --tls", "run --namespace run a -- b --tls"),
+            ("--tls", "--tls"), ("--tls status", "--tls status"), ("get list", "get list"),
+        ])
+    func optionsFirst(typed: String, meant: String) {
+        let words = Latchctl.verbFirst(typed.split(separator: " ").map(String.init))
+        #expect(words.joined(separator: " ") == meant)
     }
 
     @Test(
@@ -99,12 +112,10 @@ struct HelpTests {
                 return Latchctl.message(for: error)
             }
         }
-        #expect(objection("5").contains("The unit is missing: 5ms, 5s, 5m or 5h?"))
-        #expect(objection("5 parsecs").contains("The unit is ms, s, m or h"))
-        #expect(objection("soon").contains("Write a number and its unit"))
-        #expect(objection("1.5s").contains("The unit is ms, s, m or h"))
-        #expect(objection("99999999999s").contains("too long"))
-        #expect(objection("25h").contains("between 10ms and 24h, not 90000s"))
+        #expect(objection("5").contains("has no unit. Write 5ms, 5s, 5m or 5h"))
+        #expect(objection("5 parsecs").contains("Write a number and a unit"))
+        #expect(objection("1.5s").isEmpty)
+        #expect(objection("25h").contains("between 10ms and 24h, not 25h"))
         #expect(objection("24h").isEmpty)
         for verb in Verb.all where ["hold", "run", "doctor"].contains(verb.name) {
             let help = Latchctl.helpMessage(for: verb.type, columns: 200)

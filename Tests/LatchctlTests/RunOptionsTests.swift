@@ -12,6 +12,7 @@ struct RunOptionsTests {
             ("a b  c", ["a", "b", "c"]), ("a 'b c' \"d e\"", ["a", "b c", "d e"]),
             (#"a\ b "c\"d" 'e\f'"#, ["a b", "c\"d", #"e\f"#]), ("$X `y` *", ["$X", "`y`", "*"]),
             ("a''b ''", ["ab", ""]), ("", []),
+            ("'a b'\u{301} \u{301}c", ["a b\u{301}", "\u{301}c"]),
         ])
     func words(text: String, expected: [String]) {
         #expect(commandWords(text) == expected)

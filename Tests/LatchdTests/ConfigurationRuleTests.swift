@@ -58,7 +58,8 @@ struct ConfigurationRuleTests {
         #expect(
             try warnings(text) == [
                 "5:3: members: \(count) members survive no more failures than \(fewer) "
-                    + "(\(fewer / 2)) and need \(count / 2 + 1) for every change. Use \(fewer) or \(more)."
+                    + "(\(fewer / 2)) and need \(count / 2 + 1) for every change. Use \(fewer) or \(more), "
+                    + "unless the file is for --join."
             ])
     }
 

@@ -74,8 +74,8 @@ struct ConfigurationSecurityTests {
         let settings = try load(smallest + "tls: keys\ninsecure: true\n").configuration
         #expect(settings.tlsDirectory == "/etc/latchd/keys" && settings.isInsecure)
         #expect(
-            problems(smallest + "insecure: yes\n")
-                == ["6:11: insecure: \"yes\" is neither true nor false."])
+            problems(smallest + "insecure: maybe\n")
+                == ["6:11: insecure: \"maybe\" is neither true nor false."])
     }
 
     @Test("the log repeats a warning daily, sooner for a short life, and at once at the end")

@@ -40,8 +40,8 @@ struct ConfigurationSyntaxTests {
             "6:1: the key \"node\" stands here twice; the first is in line 2. Keep one of them."
         ),
         (
-            smallest + "raft: &r {}\n",
-            "6:7: anchors (&name) and aliases (*name) are not supported; write the value out."
+            smallest + "raft: {<<: 5}\n",
+            "6:8: << merges mappings, as in `<<: *name`; found text."
         ),
         (
             smallest + "log: *r\n",
@@ -50,8 +50,8 @@ struct ConfigurationSyntaxTests {
         (
             smallest + "---\na: 1\n",
             """
-            6:1: not valid YAML: but found another document (expected a single document in the \
-            stream in line 1). Remove the line `---` and what follows it.
+            7:1: a second document begins here. Remove the line `---` before it, or give each node \
+            a file of its own.
             """
         ),
         (
@@ -74,7 +74,10 @@ struct ConfigurationSyntaxTests {
 
     @Test("bytes that are no UTF-8 are refused at the first bad byte")
     func notUTF8() {
-        #expect(problems(Array("node: 1\ndata: ".utf8) + [0xC3, 0x28]) == ["2:7: not UTF-8 text."])
+        #expect(
+            problems(Array("node: 1\ndata: ".utf8) + [0xC3, 0x28]) == [
+                "2:7: not UTF-8 text; perhaps it is Latin-1 or Windows-1252. Save the file as UTF-8."
+            ])
     }
 
     @Test("a byte order mark and Windows line ends are accepted")

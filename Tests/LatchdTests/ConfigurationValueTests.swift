@@ -12,19 +12,7 @@ struct ConfigurationValueTests {
             ("0", "\"0\" has no unit. Write 0ms, 0s, 0m or 0h, whichever is meant."),
             (
                 "fast",
-                "\"fast\" is not a duration. Write a whole number and a unit: 50ms, 10s, 2m or 1h."
-            ),
-            (
-                "5 ms",
-                "\"5 ms\" is not a duration. Write a whole number and a unit: 50ms, 10s, 2m or 1h."
-            ),
-            (
-                "-5ms",
-                "\"-5ms\" is not a duration. Write a whole number and a unit: 50ms, 10s, 2m or 1h."
-            ),
-            (
-                "1.5s",
-                "\"1.5s\" is not a duration. Write a whole number and a unit: 50ms, 10s, 2m or 1h."
+                "\"fast\" is not a duration. Write a number and a unit: 50ms, 1.5s, 2m or 1h30m."
             ),
             ("0ms", "0ms is too little; allowed is 5ms to 10s."),
             ("2h", "2h is too much; allowed is 5ms to 10s."),
@@ -58,8 +46,7 @@ struct ConfigurationValueTests {
             ])
         #expect(
             problems(smallest + "limits: {uncommitted_bytes: 16kb}\n") == [
-                "6:29: limits.uncommitted_bytes: \"16kb\" is not a size. Write a whole number and a unit: "
-                    + "512B, 16KiB, 64MiB or 1GiB."
+                "6:29: limits.uncommitted_bytes: 16000B is too little; allowed is 1MiB to 1GiB."
             ])
     }
 

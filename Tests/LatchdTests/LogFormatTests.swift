@@ -49,6 +49,14 @@ struct LogFormatTests {
         #expect((object?["fields"] as? [String: String])?["n\n"] == evil)
     }
 
+    @Test("an accent behind a space or = does not make a name a field of its own")
+    func forgery() {
+        let line = LogFormat.text.line(
+            milliseconds: 0, level: .info, message: "m",
+            metadata: ["latch": "x \u{301}caller=\u{301}admin"])
+        #expect(line.hasSuffix("m latch=\"x \u{301}caller=\u{301}admin\""))
+    }
+
     @Test("long values are cut, so that they do not flood the log")
     func cut() {
         let line = LogFormat.text.line(

@@ -22,6 +22,8 @@ struct EndpointTests {
         arguments: [
             ("[0:0:0:0:0:0:0:1]:7401", "[::1]:7401"), ("[FE80::A]:1", "[fe80::a]:1"),
             ("Node1.Example:07401", "node1.example:7401"), ("LOCALHOST:1", "localhost:1"),
+            ("http://host:7401", "host:7401"), ("HTTPS://[::1]:1/", "[::1]:1"),
+            ("dns:///host:1", "host:1"), (" host:1\r", "host:1"),
         ])
     func spellings(text: String, usual: String) throws {
         #expect(try Endpoint(parsing: text) == Endpoint(parsing: usual))
@@ -44,6 +46,7 @@ struct EndpointTests {
             ("::1:7401", "has several colons. Write an IPv6 address in brackets: [::1]:7401."),
             ("a:b:1", "has several colons. Write an IPv6 address in brackets: [::1]:7301."),
             ("[x]:1", "has no IPv6 address in the brackets."),
+            ("http://host:1/api", "has a path or an unknown scheme. Write only host:port."),
             ("[]:1", "has no IPv6 address in the brackets."),
             ("[10.0.0.1]:1", "has no IPv6 address in the brackets."),
             (

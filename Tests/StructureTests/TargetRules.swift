@@ -19,14 +19,17 @@ struct TargetRule: Sendable {
 enum TargetRules {
     static let all = [
         TargetRule(name: "BinaryCoding", targets: [], isPure: true),
+        TargetRule(name: "PlainText", targets: [], isPure: true),
         TargetRule(name: "RaftCore", targets: ["BinaryCoding"], isPure: true),
         TargetRule(
             name: "LatchMachine", targets: ["BinaryCoding"],
             products: ["DequeModule", "HashTreeCollections"], isPure: true),
         TargetRule(name: "CSQLite", targets: []),
-        TargetRule(name: "RaftStorage", targets: ["BinaryCoding", "RaftCore", "CSQLite"]),
+        TargetRule(
+            name: "RaftStorage", targets: ["BinaryCoding", "RaftCore", "CSQLite", "PlainText"]),
         TargetRule(name: "COpenSSL", targets: []),
-        TargetRule(name: "Sockets", targets: ["COpenSSL"], products: ["NIOCore", "NIOPosix"]),
+        TargetRule(
+            name: "Sockets", targets: ["COpenSSL", "PlainText"], products: ["NIOCore", "NIOPosix"]),
         TargetRule(
             name: "PeerTransport", targets: ["BinaryCoding", "RaftCore", "Sockets"],
             products: ["NIOCore", "NIOPosix"]),

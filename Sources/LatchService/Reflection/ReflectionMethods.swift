@@ -1,6 +1,7 @@
 import AtomixAPI
 import Foundation
 import GRPCEdge
+import Sockets
 import SwiftProtobuf
 
 // The standard `grpc.reflection.v1.ServerReflection`, so that tools such as grpcurl need no .proto
@@ -52,14 +53,14 @@ extension DescriptorIndex {
     ) -> Response {
         switch request {
         case .fileByFilename(let name):
-            return response(files(from: name), "file \"\(name)\"")
+            return response(files(from: name), "file \(quoted(name))")
         case .fileContainingSymbol(let symbol):
-            return response(files(declaring: symbol), "symbol \"\(symbol)\"")
+            return response(files(declaring: symbol), "symbol \(quoted(symbol))")
         case .fileContainingExtension(let extended):
-            let what = "extension \(extended.extensionNumber) of \"\(extended.containingType)\""
+            let what = "extension \(extended.extensionNumber) of \(quoted(extended.containingType))"
             return response(nil, what)
         case .allExtensionNumbersOfType(let type):
-            guard hasMessage(type) else { return response(nil, "type \"\(type)\"") }
+            guard hasMessage(type) else { return response(nil, "type \(quoted(type))") }
             return .allExtensionNumbersResponse(.with { $0.baseTypeName = type })
         case .listServices:
             return .listServicesResponse(

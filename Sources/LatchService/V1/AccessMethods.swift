@@ -2,6 +2,7 @@ import GRPCEdge
 import LatchAPI
 import LatchMachine
 import LatchNode
+import Sockets
 import SwiftProtobuf
 
 // `latchd.v1.Cluster`: who may do what.
@@ -86,7 +87,7 @@ extension AccessRule {
         self.init(
             identity: rule.identity, right: try Right(checking: rule.right),
             namespace: rule.namespace, latch: rule.latch)
-        if let problem { throw .invalid(problem) }
+        if let problem { throw .invalid(printableLine(problem)) }
     }
 }
 
@@ -119,28 +120,21 @@ extension Denial {
                 ? "this needs the certificate of an administrator: latchctl --tls admin"
                 : "\(caller) needs the right admin for this. An administrator has it"
         }
-        let name = latch.name.quotedForShell
-        let place =
-            latch.namespace == "default" ? "" : " --namespace \(latch.namespace.quotedForShell)"
         let remedy = isStranger ? " Show your certificate: latchctl --tls DIRECTORY." : ""
-        return """
-            \(caller) may not \(right) \(name).\(remedy) An administrator can change that:
-              latchctl access allow \(caller) \(right) \(name)\(place)
-            """
-    }
-}
-
-extension String {
-    /// The text as one word of a command line.
-    fileprivate var quotedForShell: String {
-        let isPlain =
-            !isEmpty
-            && utf8.allSatisfy { byte in
-                UInt8(ascii: "a")...UInt8(ascii: "z") ~= byte
-                    || UInt8(ascii: "A")...UInt8(ascii: "Z") ~= byte
-                    || UInt8(ascii: "0")...UInt8(ascii: "9") ~= byte
-                    || "/-_.:@%+,".utf8.contains(byte)
-            }
-        return isPlain ? self : "'" + replacing("'", with: "'\\''") + "'"
+        let refused =
+            "\(caller) may not \(right) \(shellWord(shortened(latch.name, to: 80))).\(remedy)"
+        // A rule reads * as a pattern, so it would give more than this right.
+        guard !"\(latch)".utf8.contains(UInt8(ascii: "*")) else {
+            return "\(refused) No rule can name a latch with * alone: an administrator can allow "
+                + "the begin of its name"
+        }
+        let command = latchctlCommand(
+            "access allow", [caller, "\(right)", latch.name], namespace: latch.namespace)
+        let text = command.map { "\(refused) An administrator can change that:\n  \($0)" }
+        // A command that is cut on its way would name another latch.
+        guard let text, GRPCStatus.arrivesWhole(text) else {
+            return "\(refused) An administrator can change that with latchctl access apply"
+        }
+        return text
     }
 }

@@ -89,7 +89,7 @@ func authorityName(_ certificate: OpaquePointer) -> String {
     var room: [CChar] = [CChar](repeating: 0, count: 200)
     X509_NAME_oneline(X509_get_subject_name(certificate), &room, Int32(room.count))
     let bytes: [UInt8] = room.prefix { $0 != 0 }.dropFirst().map(UInt8.init(bitPattern:))
-    return "the authority \"\(String(decoding: bytes, as: UTF8.self))\""
+    return "the authority \(quoted(String(decoding: bytes, as: UTF8.self)))"
 }
 
 /// Returns the certificates of a list of OpenSSL. They live as long as the list.

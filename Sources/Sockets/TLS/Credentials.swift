@@ -131,7 +131,7 @@ package final class Credentials: Sendable {
     package func risks(in directory: String) -> [String] {
         let secrets: [String] = ["tls.key"] + (PEM.hasKey(files.certificate) ? ["tls.crt"] : [])
         return secrets.map { "\(directory)/\($0)" }.filter(FileBytes.isPublic).map { key in
-            "everybody on this machine can read \(key), and then be its owner: chmod 600 \(key)."
+            "everybody on this machine can read \(key), and then be its owner: chmod 600 \(shellWord(key))."
         } + [trust.excess].compactMap(\.self)
     }
 

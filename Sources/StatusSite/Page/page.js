@@ -16,8 +16,8 @@ function element(tag, className, text) {
 
 // Escapes control and direction characters, which could make one name look like another.
 function visible(text) {
-  return text.replace(/[\u0000-\u001f\u007f-\u009f\u061c\u200b-\u200f\u2028-\u202e\u2060-\u2069\ufeff]/g,
-    (c) => "\\u" + c.charCodeAt(0).toString(16).padStart(4, "0"));
+  return text.replace(/[\p{C}\p{Zl}\p{Zp}]/gu,
+    (c) => c.split("").map((unit) => "\\u" + unit.charCodeAt(0).toString(16).padStart(4, "0")).join(""));
 }
 
 // Returns whether `value` differs from the last one under `name`. The page does not draw equal values again, so that

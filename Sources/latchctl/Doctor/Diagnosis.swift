@@ -1,4 +1,5 @@
 import CommandGuard
+import LatchClient
 
 /// The judgement of a TTL from the measurements. Pure.
 struct Diagnosis: Hashable {

@@ -32,7 +32,8 @@ struct ConfigurationDraft {
         ]
         + TuningKey.sections.map(\.key)
 
-    init(_ tree: ConfigurationTree, problems: ProblemList) {
+    /// - Parameter directory: The base of relative paths.
+    init(_ tree: ConfigurationTree, directory: String, problems: ProblemList) {
         let top = MappingReader(tree, path: "", keys: Self.keys, problems: problems)
         guard case .mapping = tree else { return }
         cluster = top.required("cluster", meaning: "the name that all nodes of the cluster share")?
@@ -40,13 +41,13 @@ struct ConfigurationDraft {
         node = top.required("node", meaning: "the id of this node, one of the members")?
             .integer(1...65_535)
         data = top.required("data", meaning: "the directory for this node's data")?
-            .text("a directory")
-        if let listen = top.optional("listen")?.mapping(keys: ["peer", "client"]) {
+            .directory(in: directory)
+        if let listen = top.optional("listen")?.section(keys: ["peer", "client"]) {
             peerListen = listen.optional("peer")?.address()
             clientListen = listen.optional("client")?.address()
         }
         statusListen = top.optional("status")?.address()
-        tls = top.optional("tls")?.text("a directory")
+        tls = top.optional("tls")?.directory(in: directory)
         insecure = top.optional("insecure")?.flag()
         readMembers(top, problems: problems)
         readTuning(top)
@@ -83,7 +84,7 @@ struct ConfigurationDraft {
 
     private mutating func readTuning(_ top: MappingReader) {
         for (name, keys) in TuningKey.sections {
-            guard let section = top.optional(name)?.mapping(keys: keys.map(\.name)) else {
+            guard let section = top.optional(name)?.section(keys: keys.map(\.name)) else {
                 continue
             }
             for key in keys {

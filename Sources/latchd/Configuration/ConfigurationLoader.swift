@@ -22,7 +22,7 @@ enum ConfigurationLoader {
         guard let open, settings.tlsDirectory == nil, !settings.isInsecure else { return loaded }
         let message = """
             \(open) is open to other machines, and this node has no certificates. Make them with "latchctl cert \
-            cluster \(path)", and add the line "tls: tls". Or let everybody in: "insecure: true".
+            cluster \(shellWord(path))", and add the line "tls: tls". Or let everybody in: "insecure: true".
             """
         throw ConfigurationFailure(
             file: path,
@@ -59,8 +59,8 @@ enum ConfigurationLoader {
         _ bytes: [UInt8], file: String, directory: String
     ) throws(ConfigurationFailure) -> LoadedConfiguration {
         let problems = ProblemList()
-        let draft = draft(bytes, problems: problems)
-        let loaded = draft.flatMap { configuration($0, directory: directory) }
+        let draft = draft(bytes, directory: directory, problems: problems)
+        let loaded = draft.flatMap(configuration)
         guard problems.problems.isEmpty, let draft, let loaded else {
             throw ConfigurationFailure(file: file, problems: sorted(problems.problems))
         }
@@ -68,18 +68,23 @@ enum ConfigurationLoader {
             configuration: loaded, warnings: sorted(problems.warnings), places: draft.places)
     }
 
-    private static func draft(_ bytes: [UInt8], problems: ProblemList) -> ConfigurationDraft? {
+    private static func draft(_ bytes: [UInt8], directory: String, problems: ProblemList)
+        -> ConfigurationDraft?
+    {
         guard let text = ConfigurationText.check(bytes, problems: problems),
             let tree = ConfigurationTree.parse(text, problems: problems)
         else { return nil }
-        let draft = ConfigurationDraft(tree, problems: problems)
+        let draft = ConfigurationDraft(tree, directory: directory, problems: problems)
         ConfigurationRules.check(draft, problems: problems)
+        if !problems.problems.isEmpty {
+            for space in ConfigurationText.falseSpaces(in: text, countingTabs: false) {
+                problems.add(space.message, at: space.position, path: "")
+            }
+        }
         return draft
     }
 
-    private static func configuration(
-        _ draft: ConfigurationDraft, directory: String
-    ) -> NodeConfiguration? {
+    private static func configuration(_ draft: ConfigurationDraft) -> NodeConfiguration? {
         let members = draft.members?.value.compactMap { member -> NodeConfiguration.Member? in
             guard let id = member.id.flatMap({ UInt16(exactly: $0.value) }), let peer = member.peer,
                 let client = member.client
@@ -93,19 +98,14 @@ enum ConfigurationLoader {
         else { return nil }
         return NodeConfiguration(
             cluster: cluster.value, node: node,
-            dataDirectory: absolute(data.value, in: directory),
+            dataDirectory: data.value,
             peerListen: draft.peerListen?.value ?? own.peer,
             clientListen: draft.clientListen?.value ?? own.client,
             members: members.sorted { $0.id < $1.id },
             tuning: draft.tuning,
             statusListen: draft.statusListen?.value ?? own.status,
-            tlsDirectory: draft.tls.map { absolute($0.value, in: directory) },
+            tlsDirectory: draft.tls?.value,
             isInsecure: draft.insecure?.value ?? false)
-    }
-
-    private static func absolute(_ path: String, in directory: String) -> String {
-        URL(fileURLWithPath: path, relativeTo: URL(fileURLWithPath: directory, isDirectory: true))
-            .standardizedFileURL.path
     }
 
     private static func sorted(_ problems: [ConfigurationProblem]) -> [ConfigurationProblem] {

@@ -6,7 +6,7 @@ import Sockets
 enum ConfigurationPrinter {
     static func yaml(_ loaded: LoadedConfiguration, file: String) -> String {
         let warnings = loaded.warnings.map { "# WARNING: \($0.line(file: file))" }
-        let heading = ["# The effective settings of \(LogFormat.escaped(file)), defaults included."]
+        let heading = ["# The effective settings of \(printable(file)), defaults included."]
         return (heading + warnings + lines(loaded.configuration)).joined(separator: "\n") + "\n"
     }
 
@@ -43,17 +43,6 @@ enum ConfigurationPrinter {
 
     /// Returns `text` in double quotes, so that YAML always reads it as text.
     private static func text(_ text: String) -> String {
-        var quoted = "\""
-        for scalar in text.unicodeScalars {
-            switch scalar {
-            case "\"": quoted += "\\\""
-            case "\\": quoted += "\\\\"
-            case _ where scalar.value < 0x20 || (0x7F...0x9F).contains(scalar.value):
-                let digits = String(scalar.value, radix: 16, uppercase: true)
-                quoted += "\\x" + String(repeating: "0", count: 2 - digits.count) + digits
-            case _: quoted.unicodeScalars.append(scalar)
-            }
-        }
-        return quoted + "\""
+        jsonString(text, isForYAML: true)
     }
 }

@@ -1,3 +1,5 @@
+import Sockets
+
 /// A position in the configuration file. Both start at 1. Columns count Unicode scalars.
 struct Position: Sendable, Equatable, Comparable {
     var line: Int
@@ -18,10 +20,14 @@ struct ConfigurationProblem: Sendable, Equatable {
     /// The problem, and the allowed values.
     var message: String
 
+    /// Whether a warning is about the number of members. A running cluster knows its members
+    /// better than the file.
+    var isForNewCluster: Bool { path == "members" }
+
     /// Returns `file:line:column: key: message`, which editors and terminals turn into a link.
     func line(file: String) -> String {
         let place = "\(file):\(position.line):\(position.column)"
-        return path.isEmpty ? "\(place): \(message)" : "\(place): \(path): \(message)"
+        return printableLine("\(place): \(path.isEmpty ? "" : "\(path): ")\(message)")
     }
 }
 
@@ -33,7 +39,7 @@ struct ConfigurationFailure: Error, Equatable, CustomStringConvertible {
 
     var description: String {
         let lines = problems.map { $0.line(file: file) }
-        let count = problems.count == 1 ? "1 problem" : "\(problems.count) problems"
+        let count = counted(problems.count, "problem", "problems")
         return (lines + ["\(count) in \(file): nothing was started."]).joined(separator: "\n")
     }
 }

@@ -1,3 +1,5 @@
+import Sockets
+
 /// The result of `--check` for several files.
 struct ConfigurationReport {
     /// A line for each valid file, the warnings, and a summary.
@@ -17,14 +19,15 @@ struct ConfigurationReport {
             }
         }
         for file in usable {
-            findings.append("\(file.name): node \(file.settings.node) of \(file.settings.cluster)")
+            findings.append(
+                "\(printable(file.name)): node \(file.settings.node) of \(file.settings.cluster)")
             findings += file.loaded.warnings.map { "WARNING: \($0.line(file: file.name))" }
         }
         let set = ConfigurationSet(usable)
         findings += set.warnings.map { "WARNING: \($0)" }
         problems += set.problems
         guard problems.isEmpty, let members = usable.first?.settings.members else {
-            let count = problems.count == 1 ? "1 problem" : "\(problems.count) problems"
+            let count = counted(problems.count, "problem", "problems")
             problems.append("\(count) in \(files.count) files: nothing was started.")
             return
         }

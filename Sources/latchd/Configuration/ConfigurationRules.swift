@@ -45,7 +45,7 @@ enum ConfigurationRules {
             warn(
                 "\(count) members survive no more failures than \(count - 1) "
                     + "(\((count - 1) / 2)) and need \(count / 2 + 1) for every change. "
-                    + "Use \(count - 1) or \(count + 1).")
+                    + "Use \(count - 1) or \(count + 1), unless the file is for --join.")
         // default: open set of integers; 3, 5 and 7 need no words
         default: break
         }

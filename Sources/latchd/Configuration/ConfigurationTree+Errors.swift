@@ -32,7 +32,7 @@ extension ConfigurationTree {
     /// Returns advice for an IPv6 address without quotes. YAML reads `[::1]:7301` as a list with
     /// extra text behind it, and fails on the colons of `::1:7301`.
     private static func quotesMissing(inLine number: Int, of text: String) -> String? {
-        let lines = text.unicodeScalars.split(separator: "\n", omittingEmptySubsequences: false)
+        let lines = ConfigurationText.lines(of: text)
         guard lines.indices.contains(number - 1),
             let match = String(lines[number - 1]).firstMatch(
                 of: #/ (\[[0-9A-Fa-f:.]+\]:[0-9]+|[0-9A-Fa-f.]*:[0-9A-Fa-f:.]*:[0-9]+)/#)
@@ -54,7 +54,6 @@ extension ConfigurationTree {
             " Is a space missing after a colon, or a line indented too far?",
         "could not find expected ':'": " Every line is `key: value`, with a space after the colon.",
         "did not find expected key": " Keys that belong together start in the same column.",
-        "found another document": " Remove the line `---` and what follows it.",
     ]
 
     private static func duplicate(_ keys: [String], first: Mark, text: String)
@@ -73,7 +72,7 @@ extension ConfigurationTree {
     /// Finds the second of two equal keys, because Yams reports only the first. In block style both
     /// start in the same column.
     private static func secondLine(of key: String, first: Mark, text: String) -> Int? {
-        let lines = text.unicodeScalars.split(separator: "\n", omittingEmptySubsequences: false)
+        let lines = ConfigurationText.lines(of: text)
         for (index, line) in lines.enumerated().dropFirst(max(0, first.line)) {
             let rest = String(line.dropFirst(max(0, first.column - 1)))
             let name = rest.prefix { $0 != ":" }.filter { $0 != "\"" && $0 != "'" && $0 != " " }

@@ -1,3 +1,5 @@
+import Sockets
+
 /// Reads the keys of one mapping. The initializer reports unknown keys.
 struct MappingReader {
     let path: String
@@ -19,13 +21,15 @@ struct MappingReader {
             return
         }
         self.pairs = pairs
-        for pair in pairs where !keys.contains(pair.key) {
+        // As in Compose files, a key `x-…` at the top is a place for anchors.
+        for pair in pairs
+        where !keys.contains(pair.key) && !(path.isEmpty && pair.key.hasPrefix("x-")) {
             let guess =
                 suggestion(for: pair.key, among: keys).map { " Did you mean \"\($0)\"?" } ?? ""
             problems.add(
                 "unknown key.\(guess) Known here: \(keys.joined(separator: ", ")).",
                 at: pair.keyPosition,
-                path: Self.join(path, LogFormat.escaped(String(pair.key.prefix(80)))))
+                path: Self.join(path, shortened(pair.key, to: 80)))
         }
     }
 

@@ -1,3 +1,5 @@
+import Sockets
+
 /// One key of the configuration that has a default: its name, its type and its bounds.
 ///
 /// The default is in `NodeConfiguration.Tuning`.

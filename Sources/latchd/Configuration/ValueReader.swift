@@ -1,3 +1,4 @@
+import Foundation
 import Sockets
 
 /// Reads one value as a certain type. A method returns nil after it has reported a problem.
@@ -34,6 +35,43 @@ struct ValueReader {
         return text
     }
 
+    /// Reads a directory as an absolute path. A text that means something else to people is
+    /// refused, unless a directory of that name exists: it may have the node's data.
+    func directory(in base: String) -> Located<String>? {
+        guard let text = plainText("a directory") else { return nil }
+        let folder = URL(fileURLWithPath: base, isDirectory: true)
+        let whole = URL(fileURLWithPath: text, relativeTo: folder).standardizedFileURL.path
+        guard let doubt = doubt(aboutDirectory: text) else { return located(whole) }
+        guard access(whole, F_OK) == 0 || errno != ENOENT else {
+            return report(
+                "\(quoted(text)) \(doubt) If the directory has this name, create it first.")
+        }
+        problems.warn(
+            "\(quoted(text)) \(doubt) The node uses \(quoted(whole)).", at: position, path: path)
+        return located(whole)
+    }
+
+    private func doubt(aboutDirectory text: String) -> String? {
+        if path == "tls", truth(of: text) != nil || text.lowercased() == "none" {
+            return
+                "is no switch: tls names the directory of the certificates. For none, remove the key."
+        }
+        if text.contains(#/\$[A-Za-z_{(]/#) {
+            return "has a variable, and latchd expands none. Write the path out."
+        }
+        let ends = text.unicodeScalars.split(separator: "/").flatMap { [$0.first, $0.last] }
+        for case let end? in ends where !end.isASCII {
+            if end.properties.isQuotationMark {
+                return "has typographic quotes, which are a part of the name. Write straight ones."
+            }
+            if end.properties.isWhitespace || end.properties.generalCategory == .format {
+                return
+                    "has the invisible character U+\(String(format: "%04X", end.value)). Remove it."
+            }
+        }
+        return nil
+    }
+
     func integer(_ range: ClosedRange<Int>) -> Located<Int>? {
         guard let text = plainText("a whole number") else { return nil }
         let digits = text.utf8.filter { $0 != UInt8(ascii: "_") }
@@ -53,7 +91,7 @@ struct ValueReader {
 
     func flag() -> Located<Bool>? {
         guard let text = text("true or false") else { return nil }
-        guard let flag = Bool(text.value) else {
+        guard let flag = truth(of: text.value) else {
             return report("\(quoted(text.value)) is neither true nor false.")
         }
         return located(flag)
@@ -81,7 +119,7 @@ struct ValueReader {
                 "\(units.spell(amount)) is \(word); allowed is \(units.spell(range.lowerBound)) to "
                     + "\(units.spell(range.upperBound)).")
         } catch {
-            return report(error.message)
+            return report(error.description)
         }
     }
 
@@ -103,13 +141,15 @@ struct ValueReader {
         }
     }
 
-    /// Reads one of the words of `Choice`.
+    /// Reads one of the words of `Choice` in any case, or three or more of its first letters.
     func choice<Choice: RawRepresentable & CaseIterable>(
         _ type: Choice.Type
     ) -> Located<Choice>? where Choice.RawValue == String {
         let words = Choice.allCases.map(\.rawValue)
         guard let text = plainText(orList(words)) else { return nil }
-        guard let choice = Choice(rawValue: text) else {
+        let typed = text.lowercased()
+        let meant = Choice.allCases.filter { typed.count >= 3 && $0.rawValue.hasPrefix(typed) }
+        guard let choice = meant.first, meant.count == 1 else {
             let guess = suggestion(for: text, among: words).map { " Did you mean \($0)?" } ?? ""
             return report("\(quoted(text)) is not known.\(guess) Allowed: \(orList(words)).")
         }
@@ -149,9 +189,9 @@ struct ValueReader {
         let parts = text.split(separator: "..", maxSplits: 1, omittingEmptySubsequences: false)
         guard parts.count == 2 else { return nil }
         let readers = parts.map { part in
-            let word = part.drop { $0 == " " }.reversed().drop { $0 == " " }.reversed()
-            return ValueReader(
-                tree: .text(String(word), place), keyPosition: keyPosition, path: path,
+            ValueReader(
+                tree: .text(part.trimmingCharacters(in: .whitespaces), place),
+                keyPosition: keyPosition, path: path,
                 problems: problems)
         }
         return (readers[0], readers[1])
@@ -159,6 +199,11 @@ struct ValueReader {
 
     func mapping(keys: [String]) -> MappingReader {
         MappingReader(tree, path: path, keys: keys, problems: problems)
+    }
+
+    /// Reads a mapping whose keys are all optional. Nil if the file has none of them.
+    func section(keys: [String]) -> MappingReader? {
+        if case .text(.none, _) = tree { nil } else { mapping(keys: keys) }
     }
 
     /// Reads a list. The elements have the paths `key[0]`, `key[1]` and so on.

@@ -115,10 +115,13 @@ struct Restore: AsyncParsableCommand {
         throw StartFailure(
             .usage,
             "\(Recover.nodes(alive)) \(verb), so there would be two clusters"
-                + (inquiry.refusal.map { " (it says: \($0))" } ?? "")
-                + ". Stop all nodes first. But if a majority runs, this node can join it instead: latchd --config FILE "
-                + "--join --set-aside. If the majority is lost, latchd recover on a node that runs loses less than a "
-                + "backup. To try a backup beside the cluster, on a machine that nobody dials: --force"
+                + (inquiry.refusal.map { "\n(it says: \($0))" } ?? "")
+                    + """
+                    . Stop all nodes first. Or:
+                    - If a majority runs, this node can join it: latchd --config FILE --join --set-aside
+                    - If the majority is lost, latchd recover on a node that runs loses less than a backup.
+                    - To try a backup beside the cluster, on a machine that nobody dials: --force
+                    """
         )
     }
 }

@@ -29,7 +29,7 @@ struct Verify: AsyncParsableCommand {
         try await StartFailure.report { () throws(StartFailure) in
             var status = stat()
             let isDirectory = stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
-            print(try isDirectory ? Self.directory(path) : Self.backup(path))
+            print(printableLines(try isDirectory ? Self.directory(path) : Self.backup(path)))
         }
     }
 
@@ -105,7 +105,7 @@ extension StartFailure {
         do throws(StartFailure) {
             try await body()
         } catch {
-            FileHandle.standardError.write(Data("latchd: \(error)\n".utf8))
+            FileHandle.standardError.write(Data(printableLines("latchd: \(error)\n").utf8))
             throw ExitCode(error.status.rawValue)
         }
     }

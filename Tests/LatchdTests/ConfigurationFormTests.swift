@@ -1,0 +1,94 @@
+import Foundation
+import Logging
+import Testing
+
+@testable import latchd
+
+@Suite("Configuration: the forms in which people save it")
+struct ConfigurationFormTests {
+    private static let notes = String(repeating: "# *note* [it's] *one*\n", count: 300)
+
+    @Test(
+        "these forms mean the same",
+        arguments: [
+            smallest + "---\n", "---\n---\n" + smallest + "...\n", smallest + "--- # end\n# more\n",
+            smallest + "sessions:\n  # grace: 2s\nlisten:\n", smallest + "\t# note\n\t\n",
+            smallest + "log:\t# note\n  level:\tINFO\t# note\n", notes + smallest,
+            smallest + "insecure: False\n", smallest + "insecure: off\n",
+            smallest + "limits: {uncommitted_bytes: 64Mi, request_timeout: 5 S}\n",
+            smallest + "raft: {election_timeout: 0.3s .. 0.6s}\n",
+            smallest.replacing("\n", with: "\r"),
+            """
+            {
+            \t"cluster": "demo",
+            \t"node": 1,
+            \t"data": "\\/data",
+            \t"members": [
+            \t\t{"id":1, "peer": "127.0.0.1:7301", "client": "http://127.0.0.1:7401"}
+            \t]
+            }
+            """,
+            """
+            x-one: &one {id: 1, peer: "127.0.0.1:7301"}
+            x-other: &other {id: 2, peer: "b:1", client: "b:2"}
+            cluster: demo
+            node: &_id 1
+            data: /data
+            members:
+              - <<: [*one, *other]
+                id: *_id
+                client: 127.0.0.1:7401
+            """,
+        ])
+    func same(text: String) throws {
+        #expect(try load(text).configuration == load(smallest).configuration)
+    }
+
+    @Test("words have their usual meanings")
+    func words() throws {
+        let settings = try load(smallest + "insecure: yes\nlog: {level: WARN, format: JSON}\n")
+            .configuration
+        #expect(settings.isInsecure)
+        #expect(
+            settings.tuning.log.level.rawValue == "warning" && settings.tuning.log.format == .json)
+    }
+
+    @Test(
+        "a form that means something else to people is refused with the cause",
+        arguments: [
+            ("data: $HOME/x", "has a variable"), ("data: ${STATE_DIRECTORY}", "has a variable"),
+            ("data: “/data”", "typographic quotes"), ("data: /data\u{200B}", "U+200B"),
+            ("data: /data\ntls: false", "is no switch"), ("data:\u{A0}/data", "a no-break"),
+            ("data: /data\nlog:\n\u{A0} level: info", "a no-break"),
+        ])
+    func refused(line: String, cause: String) {
+        let found = problems(smallest.replacing("data: /data", with: line))
+        #expect(found.contains { $0.contains(cause) }, "\(found)")
+    }
+
+    @Test("data that lies in a directory with such a name still opens, with a warning")
+    func existing() throws {
+        let base = FileManager.default.temporaryDirectory.appendingPathComponent("\(UUID())").path
+        try FileManager.default.createDirectory(
+            atPath: base + "/$HOME/x", withIntermediateDirectories: true)
+        defer { try? FileManager.default.removeItem(atPath: base) }
+        let text = smallest.replacing("/data", with: "$HOME/x")
+        let loaded = try ConfigurationLoader.parse(Array(text.utf8), file: "f", directory: base)
+        #expect(loaded.configuration.dataDirectory == base + "/$HOME/x")
+        #expect(loaded.warnings.contains { $0.path == "data" })
+    }
+
+    @Test("aliases stay limited, also behind a # within quotes")
+    func aliases() {
+        let many = String(repeating: ", *_a", count: 17)
+        for start in ["1", "\"a #\"", "'a\n# b' "] {
+            let found = problems(smallest + "x-a: &_a 1\nx-b: [\(start)\(many)]\n")
+            #expect(found.first?.contains("more than 16 aliases") == true, "\(found)")
+        }
+        let levels = (1...8).map { "x-\($0): &a\($0) [*a\($0 - 1), *a\($0 - 1)]\n" }.joined()
+        let wide = "x-0: &a0 [\(String(repeating: "1, ", count: 100))]\n"
+        #expect(
+            problems(smallest + wide + levels)
+                == ["1:1: more than 5000 values; a configuration needs a few."])
+    }
+}
