@@ -198,10 +198,12 @@ tests:
       - {series: 'latchd_problem{job="latchd", instance="a", kind="commit"}', values: '0 1 0 1x10'}
       - {series: 'latchd_problem{job="latchd", instance="b", kind="state"}', values: '0x3 1x10'}
       - {series: 'latchd_problem{job="latchd", instance="c", kind="clients"}', values: '0x3 1x10'}
+      - {series: 'latchd_problem{job="latchd", instance="d", kind="rival"}', values: '0x3 1x10'}
     alert_rule_test:
       - {eval_time: 10s, alertname: LatchdNoCommit}
       - {eval_time: 10s, alertname: LatchdStateDiffers}
       - {eval_time: 10s, alertname: LatchdClientsRefused}
+      - {eval_time: 10s, alertname: LatchdRival}
       - eval_time: 45s
         alertname: LatchdNoCommit
         exp_alerts:
@@ -217,6 +219,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: latchd, instance: c, kind: clients}
             exp_annotations: {summary: "c turns new clients away."}
+      - eval_time: 45s
+        alertname: LatchdRival
+        exp_alerts:
+          - exp_labels: {severity: critical, job: latchd, instance: d, kind: rival}
+            exp_annotations: {summary: "d meets another cluster of its name."}
 
   - name: a peer is far behind for two minutes
     interval: 5s

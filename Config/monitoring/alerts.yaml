@@ -29,6 +29,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} and a peer have different states."
+      - alert: LatchdRival
+        expr: latchd_problem{job="latchd", kind="rival"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} meets another cluster of its name."
       - alert: LatchdClientsRefused
         expr: latchd_problem{job="latchd", kind="clients"} == 1
         labels: {severity: warning}

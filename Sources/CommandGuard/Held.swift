@@ -33,9 +33,9 @@ extension LatchError {
         case .unreachable, .noLeader, .overloaded, .outcomeUnknown, .sessionLost:
             true
         case .invalidArgument, .notFound, .denied, .refused, .grantLost, .tokenMoved,
-            .waitedTooLong,
-            .mixedClusters, .shutDown:
+            .waitedTooLong, .shutDown:
             false
+        case .mixedClusters: isPassing
         }
     }
 }

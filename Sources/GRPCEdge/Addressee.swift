@@ -1,28 +1,38 @@
-/// The header field by which a request can name the server it wants.
+/// The header fields by which a request can name the server it wants.
 ///
 /// The server refuses a request that names another server, before a service sees it. It accepts a
-/// request without the field.
+/// request without the fields.
 package final class Addressee: Sendable {
     private let field: [UInt8]
     private let name: [UInt8]
+    private let list: (field: [UInt8], entry: [UInt8])?
     /// The answer to a request that names another server.
     let refusal: GRPCStatusFailure
 
     /// - Parameters:
     ///   - field: the name of the header field, in lower case.
     ///   - name: the name of this server, as the field contains it.
+    ///   - list: a second field, which lists servers with commas, and this server's entry.
     ///   - refusal: the answer to a request that names another server.
     package init(
-        field: String, name: String, refusal: GRPCStatus,
+        field: String, name: String, list: (field: String, entry: String)? = nil,
+        refusal: GRPCStatus,
         trailers: [(name: String, value: String)]
     ) {
         self.field = Array(field.utf8)
         self.name = Array(name.utf8)
+        self.list = list.map { (Array($0.field.utf8), Array($0.entry.utf8)) }
         self.refusal = GRPCStatusFailure(refusal.code, refusal.message, trailers: trailers)
     }
 
-    /// Returns whether this is the header field and it names another server.
+    /// Returns whether this is one of the header fields and it names another server.
     func isOther(name: UnsafeBufferPointer<UInt8>, value: UnsafeBufferPointer<UInt8>) -> Bool {
-        name.count == field.count && name.elementsEqual(field) && !value.elementsEqual(self.name)
+        if let list, name.count == list.field.count, name.elementsEqual(list.field) {
+            return !value.split(separator: UInt8(ascii: ",")).contains {
+                $0.elementsEqual(list.entry)
+            }
+        }
+        return name.count == field.count && name.elementsEqual(field)
+            && !value.elementsEqual(self.name)
     }
 }

@@ -33,6 +33,7 @@ final class Calls: Sendable {
 
     func recordOutcome(of endpoint: Endpoint, failed: Bool) {
         rotation.withLock { failed ? $0.failed(endpoint) : $0.succeeded(endpoint) }
+        if failed { cluster.lookSoon() }
     }
 
     func learn(_ members: [MemberStatus], from endpoint: Endpoint) {
@@ -99,8 +100,10 @@ final class Calls: Sendable {
         let deadline = start + plan.timeout
         var log = AttemptLog()
         var round = 0
+        let era = cluster.era
         func summary() -> LatchError {
-            log.summary(after: clock.now - start, isNumbered: plan.unnumbered == nil)
+            let error = log.summary(after: clock.now - start, isNumbered: plan.unnumbered == nil)
+            return error.code == .refused ? cluster.objection ?? error : error
         }
         while true {
             var waiting = order(wanted: plan.wanted)
@@ -109,6 +112,9 @@ final class Calls: Sendable {
                 let endpoint = waiting.removeFirst()
                 let remaining = deadline - clock.now
                 guard remaining > .zero else { throw summary() }
+                guard !plan.isOfSession || cluster.era == era else {
+                    throw LatchError(.sessionLost, "the cluster was restored, or founded anew")
+                }
                 do {
                     let timeout = min(plan.attemptTimeout, remaining)
                     let attempt = try await attempt(

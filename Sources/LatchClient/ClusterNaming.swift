@@ -1,7 +1,7 @@
 import GRPCCore
 
-/// Adds the name of the client's cluster to every request. If a node refuses it, notes the node's
-/// own cluster from the answer.
+/// Adds the client's cluster to every request. If a node refuses it, notes the node's own cluster
+/// from the answer.
 struct ClusterNaming: ClientInterceptor {
     let endpoint: Endpoint
     let cluster: KnownCluster
@@ -12,19 +12,11 @@ struct ClusterNaming: ClientInterceptor {
             StreamingClientResponse<Output>
     ) async throws -> StreamingClientResponse<Output> {
         var request = request
-        if let name = cluster.name { request.metadata.addString(name, forKey: KnownCluster.field) }
+        cluster.sign(&request.metadata, isQuestion: context.descriptor.method == "Status")
         let response = try await next(request, context)
         if case .failure(let error) = response.accepted {
             cluster.record(refusal: error, of: endpoint)
         }
         return response
-    }
-}
-
-extension KnownCluster {
-    /// Notes the cluster of the node behind `endpoint`, if its refusal names one.
-    func record(refusal: RPCError, of endpoint: Endpoint) {
-        let name = refusal.metadata[stringValues: Self.field].first { _ in true }
-        if let name { record(name, of: endpoint) }
     }
 }

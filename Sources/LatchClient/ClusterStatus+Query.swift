@@ -12,11 +12,27 @@ extension ClusterStatus {
         }
         try Task.checkCancellation()
         if let objection = calls.cluster.names.objection(to: calls.endpoints) { throw objection }
+        // Only these answers count, whatever log the client has used before.
+        var histories = ClusterHistories()
+        for answer in answers {
+            histories.record(try? answer.result.get().identity, of: answer.endpoint)
+        }
+        let name = calls.cluster.name ?? ""
+        if let objection = histories.objection(to: answers.map(\.endpoint), named: name) {
+            throw objection
+        }
+        let listed = answers.compactMap { try? $0.result.get().identity }
         let known = Set(answers.compactMap { (try? $0.result.get())?.id })
         let more = members(of: answers).filter { !known.contains($0.id) }
             .compactMap { Endpoint($0.clientAddress) }
             .filter { endpoint in !answers.contains { $0.endpoint == endpoint } }
-        answers += await ask(more, calls)
+        answers += await ask(more, calls).map { answer in
+            guard let identity = try? answer.result.get().identity,
+                listed.contains(where: { $0.difference(from: identity) != nil })
+            else { return answer }
+            let failure = LatchError(.mixedClusters, "another cluster of this name answers there")
+            return Answer(endpoint: answer.endpoint, result: .failure(failure))
+        }
         try Task.checkCancellation()
         return ClusterStatus(answers: answers)
     }
@@ -94,12 +110,17 @@ extension Calls {
             // Half of the time: the other half is for the members that the answers name.
             let attempt = try uncheckedAttempt(
                 at: endpoint, timeout: min(settings.attemptTimeout, settings.timeout / 2))
-            let status = NodeStatus(
-                try await attempt.cluster.status(.init(), options: attempt.options))
-            cluster.record(status.cluster, of: endpoint)
-            if status.cluster == cluster.name { learn(status.members, from: endpoint) }
+            let asked = ContinuousClock.now
+            let response = try await attempt.cluster.status(.init(), options: attempt.options)
+            var status = NodeStatus(response)
+            status.identity = NodeIdentity(response, during: asked...ContinuousClock.now)
+            cluster.record(status, of: endpoint)
+            if status.cluster == cluster.name, !cluster.histories.isMixed {
+                learn(status.members, from: endpoint)
+            }
             return status
         } catch {
+            if !Task.isCancelled { cluster.record(nil, of: endpoint) }
             switch CallVerdict(error) {
             case .retry(let code, let reason): throw LatchError(code, reason)
             case .fail(let error): throw error

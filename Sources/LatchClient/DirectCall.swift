@@ -35,7 +35,7 @@ extension Calls {
         onResponse: @escaping @Sendable ([UInt8]) throws -> Bool = { _ in false }
     ) async throws {
         var metadata = Metadata()
-        if let name = cluster.name { metadata.addString(name, forKey: KnownCluster.field) }
+        cluster.sign(&metadata)
         let call = DirectCall(
             method: method, metadata: metadata, request: try request.serializedBytes(),
             timeout: attempt.options.timeout ?? settings.attemptTimeout,

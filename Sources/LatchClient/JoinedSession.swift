@@ -139,6 +139,10 @@ final class JoinedSession: Participation {
     /// id. Once the place is taken, the id stays the same.
     private func join() async throws {
         let response = try await calls.perform(calls.plan) { attempt -> Latchd_V1_JoinResponse in
+            // Another log may have given the id to another client.
+            guard !self.tracker.lifetime.isOver else {
+                throw Refusal(.unknownSession, "session \(self.wire.id) is over")
+            }
             do {
                 return try await attempt.latches.join(
                     self.joinRequest(noWait: true), options: attempt.options

@@ -1,3 +1,4 @@
+import GRPCCore
 import Synchronization
 
 /// The client's knowledge of its cluster. All calls and connections share it.
@@ -5,31 +6,43 @@ final class KnownCluster: Sendable {
     /// The header field with the name of a cluster. In a request it is the client's cluster, in a
     /// refusal that of the node.
     static let field = "latchd-cluster"
+    /// The header field with the disks of the client's cluster. A node with another disk refuses.
+    static let disksField: String = "latchd-known-disks"
 
     /// For each endpoint that did not tell its cluster, the reason.
     typealias Failures = [Endpoint: LatchError]
 
     private struct State {
         var names: ClusterNames
-        /// Whether every endpoint had its time to tell its cluster.
-        var isAsked = false
+        var histories: ClusterHistories = ClusterHistories()
+        /// The learned addresses that count, because none of the user's endpoints answers.
+        var substitutes: [Endpoint] = []
+        /// The number of reasons to ask all endpoints: the start, and each node that refused the
+        /// disks.
+        var doubts: UInt64 = 1
+        /// The value of `doubts` when the last round began that got an answer.
+        var settledDoubts: UInt64 = 0
         var asking: Task<Failures, Never>?
-        /// The moment to ask the silent endpoints again.
+        /// The moment of the next round in the background.
         var nextLook = ContinuousClock.now + KnownCluster.pause
-        /// The moment to ask for the members again.
-        var nextLookAtMembers = ContinuousClock.now + KnownCluster.pause
+        weak var keeper: SessionKeeper?
+
+        var isOne: Bool { names.isOne && !histories.isMixed }
     }
 
+    /// The time between two rounds while an endpoint fails or differs.
     private static let pause = Duration.seconds(5)
+    private static let longPause: Duration = .seconds(30)
 
     /// The user's endpoints. Other addresses come from the nodes, and may lead to another machine
     /// from here.
     private let endpoints: [Endpoint]
     private let state: Mutex<State>
+    private let adoptions: Atomic<Int> = Atomic(0)
 
     init(_ name: String?, endpoints: [Endpoint]) {
-        self.endpoints = endpoints
-        state = Mutex(State(names: ClusterNames(own: name), isAsked: name != nil))
+        self.endpoints = EndpointRotation(endpoints).endpoints
+        state = Mutex(State(names: ClusterNames(own: name)))
     }
 
     /// The name of the cluster. Nil: no node has told it yet.
@@ -37,122 +50,120 @@ final class KnownCluster: Sendable {
 
     var names: ClusterNames { state.withLock { $0.names } }
 
-    /// Notes that the node behind `endpoint` belongs to the cluster `name`.
-    func record(_ name: String, of endpoint: Endpoint) {
-        guard endpoints.contains(endpoint) else { return }
-        state.withLock { $0.names.record(name, of: endpoint) }
-    }
+    var histories: ClusterHistories { state.withLock { $0.histories } }
 
-    /// Returns the endpoints that have not told their cluster, if it is time to ask them again.
-    func takeSilent(at now: ContinuousClock.Instant) -> [Endpoint] {
+    /// Grows when the client goes over to another log. Older session ids mean nothing there.
+    var era: Int { adoptions.load(ordering: .acquiring) }
+
+    /// The reason to make no call. Nil if there is none.
+    var objection: LatchError? {
         state.withLock { state in
-            guard now >= state.nextLook else { return [] }
-            state.nextLook = now + Self.pause
-            return endpoints.filter { !state.names.knows($0) }
+            state.names.objection(to: endpoints)
+                ?? state.histories.objection(
+                    to: endpoints + state.substitutes, named: state.names.own ?? "")
         }
     }
 
-    /// Returns true twice a minute: it is time to ask for the members again.
-    func takeLookAtMembers(at now: ContinuousClock.Instant) -> Bool {
-        state.withLock { state in
-            guard now >= state.nextLookAtMembers else { return false }
-            state.nextLookAtMembers = now + .seconds(30)
-            return true
-        }
-    }
-
-    /// Runs `ask`, which asks every endpoint for its cluster. Concurrent callers share one run.
-    /// - Returns: Nil if the endpoints were asked before and all belong to one cluster.
-    func settle(_ ask: @escaping @Sendable () async -> Failures) async -> Failures? {
-        let asking = state.withLock { state -> Task<Failures, Never>? in
-            guard !state.isAsked || !state.names.isOne else { return nil }
-            if let asking = state.asking { return asking }
-            let asking = Task {
-                let failures = await ask()
-                self.state.withLock { state in
-                    state.asking = nil
-                    state.isAsked = state.names.own != nil
-                }
-                return failures
-            }
-            state.asking = asking
-            return asking
-        }
-        return await asking?.value
-    }
-}
-
-/// The error of a call that was not made. A later call may succeed.
-struct NotAsked: Error {
-    let code: LatchError.Code
-    let reason: String
-}
-
-extension Calls {
-    /// Finds out the cluster of every endpoint before the first call. Repeats this while an
-    /// endpoint belongs to another cluster.
-    /// - Throws: ``LatchError`` (`mixedClusters`, or `refused` if all nodes refuse). `NotAsked` if
-    ///   only the node at `endpoint` did not tell its cluster.
-    func checkCluster(before endpoint: Endpoint) async throws {
-        refreshKnowledge()
-        guard let failures = await cluster.settle({ await self.askAll() }) else { return }
-        if let objection = cluster.names.objection(to: endpoints) { throw objection }
-        guard let failure = failures[endpoint] else { return }
-        // If all nodes refuse, for example without a certificate, a later call fails too.
-        if failures.count == endpoints.count, failures.values.allSatisfy({ $0.code == .refused }) {
-            throw failure
-        }
-        throw NotAsked(code: failure.code, reason: failure.message)
-    }
-
-    /// Asks the silent endpoints again from time to time, without waiting for their answers. A node
-    /// that starts later may belong to another cluster. Also asks the best node for the members.
-    func refreshKnowledge() {
-        let best = cluster.takeLookAtMembers(at: .now) ? order().prefix(1) : []
-        for endpoint in cluster.takeSilent(at: .now) + best {
-            Task { _ = try? await status(of: endpoint) }
-        }
-    }
-
-    /// The reason to give up all sessions. Nil if there is none. See
-    /// ``ClusterNames/isWrongFromTheStart``.
+    /// The reason to give up all sessions. Nil if there is none.
     var wrongListError: LatchError? {
-        let names = cluster.names
-        return names.isWrongFromTheStart ? names.objection(to: endpoints) : nil
+        state.withLock { $0.names.isWrongFromTheStart || $0.histories.endangersHolds }
+            ? objection : nil
     }
 
-    /// Asks every endpoint for its cluster. After the first answer it waits only a short time for
-    /// the others. Later answers still count.
-    private func askAll() async -> KnownCluster.Failures {
-        let (answers, output) = AsyncStream<(Endpoint, LatchError?)?>.makeStream()
-        var failures: KnownCluster.Failures = [:]
-        for endpoint in endpoints {
-            failures[endpoint] = LatchError(.unreachable, "no answer in time")
-            Task {
-                do throws(LatchError) {
-                    _ = try await status(of: endpoint)
-                    output.yield((endpoint, nil))
-                } catch {
-                    output.yield((endpoint, error))
+    /// Tells `keeper` when its sessions must end.
+    func attach(_ keeper: SessionKeeper) { state.withLock { $0.keeper = keeper } }
+
+    /// Adds the client's cluster to a request.
+    /// - Parameter isQuestion: Whether the request asks for the status, which any disk may answer.
+    func sign(_ metadata: inout Metadata, isQuestion: Bool = false) {
+        let (name, disks) = state.withLock { ($0.names.own, $0.histories.disks) }
+        if let name { metadata.addString(name, forKey: Self.field) }
+        if let disks, !isQuestion { metadata.addString(disks, forKey: Self.disksField) }
+    }
+
+    /// Notes the answer of the node behind `endpoint`. Nil: it did not answer.
+    func record(_ status: NodeStatus?, of endpoint: Endpoint) {
+        let keeper = state.withLock { state -> SessionKeeper? in
+            let isListed = endpoints.contains(endpoint)
+            guard isListed || state.substitutes.contains(endpoint) else { return nil }
+            if isListed, let status { state.names.record(status.cluster, of: endpoint) }
+            let isNamesake = status?.cluster == state.names.own
+            state.histories.record(isNamesake ? status?.identity : nil, of: endpoint)
+            return state.isOne ? nil : state.keeper
+        }
+        keeper?.wake()
+    }
+
+    /// Notes the cluster of the node behind `endpoint`, if its refusal names one.
+    func record(refusal: RPCError, of endpoint: Endpoint) {
+        guard let name = refusal.metadata[stringValues: Self.field].first(where: { _ in true })
+        else { return }
+        state.withLock { state in
+            if endpoints.contains(endpoint) { state.names.record(name, of: endpoint) }
+            guard name == state.names.own else { return }
+            // The node has refused the disks: it is a new member, or it has another log.
+            state.doubts += 1
+            state.nextLook = .now
+        }
+    }
+
+    /// Notes that a call has failed. The node may come back with another log.
+    func lookSoon() {
+        state.withLock { $0.nextLook = min($0.nextLook, .now + Self.pause) }
+    }
+
+    /// Lets the answers of learned addresses count, instead of those that counted before.
+    func substitute(_ learned: [Endpoint]) {
+        state.withLock { state in
+            for endpoint in state.substitutes where !learned.contains(endpoint) {
+                state.histories.record(nil, of: endpoint)
+            }
+            state.substitutes = learned
+        }
+    }
+
+    /// Goes over to another log if only that one answers. Call it when every endpoint has answered
+    /// or failed.
+    func adoptSuccessor() {
+        let (isDue, keeper) = state.withLock { ($0.histories.hasSuccessor, $0.keeper) }
+        guard isDue else { return }
+        // The sessions end first, because the new log may have given their ids to other clients.
+        adoptions.add(1, ordering: .releasing)
+        keeper?.loseAll()
+        state.withLock { $0.histories.adoptSuccessor() }
+    }
+
+    /// Starts a round of `ask`, which asks every endpoint for its cluster, if one is needed or due.
+    /// Concurrent callers share one round.
+    /// - Parameter isBeforeCall: Whether the caller would wait for a round that is needed.
+    /// - Returns: The round to wait for. Nil if the endpoints are known to be of one cluster.
+    func settle(
+        isBeforeCall: Bool, _ ask: @escaping @Sendable () async -> Failures
+    ) -> Task<Failures, Never>? {
+        state.withLock { state in
+            let isNeeded = isBeforeCall && (state.settledDoubts < state.doubts || !state.isOne)
+            if state.asking == nil, isNeeded || state.nextLook <= .now {
+                let doubts = state.doubts
+                state.nextLook = .now + Self.longPause
+                state.asking = Task {
+                    let failures = await ask()
+                    self.endRound(failures, doubts: doubts)
+                    return failures
                 }
             }
+            return isNeeded ? state.asking : nil
         }
-        let patience = min(.seconds(1), settings.timeout / 4)
-        let timer = Task {
-            try await Task.sleep(for: patience, clock: .continuous)
-            output.yield(nil)
-        }
-        defer { timer.cancel() }
-        var (left, isLate) = (endpoints.count, false)
-        for await answer in answers {
-            if let (endpoint, error) = answer {
-                failures[endpoint] = error
-                left -= 1
-            } else {
-                isLate = true
+    }
+
+    private func endRound(_ failures: Failures, doubts: UInt64) {
+        state.withLock { state in
+            state.asking = nil
+            if (endpoints + state.substitutes).contains(where: { failures[$0] == nil }) {
+                state.settledDoubts = doubts
             }
-            if left == 0 || isLate && cluster.name != nil { break }
+            if !failures.isEmpty || !state.isOne {
+                state.nextLook = min(state.nextLook, .now + Self.pause)
+            }
         }
-        return failures
     }
 }

@@ -60,6 +60,8 @@ public struct LatchError: Error, Sendable, CustomStringConvertible {
     public let message: String
     /// The last failure of each node, in the order in which the nodes were first asked.
     public let attempts: [Attempt]
+    /// Whether a mixture of clusters may end by itself: at most one of them has a leader.
+    package var isPassing: Bool = false
 
     init(_ code: Code, _ message: String, attempts: [Attempt] = []) {
         self.code = code
@@ -145,7 +147,8 @@ extension LatchError {
         case .unreachable, .noLeader, .overloaded, .outcomeUnknown, .refused, .sessionLost,
             .notFound, .grantLost, .tokenMoved, .waitedTooLong, .denied:
             true
-        case .invalidArgument, .mixedClusters, .shutDown: false
+        case .mixedClusters: isPassing
+        case .invalidArgument, .shutDown: false
         }
     }
 }

@@ -29,6 +29,9 @@ public struct LatchSettings: Sendable {
     /// servers send a sign of life every 5 s.
     public var streamPatience: Duration = .seconds(12)
 
+    /// The longest time for which a call waits for silent endpoints to tell their cluster.
+    package var patience: Duration = .seconds(1)
+
     /// Looks up the names of nodes. Only tests replace it.
     package var names = HostNames.system
 

@@ -71,6 +71,8 @@ public struct NodeStatus: Sendable, Hashable {
     /// The servers whose number a newer member has. They keep their vote until it takes their
     /// place.
     public var replaced: [MemberStatus] = []
+    /// Nil unless the client has asked in order to compare the nodes.
+    var identity: NodeIdentity?
 }
 
 /// The certificate of a node, and those of its clients.

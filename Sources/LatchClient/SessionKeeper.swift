@@ -32,6 +32,7 @@ final class SessionKeeper: Sendable {
 
     init(calls: Calls) {
         self.calls = calls
+        calls.cluster.attach(self)
     }
 
     /// The node that receives the beats now. Other streams should prefer it.
@@ -72,6 +73,21 @@ final class SessionKeeper: Sendable {
             if case .lease(let lease) = $0 { lease.isClosed } else { false }
         }
         if isEnding { await running?.wait(atMost: limit) }
+    }
+
+    /// Looks at once whether the sessions may go on.
+    func wake() { alarm.ring() }
+
+    /// Ends all sessions as if the cluster no longer knew them.
+    func loseAll() {
+        for session in takeAll() {
+            switch session {
+            case .lease(let lease): lease.noteEnd()
+            case .session(let session):
+                session.tracker.update { $0.receive(.lost, sentAt: $1, at: $1) }
+            }
+        }
+        alarm.ring()
     }
 
     // MARK: Running
@@ -125,15 +141,18 @@ final class SessionKeeper: Sendable {
         try? await Task.sleep(for: pause, clock: .continuous)
     }
 
-    private func abandonAll(_ error: LatchError) {
-        let sessions = state.withLock { state in
+    private func takeAll() -> [Renewed] {
+        state.withLock { state in
             defer {
                 state.sessions = [:]
                 state.book = BeatBook()
             }
             return Array(state.sessions.values)
         }
-        for session in sessions {
+    }
+
+    private func abandonAll(_ error: LatchError) {
+        for session in takeAll() {
             switch session {
             case .lease(let lease): lease.endLocally(.failed(error.description))
             case .session(let session): session.endLocally(.failed(error.description))
@@ -197,7 +216,7 @@ final class SessionKeeper: Sendable {
                 return .idle
             }
             calls.refreshKnowledge()
-            if let error = calls.wrongListError { return .hopeless(error) }
+            if let error = calls.cluster.wrongListError { return .hopeless(error) }
             if isStalled { return .failed }
             for request in due { requests.yield(request) }
             await alarm.wait(until: next)

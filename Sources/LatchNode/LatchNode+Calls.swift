@@ -35,6 +35,9 @@ extension LatchNode {
             // A node that is stopping takes no more calls.
             return outbox.complete(sink, with: .failed(.shuttingDown))
         }
+        if rivalWatch.rivalry.standsBack, let sink = request.caller {
+            return outbox.complete(sink, with: .failed(.standsBack(rivalWatch.rivalry.reason)))
+        }
         let verdict = judge(submission)
         if case .refuse(let denial) = verdict { return refuse(request, .denied(denial)) }
         func signed(_ command: Command) -> Command {
@@ -66,7 +69,9 @@ extension LatchNode {
                 reads.add(PendingRead(query: query, caller: caller, sink: sink, deadline: deadline))
             }
         case .status(let reply):
-            outbox.complete(reply, with: currentStatus)
+            var status = currentStatus
+            status.sightings = transport.sightings
+            outbox.complete(reply, with: status)
         case .unsubscribe(let key, let sink):
             if gate.earlyCount > 0 { gate.cancelEarly(for: sink) }
             subscribers.remove(key, servedBy: sink)

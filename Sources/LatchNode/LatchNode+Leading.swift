@@ -17,9 +17,10 @@ extension LatchNode {
         guard leadership.isServing, raft.isReadyToServe, !raft.isTransferring else { return }
         let logTime = duties.clock.advance(to: now)
         committed.freshness.leaderReported(committed: raft.commitIndex.rawValue, at: now)
+        // An expiry would give a latch to the next in line.
         let due = duties.commandsDue(
             in: raft.currentTerm, at: now, logTimeMilliseconds: logTime, for: &machine,
-            mayExpire: !route.isPaused(at: now))
+            mayExpire: !route.isPaused(at: now) && !rivalWatch.rivalry.standsBack)
         for (duty, command) in due {
             let number = calls.takeNumber()
             duties.proposed(duty, number: number)
@@ -67,13 +68,13 @@ extension LatchNode {
         let canDecide =
             role == .leader
             ? serves : isCurrent(at: now) && leader.map { transport.isConnected($0) } == true
-        let isReady = canDecide && !isStuck(at: now)
+        let isReady = canDecide && !isStuck(at: now) && !rivalWatch.rivalry.standsBack
         leadership.readiness = life.isStopping ? .stopping : isReady ? .ready : .notReady
     }
 
     /// The moment at which a serving leader may next have a command of its own.
     func nextDuty(at now: Instant) -> Instant? {
-        guard leadership.isServing, !raft.isTransferring,
+        guard leadership.isServing, !raft.isTransferring, !rivalWatch.rivalry.standsBack,
             let next = machine.nextExpiryMilliseconds,
             let moment = duties.moment(ofExpiryAfter: next, in: raft.currentTerm)
         else { return nil }

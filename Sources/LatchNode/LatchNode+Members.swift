@@ -329,5 +329,6 @@ extension LatchNode {
                 return PeerTransport.Peer(
                     id: member.id, endpoints: hints.compactMap { $0.flatMap { Endpoint($0.peer) } })
             }, level: raft.configuration.level)
+        watchRivals()
     }
 }

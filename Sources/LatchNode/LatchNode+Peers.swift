@@ -51,6 +51,10 @@ extension LatchNode {
                 metadata: [
                     "peer": "\(server.map(String.init(describing:)) ?? "?")", "reason": "\(reason)",
                 ])
+        case .rivals(let rivals):
+            rivalWatch.met = rivals
+            watchRivals()
+            queueTurn()
         case .trouble(let trouble, let milliseconds):
             warn(about: trouble, lasting: milliseconds)
         case .troubleIsOver(let trouble, let milliseconds):

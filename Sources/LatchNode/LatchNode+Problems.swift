@@ -15,6 +15,8 @@ package struct NodeProblem: Sendable, Equatable {
         case state
         /// The node turns new clients away.
         case clients
+        /// The node meets another cluster of its name.
+        case rival
     }
 
     package let kind: Kind
@@ -103,6 +105,7 @@ extension LatchNode {
         {
             add(.clients, "it turns new clients away: \(reason)")
         }
+        if !rivalWatch.rivalry.rivals.isEmpty { add(.rival, rivalWatch.rivalry.reason) }
         return problems
     }
 

@@ -37,6 +37,6 @@ extension LatchNode {
                 $0 != settings.server && transport.isConnected($0)
             },
             readiness: leadership.readiness, moment: now, members: members,
-            tuning: tuning, file: file, problems: problems(at: now))
+            tuning: tuning, file: file, problems: problems(at: now), rivalry: rivalWatch.rivalry)
     }
 }

@@ -47,6 +47,7 @@ package final class LatchNode: @unchecked Sendable {
     var digests: DigestLedger
     var wishes = MemberWishes()
     var introductions = Introductions()
+    var rivalWatch: RivalWatch = RivalWatch()
     /// The members to which the links go, and whether their configuration was committed.
     var linked: (configuration: ClusterConfiguration, isCommitted: Bool)?
 
@@ -222,6 +223,7 @@ package final class LatchNode: @unchecked Sendable {
         proposeDuties(at: now)
         warnIfLeaderless(at: now)
         watchProblems(at: now)
+        remindOfRivals(at: now)
         endOverdueCalls(at: now)
         takeSnapshotIfDue()
         dispatch(at: now)

@@ -230,6 +230,8 @@ package enum NodeFailure: Error, Equatable {
     case noLeader
     /// Nothing was done: the others have a leader, but this node does not hear it.
     case leftOut
+    /// Nothing was done: another cluster of the same name runs. See ``Rivalry``.
+    case standsBack(String)
     /// Nothing was done: a limit of this node or of the leader is reached.
     case overloaded(String)
     /// The command may or may not have been applied. A retry with the same request id tells.

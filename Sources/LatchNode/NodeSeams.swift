@@ -44,11 +44,20 @@ package protocol PeerLinks: AnyObject {
     func level(of server: ServerID) -> UInt8?
     /// Makes `peers` the servers to connect to, and locks out those that do not know `level`.
     func connect(to peers: [PeerTransport.Peer], level: UInt8)
+    /// Makes `nodes` the nodes to visit, to find out whether they run as another cluster.
+    func visit(_ nodes: [PeerTransport.Peer])
+    /// This process, and those at the ends of its links.
+    var sightings: [ProcessSighting] { get }
 }
 
 extension PeerLinks {
     /// Links in virtual time find their peers by themselves.
     package func connect(to peers: [PeerTransport.Peer], level: UInt8) {}
+
+    /// Links in virtual time reach only one cluster.
+    package func visit(_ nodes: [PeerTransport.Peer]) {}
+
+    package var sightings: [ProcessSighting] { [] }
 
     /// Most tests know only one version.
     package func level(of server: ServerID) -> UInt8? {

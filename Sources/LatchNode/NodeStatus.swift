@@ -1,3 +1,4 @@
+package import PeerTransport
 package import RaftCore
 
 /// A small status of the node, for status pages, health checks and metrics.
@@ -27,6 +28,9 @@ package struct NodeStatus: Sendable {
     package var tuning: NodeTuning
     package var file: FileStatus
     package var problems: [NodeProblem] = []
+    package var rivalry: Rivalry = Rivalry()
+    /// This process, and those at the ends of its links. Only the answer to a request has them.
+    package var sightings: [ProcessSighting] = []
 
     /// The servers that have a successor. They keep their vote until it takes their place.
     package var replaced: [Member] {

@@ -35,10 +35,11 @@ extension LatchService {
     }
 
     private func reportStatus(to call: Call) {
-        let (cluster, version, settings) = (cluster, version, node.settings)
+        let (cluster, version, settings, life) = (cluster, version, node.settings, life)
         let reply = Reply<NodeStatus>(to: call) { status in
             Latchd_V1_StatusResponse.with {
                 $0.cluster = cluster
+                $0.identity = Latchd_V1_Identity(status, of: settings.introduction, life: life)
                 $0.node = Latchd_V1_NodeStatus(status, server: settings.server, version: version)
                 $0.node.knownLevel = UInt32(settings.level)
                 if let certificates = call.certificates {

@@ -48,6 +48,7 @@ struct Failure: Error, Equatable, Sendable {
                     .noLeader,
                     "nothing was done: this node does not hear the leader, but others do; use another one"
                 )
+            case .standsBack(let text): Failure(.noLeader, "nothing was done: \(text)")
             case .overloaded(let text):
                 Failure(.overloaded, "nothing was done: \(text); try again later")
             case .outcomeUnknown:

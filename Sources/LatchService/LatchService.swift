@@ -28,13 +28,15 @@ package struct LatchService: Sendable {
     }
 
     /// Refuses calls for another cluster, whose session ids and tokens may be the same numbers.
-    package static func addressee(cluster: String) -> Addressee {
+    /// - Parameter disk: The number of this node's disk.
+    package static func addressee(cluster: String, disk: UInt64) -> Addressee {
         let failure = Failure(
             .otherCluster,
             "this node belongs to cluster \(cluster), not to the one that the call is for; nothing was done"
         )
         return Addressee(
             field: clusterField, name: cluster,
+            list: (field: "latchd-known-disks", entry: String(disk, radix: 16)),
             refusal: GRPCStatus(.failedPrecondition, failure.message),
             trailers: failure.trailers + [(clusterField, cluster)])
     }

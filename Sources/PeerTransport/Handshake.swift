@@ -34,9 +34,10 @@ package struct Hello: Hashable, Sendable {
     package var level = ClusterConfiguration.newestLevel
     package var kind: ConnectionKind
     /// The dialler's link timeout. It sends a ping every quarter of this time, and the listener
-    /// waits at least this long.
+    /// waits at least this long. 0 in a visit.
     package var linkTimeoutMilliseconds: UInt32
     /// A random number. With the listener's nonce, it binds the checksums to this connection (N22).
+    /// Its high half is the number of the sender's process.
     package var nonce: UInt64
 }
 
@@ -66,6 +67,7 @@ package struct HandshakeRefusal: Hashable, Sendable {
         case outlived = 9
         case otherDisk = 10
         case outdated = 11
+        case twin = 12
     }
     package var code: Code
     /// The message for the log: it says what differs, with the values of both sides.

@@ -62,6 +62,13 @@ package struct HandshakeRules: Sendable {
                     + "has gone on without it. To join anew: latchd --config FILE --join --set-aside"
             )
         }
+        guard hello.memberDigest == memberDigest else {
+            return refuse(
+                .memberDigestDiffers,
+                "the member lists of server \(hello.sender) (digest \(hex(hello.memberDigest))) "
+                    + "and server \(serverID) (\(hex(memberDigest))) differ: they do not share one log"
+            )
+        }
         guard hello.receiver == serverID else {
             return refuse(
                 .wrongReceiver,
@@ -69,12 +76,6 @@ package struct HandshakeRules: Sendable {
         }
         guard hello.sender != serverID else {
             return refuse(.claimsOwnID, "both sides say they are server \(serverID)")
-        }
-        guard hello.memberDigest == memberDigest else {
-            return refuse(
-                .memberDigestDiffers,
-                "the member lists of server \(hello.sender) (digest \(hex(hello.memberDigest))) "
-                    + "and server \(serverID) (\(hex(memberDigest))) differ")
         }
         if let objection = objection(toLevel: hello.level, of: hello.sender) {
             return refuse(.outdated, objection)

@@ -31,6 +31,8 @@ final class InboundConnection: ChannelInboundHandler {
     private var receiveSeal = FrameSeal.unbound
     private var sendSeal = FrameSeal.unbound
     private var hasDelivered = false
+    /// Whether another process had replaced the peer's when its Hello came.
+    private var hasReturned: Bool = false
     private var unansweredPing: UInt64?
     private var silentTicks = 0
     private var silentTicksAllowed = Int.max
@@ -177,10 +179,17 @@ extension InboundConnection {
         case nil: return false
         }
         switch verdict(on: hello) {
+        case .success where hello.isVisit:
+            close()
         case .success(let version):
+            let twins = transport.mainLinks[hello.sender]?.twins
+            hasReturned = twins?.wasReplaced(process(ofNonce: hello.nonce)) == true
             welcome(hello, version)
         case .failure(let refusal):
-            transport.reportRefusal("refused \(address): \(refusal.text)", about: hello.sender)
+            if refusal.showsRival { transport.noteRival(hello, from: address) }
+            if !hello.isVisit {
+                transport.reportRefusal("refused \(address): \(refusal.text)", about: hello.sender)
+            }
             refuse(refusal)
         }
         return true
@@ -189,7 +198,10 @@ extension InboundConnection {
     private func verdict(on hello: Hello) -> Result<UInt16, HandshakeRefusal> {
         transport.rules.judge(
             hello, by: tls?.caller ?? .unchecked,
-            standing: transport.standing(hello.sender, hello.disk))
+            standing: transport.standing(hello.sender, hello.disk)
+        ).flatMap { version in
+            transport.refusal(ofTwin: hello).map { .failure($0) } ?? .success(version)
+        }
     }
 
     private func refusal(of failure: DecodingFailure) -> HandshakeRefusal {
@@ -216,7 +228,9 @@ extension InboundConnection {
         }
         // The cluster may have changed since the Hello. The peer connects again, and learns why it
         // is refused.
-        guard case .success = verdict(on: hello) else {
+        guard case .success = verdict(on: hello),
+            hello.kind != .main || transport.admit(hello, from: address, hasReturned: hasReturned)
+        else {
             close()
             return false
         }
@@ -279,7 +293,7 @@ extension InboundConnection {
 
 extension InboundConnection {
     private func welcome(_ hello: Hello, _ version: UInt16) {
-        let nonce = UInt64.random(in: .min ... .max)
+        let nonce = transport.makeNonce()
         phase = .awaitingConfirm(hello, nonce: nonce)
         receiveSeal = FrameSeal(
             diallerNonce: hello.nonce, listenerNonce: nonce, direction: .fromDialler)

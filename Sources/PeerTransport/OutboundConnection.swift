@@ -16,7 +16,7 @@ final class OutboundConnection: ChannelInboundHandler {
     }
 
     private let link: OutboundLink
-    private let nonce = UInt64.random(in: .min ... .max)
+    private let nonce: UInt64
     private let batchLimit: Int
     private var phase = Phase.connecting
     private var context: ChannelHandlerContext?
@@ -32,6 +32,11 @@ final class OutboundConnection: ChannelInboundHandler {
     private var heartbeat: PeerFrame?
     /// The newest level that the peer knows. It counts once the connection is established.
     private(set) var level: UInt8 = 0
+    /// The number of the peer's process. It ran before `establishedAt`, and after `confirmedAt`.
+    private(set) var peerProcess: UInt32 = 0
+    private(set) var establishedAt: NIODeadline = .now()
+    private(set) var confirmedAt: NIODeadline = .now()
+    private var pingedAt: NIODeadline = .now()
     private var lastPing: UInt64 = 0
     private var lastPong: UInt64 = 0
     private var silentTicks = 0
@@ -39,6 +44,7 @@ final class OutboundConnection: ChannelInboundHandler {
 
     init(of link: OutboundLink) {
         self.link = link
+        nonce = link.transport.makeNonce()
         batchLimit = link.transport.configuration.maximumQueuedBytesPerPeer / 2
     }
 
@@ -122,6 +128,7 @@ extension OutboundConnection {
     func ping() {
         guard phase == .established, isWritable else { return }
         lastPing &+= 1
+        pingedAt = .now()
         let wallTime = link.transport.configuration.wallClock()
         _ = batch.writeFrame(.ping, seal: &sendSeal) {
             $0.writeInteger(lastPing)
@@ -175,8 +182,9 @@ extension OutboundConnection {
             close()
         }
         var bytes = ByteBuffer()
-        link.transport.rules.hello(to: link.peer.id, kind: link.kind, nonce: nonce)
-            .write(to: &bytes)
+        var hello = link.transport.rules.hello(to: link.peer.id, kind: link.kind, nonce: nonce)
+        if link.isVisit { hello.linkTimeoutMilliseconds = 0 }
+        hello.write(to: &bytes)
         context.writeAndFlush(wrapOutboundOut(bytes), promise: nil)
     }
 
@@ -202,7 +210,12 @@ extension OutboundConnection {
                 throw .invalid(field: "type", reason: "\(type) instead of a Welcome")
             }
         }
+        if case .failure(let refusal) = answer, refusal.showsRival {
+            link.transport.noteRival(behind: link)
+        }
         switch answer {
+        case .some where link.isVisit:
+            refused("the visit is over")
         case .success(let welcome):
             let objection = link.transport.rules.objection(
                 to: welcome, from: link.peer.id, nonce: nonce)
@@ -212,7 +225,7 @@ extension OutboundConnection {
                 link.transport.emit(.outlived(link.peer.id, reason: refusal.text))
             }
             refused("server \(link.peer.id) refused us: \(refusal.text)")
-            if [.removed, .otherDisk].contains(refusal.code) {
+            if [.removed, .otherDisk, .twin].contains(refusal.code) {
                 link.transport.emit(.dismissed(reason: refusal.text))
             }
         case nil:
@@ -234,6 +247,7 @@ extension OutboundConnection {
             throw .invalid(field: "pong.number", reason: "\(number) was not asked for")
         }
         lastPong = number
+        if number == lastPing { confirmedAt = pingedAt }
         silentTicks = 0
         return true
     }
@@ -242,6 +256,8 @@ extension OutboundConnection {
         deadline?.cancel()
         phase = .established
         level = welcome.level
+        peerProcess = process(ofNonce: welcome.nonce)
+        establishedAt = .now()
         sendSeal = FrameSeal(
             diallerNonce: nonce, listenerNonce: welcome.nonce, direction: .fromDialler)
         receiveSeal = FrameSeal(
@@ -261,7 +277,7 @@ extension OutboundConnection {
 
     private func fail(_ reason: String) {
         link.obstacle = reason
-        link.transport.reportViolation(reason, about: link.peer.id)
+        if !link.isVisit { link.transport.reportViolation(reason, about: link.peer.id) }
         close()
     }
 }

@@ -23,6 +23,10 @@ final class OutboundLink {
     var peer: PeerTransport.Peer
     let kind: ConnectionKind
     unowned let transport: PeerTransport
+    /// Whether the link only sends its Hello, again and again. It is never up.
+    let isVisit: Bool
+    /// The processes that have connected to this node as the peer.
+    var twins: TwinWatch = TwinWatch()
 
     private var state = State.idle
     /// The number of failed attempts in a row.
@@ -43,7 +47,11 @@ final class OutboundLink {
     /// The chunks that wait until the snapshot connection is open.
     private var waitingFrames: [PeerFrame] = []
 
-    init(to peer: PeerTransport.Peer, kind: ConnectionKind, of transport: PeerTransport) {
+    init(
+        to peer: PeerTransport.Peer, kind: ConnectionKind, of transport: PeerTransport,
+        isVisit: Bool = false
+    ) {
+        self.isVisit = isVisit
         self.peer = peer
         self.kind = kind
         self.transport = transport
@@ -57,7 +65,7 @@ final class OutboundLink {
     /// The address of the current or next attempt.
     var endpoint: Endpoint { peer.endpoints[turns % peer.endpoints.count] }
 
-    private var connection: OutboundConnection? {
+    var connection: OutboundConnection? {
         switch state {
         case .up(let connection, _): connection
         case .idle, .waiting, .dialling, .handshaking, .stopped: nil
@@ -91,11 +99,9 @@ final class OutboundLink {
     /// Connects without waiting for the back-off, because the peer has just connected to this node.
     func peerIsAlive() {
         switch state {
-        case .waiting(let timer):
+        case .waiting:
             // A peer that refuses this node is alive all the time, so its connection is no news.
-            guard !wasRefused else { return }
-            timer.cancel()
-            dial()
+            if !wasRefused { dialNow() }
         case .dialling(let resolver):
             // The first packet of such a long attempt is probably lost. The system would repeat it
             // only after a second.
@@ -105,6 +111,13 @@ final class OutboundLink {
         case .idle, .handshaking, .up, .stopped:
             break
         }
+    }
+
+    /// Ends the pause before the next attempt, also after a refusal.
+    func dialNow() {
+        guard case .waiting(let timer) = state else { return }
+        timer.cancel()
+        dial()
     }
 
     /// Closes the current connection, if any. The link then reconnects as after any loss.
@@ -210,6 +223,7 @@ extension OutboundLink {
     func refused(_ reason: String) {
         wasRefused = true
         obstacle = reason
+        guard !isVisit else { return }
         let now = NIODeadline.now()
         if let last = lastRefusal, last.reason == reason, now - last.at < .seconds(60) { return }
         if transport.reportRefusal("\(endpoint): \(reason)", about: peer.id) {

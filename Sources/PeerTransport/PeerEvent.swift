@@ -16,7 +16,7 @@ package enum PeerEvent: Hashable, Sendable {
     /// After `linkDown`, a new connection was refused (ECONNREFUSED): the peer's process is gone.
     /// Repeats until the link is up. Never for a peer that was not up before.
     case unreachable(ServerID)
-    /// A peer says that this server was removed, or that another disk has its id.
+    /// A peer says that this server was removed, or that another disk or process has its id.
     case dismissed(reason: String)
     /// One side refused the other in the handshake. Rate-limited.
     case handshakeRefused(ServerID?, reason: String)
@@ -29,6 +29,8 @@ package enum PeerEvent: Hashable, Sendable {
     /// This node closed a connection because of invalid bytes, a wrong checksum or an unexpected
     /// frame. Rate-limited. The server is nil if the connection was not established.
     case protocolViolation(ServerID?, reason: String)
+    /// The nodes of other clusters with this cluster's name have changed. These are all of them.
+    case rivals([Rival])
     /// A problem has kept this node and a peer apart for some time. Repeats ever more rarely.
     case trouble(PeerTrouble, milliseconds: UInt64)
     /// A problem that ``trouble(_:milliseconds:)`` has reported is over.

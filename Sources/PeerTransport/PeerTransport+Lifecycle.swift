@@ -115,6 +115,7 @@ extension PeerTransport {
         }
         for connection in inbound.values { connection.tick() }
         watchTroubles()
+        reportRivals()
     }
 
     /// Closes the connections that may stand on an authority that is no longer trusted. Each second
@@ -139,6 +140,7 @@ extension PeerTransport {
         }
         for link in mainLinks.values { closing += link.stop() }
         for link in snapshotLinks.values { closing += link.stop() }
+        for link in visits.values { closing += link.stop() }
         for connection in Array(inbound.values) + unauthenticated { closing += connection.close() }
         return EventLoopFuture.andAllComplete(closing, on: loop)
     }

@@ -43,6 +43,13 @@ package final class PeerTransport: @unchecked Sendable {
     package var onJoin: ((JoinRequest, @escaping @Sendable (JoinAnswer) -> Void) -> Void)?
     var mainLinks: [ServerID: OutboundLink] = [:]
     var snapshotLinks: [ServerID: OutboundLink] = [:]
+    /// The links that only visit, by the number of their node.
+    var visits: [UInt16: OutboundLink] = [:]
+    var rivalTable: RivalTable = RivalTable()
+    var reportedRivals: [Rival] = []
+    /// The random number that tells this process from a twin.
+    let processNumber: UInt32 = .random(in: 1 ... .max)
+    let began: NIODeadline = .now()
     private var unflushed: [OutboundConnection] = []
     private var refusals: [ServerID?: EventLimiter] = [:]
     private var unfinished: [ServerID?: EventLimiter] = [:]

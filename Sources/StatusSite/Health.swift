@@ -63,6 +63,7 @@ package struct Health: Sendable, Equatable {
         switch status.readiness {
         case .ready: text = "calls are decided"
         case .stopping: text = "the node is stopping"
+        case .notReady where status.rivalry.standsBack: text = status.rivalry.reason
         case .notReady:
             text =
                 if let stuck = status.problems.first(where: { [.disk, .commit].contains($0.kind) })

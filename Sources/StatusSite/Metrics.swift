@@ -47,7 +47,8 @@ enum Metrics {
             settings.servesStrangers ? 1 : 0)
         if let read = reading.node {
             page.gauges(
-                "latchd_problem", "1 if the node has the problem: disk, commit, state or clients.",
+                "latchd_problem",
+                "1 if the node has the problem: disk, commit, state, clients or rival.",
                 NodeProblem.Kind.allCases.map { kind in
                     let isThere = read.status.problems.contains { $0.kind == kind }
                     return (["kind": kind.rawValue], isThere ? 1 : 0)

@@ -71,9 +71,11 @@ struct ClusterOptions: ParsableArguments {
         return nil
     }
 
+    /// - Parameter wait: The time to wait for a latch. A silent node must not use it up.
     /// - Throws: `RunFailure` if the addresses cannot be used.
-    func makeCluster() throws -> LatchCluster {
+    func makeCluster(wait: Duration? = nil) throws -> LatchCluster {
         var settings = LatchSettings()
+        if let wait { settings.patience = min(settings.patience, wait / 2) }
         settings.tls = tlsDirectory
         settings.timeout = timeout.duration
         settings.attemptTimeout = min(settings.attemptTimeout, timeout.duration)
@@ -100,6 +102,7 @@ struct ClusterOptions: ParsableArguments {
         }
         do {
             try await body(cluster)
+            if let rivalry = cluster.rivalry { Console.complain(explain(rivalry)) }
         } catch let error as LatchError {
             await cluster.shutdown()
             Console.complain(explain(error))
@@ -172,7 +175,10 @@ private func advice(for code: LatchError.Code) -> String? {
     case .tokenMoved:
         "The latch has changed hands in the meantime: latchctl get shows its holder."
     case .mixedClusters:
-        "Name only nodes of one cluster in --endpoints or LATCHCTL_ENDPOINTS."
+        """
+        Name only nodes of one cluster in --endpoints or LATCHCTL_ENDPOINTS.
+        If they should be one, keep one cluster and let the other nodes join it: latchd --config FILE --join --set-aside
+        """
     case .invalidArgument, .sessionLost, .denied, .refused, .grantLost, .waitedTooLong, .shutDown:
         nil
     }

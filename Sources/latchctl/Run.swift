@@ -144,7 +144,7 @@ struct Run: AsyncParsableCommand {
                     ClusterOptions.tlsVariable: cluster.tlsDirectory ?? "",
                 ],
                 isQuiet: quiet, inherited: inherited, explain: explain)
-            let cluster = try cluster.makeCluster()
+            let cluster = try cluster.makeCluster(wait: rules.isOnlyIfFree ? nil : wait?.duration)
             let code = try await RunSession(plan, cluster: cluster).run()
             await cluster.shutdown()
             return code

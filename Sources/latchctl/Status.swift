@@ -21,7 +21,7 @@ struct Status: AsyncParsableCommand {
               latchctl status --json | jq -r .leader_id
 
             Exit codes: 0 the cluster commits writes, 2 it does not, or no node answered, \
-            1 the endpoints belong to different clusters.
+            1 the endpoints belong to different clusters, or meet another one of their name.
             """)
 
     @OptionGroup var cluster: ClusterOptions
@@ -33,6 +33,7 @@ struct Status: AsyncParsableCommand {
         try await options.withCluster { cluster in
             let status = options.relevant(try await cluster.statusAfterWrite())
             output.show(statusText(status, .output), status.json)
+            if let rivalry = cluster.rivalry { throw rivalry }
             guard case .healthy = status.health else { throw Exit.unhealthy }
         }
     }

@@ -319,7 +319,8 @@ struct Server: Service {
         settings.credentials = credentials
         settings.servesStrangers = configuration.isInsecure
         settings.admitsStrangers = { node.admitsStrangers }
-        settings.addressee = LatchService.addressee(cluster: configuration.cluster)
+        settings.addressee = LatchService.addressee(
+            cluster: configuration.cluster, disk: node.settings.introduction.disk)
         return settings
     }
 

@@ -179,6 +179,9 @@ extension FailoverTests {
                 #expect(process.isRunning, "\(process.output)")
                 try await cluster.start(3)
                 _ = try await cluster.leader(except: [1])
+                _ = try await eventually("the impostor stands back") {
+                    try await cluster.status(of: 1).identity.standsBack ? true : nil
+                }
             }
         }
 

@@ -15,12 +15,13 @@ struct UnnumberedCallTests {
     private func failure(
         _ ends: [any Error], isNumbered: Bool = false
     ) async throws -> LatchError? {
+        let nodes = (0..<2).map { _ in ScriptedNode { _ in .holding(token: 1) } }
+        for node in nodes { try await node.start() }
+        defer { Task { for node in nodes { await node.stop() } } }
         var settings = LatchSettings()
         settings.initialBackoff = .milliseconds(1)
-        // With a known name the client need not ask the nodes for it.
-        settings.cluster = "test"
-        let calls = Calls(
-            endpoints: ["a:1", "b:1"].compactMap { Endpoint($0) }, settings: settings)
+        // The nodes only tell their cluster.
+        let calls = Calls(endpoints: nodes.compactMap { Endpoint($0.endpoint) }, settings: settings)
         let rest = Mutex(ends)
         let name = try LatchName(checking: "job", namespace: "n")
         let attempt: @Sendable (Calls.Attempt) async throws -> Void = { _ in

@@ -38,7 +38,8 @@ struct HandshakeTests {
         Difference(.claimsOwnID, "both sides say they are server 1") { $0.sender = ServerID(1) },
         Difference(
             .memberDigestDiffers,
-            "the member lists of server 2 (digest 0xbad) and server 1 (0xd16e570000000001) differ"
+            "the member lists of server 2 (digest 0xbad) and server 1 (0xd16e570000000001) differ: "
+                + "they do not share one log"
         ) { $0.memberDigest = 0xBAD },
         Difference(.noCommonVersion, "server 2 speaks peer protocol 2...3, server 1 speaks 1...1") {
             $0.protocolVersions = 2...3

@@ -50,7 +50,7 @@ final class TestNode: Sendable {
             case .received(let frame, from: _): frame
             case .batchEnded, .introduced, .linkUp, .linkDown, .unreachable, .outlived, .dismissed,
                 .handshakeRefused, .handshakeUnfinished, .protocolViolation, .trouble,
-                .troubleIsOver:
+                .troubleIsOver, .rivals:
                 nil
             }
         }
@@ -63,7 +63,7 @@ final class TestNode: Sendable {
             case .received, .batchEnded, .introduced, .linkUp, .linkDown, .unreachable, .outlived,
                 .dismissed,
                 .handshakeUnfinished,
-                .protocolViolation, .trouble, .troubleIsOver:
+                .protocolViolation, .trouble, .troubleIsOver, .rivals:
                 nil
             }
         }
@@ -76,7 +76,7 @@ final class TestNode: Sendable {
             case .received, .batchEnded, .introduced, .linkUp, .linkDown, .unreachable, .outlived,
                 .dismissed,
                 .handshakeRefused,
-                .handshakeUnfinished, .trouble, .troubleIsOver:
+                .handshakeUnfinished, .trouble, .troubleIsOver, .rivals:
                 nil
             }
         }
@@ -90,7 +90,7 @@ final class TestNode: Sendable {
             case .received, .batchEnded, .introduced, .linkUp, .linkDown, .unreachable, .outlived,
                 .dismissed,
                 .handshakeRefused,
-                .protocolViolation, .trouble, .troubleIsOver:
+                .protocolViolation, .trouble, .troubleIsOver, .rivals:
                 nil
             }
         }
@@ -104,7 +104,7 @@ final class TestNode: Sendable {
             case .received, .batchEnded, .introduced, .linkUp, .linkDown, .unreachable, .outlived,
                 .dismissed,
                 .handshakeRefused,
-                .handshakeUnfinished, .protocolViolation, .troubleIsOver:
+                .handshakeUnfinished, .protocolViolation, .troubleIsOver, .rivals:
                 nil
             }
         }

@@ -91,6 +91,7 @@ extension Simulation {
         switch failure {
         case .noLeader: mark(.failedWithoutLeader)
         case .leftOut: mark(.failedLeftOut)
+        case .standsBack: fail(Violation("calls", "a node stands back without a rival"))
         case .overloaded: mark(.failedOverloaded)
         case .outcomeUnknown: mark(.outcomeUnknown)
         case .gap: mark(.failedGap)

@@ -325,6 +325,16 @@ package nonisolated struct Latchd_V1_StatusResponse: Sendable {
   /// All members of the cluster, this node included, in ascending order of their ids.
   package var members: [Latchd_V1_MemberStatus] = []
 
+  /// What tells this cluster from others of the same name. Absent if the node's version does not tell it.
+  package var identity: Latchd_V1_Identity {
+    get {_identity ?? Latchd_V1_Identity()}
+    set {_identity = newValue}
+  }
+  /// Returns true if `identity` has been explicitly set.
+  package var hasIdentity: Bool {self._identity != nil}
+  /// Clears the value of `identity`. Subsequent reads from it will return its default value.
+  package mutating func clearIdentity() {self._identity = nil}
+
   /// The number of voters that the cluster wants.
   package var size: UInt32 = 0
 
@@ -336,6 +346,57 @@ package nonisolated struct Latchd_V1_StatusResponse: Sendable {
   package init() {}
 
   fileprivate var _node: Latchd_V1_NodeStatus? = nil
+  fileprivate var _identity: Latchd_V1_Identity? = nil
+}
+
+/// Two nodes do not share one log if `life` differs, if they know one server with different disks, or if both are ready
+/// and know no common server.
+package nonisolated struct Latchd_V1_Identity: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The digest of the cluster's first members. Each restore, each recovery and each single founder has its own.
+  package var life: UInt64 = 0
+
+  /// The random number of each member's data directory, by server id. It has the node's own.
+  package var disks: Dictionary<UInt64,UInt64> = [:]
+
+  /// The node's own process first, then those of the peers to which it has a link.
+  package var processes: [Latchd_V1_ServerProcess] = []
+
+  /// The nodes of other clusters with the same name that this node meets, such as "node 2 at 10.0.0.2:7400".
+  package var rivals: [String] = []
+
+  /// Whether the node refuses its clients because of them.
+  package var standsBack: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// A process that runs as a server. Two that run as one server at the same time are copies of one data directory.
+package nonisolated struct Latchd_V1_ServerProcess: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The server id: the index of the entry that admitted the server (48 bits), and the node's number (16 bits).
+  package var server: UInt64 = 0
+
+  /// The random number of the process.
+  package var number: UInt32 = 0
+
+  /// The process began at least so many milliseconds ago.
+  package var ageMs: UInt64 = 0
+
+  /// The process still ran so many milliseconds ago.
+  package var silenceMs: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
 }
 
 /// The status of one node, as the node reports it.
@@ -422,7 +483,7 @@ package nonisolated struct Latchd_V1_NodeStatus: @unchecked Sendable {
 
   /// Why the node cannot do its part, as texts for people. The keys: `disk` (a write waits too long), `commit` (it
   /// leads, and entries wait too long for a majority), `state` (a peer has another one), `clients` (it turns new ones
-  /// away). Later versions may add keys.
+  /// away), `rival` (it meets another cluster of its name). Later versions may add keys.
   package var problems: Dictionary<String,String> {
     get {_storage._problems}
     set {_uniqueStorage()._problems = newValue}
@@ -1063,7 +1124,7 @@ nonisolated extension Latchd_V1_StatusRequest: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Latchd_V1_StatusResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".StatusResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}cluster\0\u{1}node\0\u{1}members\0\u{2}\u{b}size\0\u{1}replaced\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}cluster\0\u{1}node\0\u{1}members\0\u{1}identity\0\u{2}\u{a}size\0\u{1}replaced\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1074,6 +1135,7 @@ nonisolated extension Latchd_V1_StatusResponse: SwiftProtobuf.Message, SwiftProt
       case 1: try { try decoder.decodeSingularStringField(value: &self.cluster) }()
       case 2: try { try decoder.decodeSingularMessageField(value: &self._node) }()
       case 3: try { try decoder.decodeRepeatedMessageField(value: &self.members) }()
+      case 4: try { try decoder.decodeSingularMessageField(value: &self._identity) }()
       case 14: try { try decoder.decodeSingularUInt32Field(value: &self.size) }()
       case 15: try { try decoder.decodeRepeatedMessageField(value: &self.replaced) }()
       default: break
@@ -1095,6 +1157,9 @@ nonisolated extension Latchd_V1_StatusResponse: SwiftProtobuf.Message, SwiftProt
     if !self.members.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.members, fieldNumber: 3)
     }
+    try { if let v = self._identity {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    } }()
     if self.size != 0 {
       try visitor.visitSingularUInt32Field(value: self.size, fieldNumber: 14)
     }
@@ -1108,8 +1173,104 @@ nonisolated extension Latchd_V1_StatusResponse: SwiftProtobuf.Message, SwiftProt
     if lhs.cluster != rhs.cluster {return false}
     if lhs._node != rhs._node {return false}
     if lhs.members != rhs.members {return false}
+    if lhs._identity != rhs._identity {return false}
     if lhs.size != rhs.size {return false}
     if lhs.replaced != rhs.replaced {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_Identity: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".Identity"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}life\0\u{1}disks\0\u{1}processes\0\u{1}rivals\0\u{3}stands_back\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularFixed64Field(value: &self.life) }()
+      case 2: try { try decoder.decodeMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufUInt64,SwiftProtobuf.ProtobufFixed64>.self, value: &self.disks) }()
+      case 3: try { try decoder.decodeRepeatedMessageField(value: &self.processes) }()
+      case 4: try { try decoder.decodeRepeatedStringField(value: &self.rivals) }()
+      case 5: try { try decoder.decodeSingularBoolField(value: &self.standsBack) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.life != 0 {
+      try visitor.visitSingularFixed64Field(value: self.life, fieldNumber: 1)
+    }
+    if !self.disks.isEmpty {
+      try visitor.visitMapField(fieldType: SwiftProtobuf._ProtobufMap<SwiftProtobuf.ProtobufUInt64,SwiftProtobuf.ProtobufFixed64>.self, value: self.disks, fieldNumber: 2)
+    }
+    if !self.processes.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.processes, fieldNumber: 3)
+    }
+    if !self.rivals.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.rivals, fieldNumber: 4)
+    }
+    if self.standsBack != false {
+      try visitor.visitSingularBoolField(value: self.standsBack, fieldNumber: 5)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_Identity, rhs: Latchd_V1_Identity) -> Bool {
+    if lhs.life != rhs.life {return false}
+    if lhs.disks != rhs.disks {return false}
+    if lhs.processes != rhs.processes {return false}
+    if lhs.rivals != rhs.rivals {return false}
+    if lhs.standsBack != rhs.standsBack {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_ServerProcess: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ServerProcess"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}server\0\u{1}number\0\u{3}age_ms\0\u{3}silence_ms\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.server) }()
+      case 2: try { try decoder.decodeSingularFixed32Field(value: &self.number) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.ageMs) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.silenceMs) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.server != 0 {
+      try visitor.visitSingularUInt64Field(value: self.server, fieldNumber: 1)
+    }
+    if self.number != 0 {
+      try visitor.visitSingularFixed32Field(value: self.number, fieldNumber: 2)
+    }
+    if self.ageMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.ageMs, fieldNumber: 3)
+    }
+    if self.silenceMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.silenceMs, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_ServerProcess, rhs: Latchd_V1_ServerProcess) -> Bool {
+    if lhs.server != rhs.server {return false}
+    if lhs.number != rhs.number {return false}
+    if lhs.ageMs != rhs.ageMs {return false}
+    if lhs.silenceMs != rhs.silenceMs {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -115,7 +115,7 @@ function card(member, overview) {
     if (!check.passes) own.append(element("p", "why", check.name + ": " + check.reason));
   }
   // A failed check has shown the other kinds.
-  if (node && node.problems) for (const kind of ["state", "clients"]) {
+  if (node && node.problems) for (const kind of ["state", "clients", "rival"]) {
     if (node.problems[kind]) own.append(element("p", "why", kind + ": " + node.problems[kind]));
   }
   if (tone === "bad" && !node && member.standing !== "leaving") {

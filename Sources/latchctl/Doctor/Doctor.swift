@@ -84,6 +84,7 @@ struct Doctor: AsyncParsableCommand {
                 unreached: report.nodes.count { $0.spread == nil }, of: report.nodes.count,
                 troubles: status.troubles)
             output.show(doctorText(report, diagnosis, .output), doctorJSON(report, diagnosis))
+            if let rivalry = cluster.rivalry { throw rivalry }
             if diagnosis.worst != .good { throw Exit.unhealthy }
         }
     }

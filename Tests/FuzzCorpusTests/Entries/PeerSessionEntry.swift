@@ -138,7 +138,7 @@ private final class PeerHarness {
         case .linkUp, .linkDown, .unreachable, .dismissed, .outlived:
             events.finding = "\(event), although nothing was dialled"
         case .introduced, .handshakeRefused, .handshakeUnfinished, .protocolViolation, .trouble,
-            .troubleIsOver:
+            .troubleIsOver, .rivals:
             break
         }
     }

@@ -1,0 +1,129 @@
+/// The error of a call that was not made. A later call may succeed.
+struct NotAsked: Error {
+    let code: LatchError.Code
+    let reason: String
+}
+
+// The rounds in which a client asks every endpoint for its cluster.
+extension Calls {
+    /// Finds out the cluster of every endpoint before the first call. Repeats this while an
+    /// endpoint belongs to another cluster, and after a node has refused the disks.
+    /// - Throws: ``LatchError`` (`mixedClusters`, or `refused` if all nodes refuse). `NotAsked` if
+    ///   only the node at `endpoint` did not tell its cluster, or if the mixture may pass.
+    func checkCluster(before endpoint: Endpoint) async throws {
+        guard let round = cluster.settle(isBeforeCall: true, { await self.askAll() }) else {
+            return
+        }
+        let failures = await round.value
+        if let objection = cluster.objection {
+            guard objection.isPassing else { throw objection }
+            let own = objection.attempts.first { $0.endpoint == endpoint }?.reason
+            throw NotAsked(code: .refused, reason: own ?? objection.message)
+        }
+        guard let failure = failures[endpoint] else { return }
+        // If all nodes refuse, for example without a certificate, a later call fails too.
+        if endpoints.allSatisfy({ failures[$0]?.code == .refused }) { throw failure }
+        throw NotAsked(code: failure.code, reason: failure.message)
+    }
+
+    /// Asks the endpoints again from time to time, without waiting for their answers. A node that
+    /// starts later may belong to another cluster, and the members may change.
+    func refreshKnowledge() {
+        _ = cluster.settle(isBeforeCall: false) { await self.askAll() }
+    }
+
+    /// Asks the user's endpoints, and the learned ones if none of those answers.
+    private func askAll() async -> KnownCluster.Failures {
+        let listed = endpoints
+        var round = await ask(listed)
+        let learned = round.answers.isEmpty ? order().filter { !listed.contains($0) } : []
+        cluster.substitute(learned)
+        let failures = round.failures
+        if !learned.isEmpty { round = await ask(learned) }
+        if round.silent.isEmpty { cluster.adoptSuccessor() }
+        return failures.merging(round.failures) { $1 }
+    }
+
+    private struct Round {
+        var answers: [NodeStatus] = []
+        var failures: KnownCluster.Failures = [:]
+        var silent: Set<Endpoint>
+
+        /// Whether a working node that meets no other cluster names all silent endpoints as its
+        /// members. Then they are probably just down.
+        var isVouchedFor: Bool {
+            answers.contains { answer in
+                answer.isReady && answer.identity?.rivals.isEmpty != false
+                    && silent.isSubset(of: answer.members.compactMap { Endpoint($0.clientAddress) })
+            }
+        }
+    }
+
+    private enum News: Sendable {
+        case answer(Endpoint, Result<NodeStatus, LatchError>)
+        case graceIsOver
+        case patienceIsOver
+    }
+
+    /// Asks `endpoints` at once. After the first answer it waits only a limited time for the
+    /// others, unless their last answers are part of a mixture. Later answers still count.
+    private func ask(_ endpoints: [Endpoint]) async -> Round {
+        let (news, output) = AsyncStream<News>.makeStream()
+        let began = ContinuousClock.now
+        var round = Round(silent: Set(endpoints))
+        for endpoint in endpoints {
+            round.failures[endpoint] = LatchError(.unreachable, "no answer in time")
+            Task {
+                do throws(LatchError) {
+                    output.yield(.answer(endpoint, .success(try await status(of: endpoint))))
+                } catch {
+                    output.yield(.answer(endpoint, .failure(error)))
+                }
+            }
+        }
+        func timer(_ time: Duration, _ end: News) -> Task<Void, any Error> {
+            Task {
+                try await Task.sleep(for: time, clock: .continuous)
+                output.yield(end)
+            }
+        }
+        var timers = [timer(min(settings.patience, settings.timeout / 4), .patienceIsOver)]
+        defer { for timer in timers { timer.cancel() } }
+        var (isGraceOver, isPatienceOver) = (false, false)
+        for await item in news {
+            switch item {
+            case .answer(let endpoint, .success(let status)):
+                if round.answers.isEmpty {
+                    timers.append(timer(Self.grace + (.now - began), .graceIsOver))
+                }
+                round.answers.append(status)
+                round.failures[endpoint] = nil
+                round.silent.remove(endpoint)
+            case .answer(let endpoint, .failure(let error)):
+                round.failures[endpoint] = error
+                round.silent.remove(endpoint)
+            case .graceIsOver: isGraceOver = true
+            case .patienceIsOver: isPatienceOver = true
+            }
+            let isLate = isPatienceOver || isGraceOver && round.isVouchedFor
+            if round.silent.isEmpty { break }
+            if isLate, !round.answers.isEmpty, !cluster.histories.isMixed { break }
+        }
+        return round
+    }
+
+    /// A member that runs needs at most twice the time of the fastest one, and this much more.
+    private static let grace: Duration = .milliseconds(100)
+}
+
+extension LatchCluster {
+    /// The nodes of other clusters with the same name that the endpoints have reported. Nil if
+    /// there are none.
+    package var rivalry: LatchError? {
+        let rivals = calls.cluster.histories.rivals
+        guard !rivals.isEmpty else { return nil }
+        return LatchError(
+            .mixedClusters, "different clusters run under the name \"\(calls.cluster.name ?? "")\"",
+            attempts: rivals)
+    }
+}
