@@ -132,6 +132,8 @@ extension LatchNode {
         committed.lastAppliedTerm = restored.term
         committed.snapshotIndex = restored.index
         record(.snapshotInstalled(restored.index, bytes: restored.bytes))
+        // The calls of this turn meet the new machine, so they need its rules.
+        followRules()
         reads.machineRestored()
         for (key, last) in subscribers.progress { resume(key, after: last) }
         observers.machineRestored()

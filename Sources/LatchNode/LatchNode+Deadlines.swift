@@ -77,6 +77,12 @@ extension LatchNode {
         next = min(next, deadline)
         if let until = arrivals.awaitsReleaseUntil, until > now { next = min(next, until) }
         if let pass = contenders.nextPass { next = min(next, pass) }
+        if leadership.isServing {
+            // A leader without followers sends no heartbeats, and log time takes a longer sleep for
+            // a pause of the process.
+            let step = settings.raft.electionTimeoutMilliseconds.lowerBound / 2
+            next = min(next, now.advanced(byMilliseconds: step))
+        }
         if let work = nextDuty(at: now) { next = min(next, work) }
         return next
     }

@@ -85,19 +85,22 @@ extension LatchNode {
 
     /// Answers all waiting callers, then closes the links and the disk.
     package func stop() async {
-        inbox.close()
-        try? await loop.submit { [self] in
-            let wasRunning = life.isRunning
-            life.isRunning = false
-            schedule.cancelWakeUp()
-            finishRetirement()
-            // After a halt, the node answers no caller.
-            guard wasRunning else { return }
-            accept(inbox.drain().requests, at: now)
-            failEverything()
-        }.get()
+        try? await loop.submit { [self] in stopOnLoop() }.get()
         await transport.shutdown()
         storage.close()
+    }
+
+    /// Answers all waiting callers, and leaves the links and the disk open. Call it on `loop`.
+    package func stopOnLoop() {
+        inbox.close()
+        let wasRunning = life.isRunning
+        life.isRunning = false
+        schedule.cancelWakeUp()
+        finishRetirement()
+        // After a halt, the node answers no caller.
+        guard wasRunning else { return }
+        accept(inbox.drain().requests, at: now)
+        failEverything()
     }
 
     /// Stops the node at once, and reports the reason. The node sends and answers nothing

@@ -266,7 +266,8 @@ extension LatchNode {
         guard !wishes.isEmpty else { return }
         for (reply, isCommitted) in wishes.takeDecided(raft) {
             if isCommitted {
-                outbox.complete(reply, with: .done(raft.configuration))
+                // This turn may have appended the next change already.
+                outbox.complete(reply, with: .done(raft.log.configuration(at: raft.commitIndex)))
             } else {
                 outbox.fail(reply, .outcomeUnknown)
             }

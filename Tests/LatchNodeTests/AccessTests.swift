@@ -180,6 +180,24 @@ struct AccessTests {
         return stage
     }
 
+    @Test("the turn that takes over a snapshot judges by the rules of that snapshot")
+    func installedRules() throws {
+        let stage = try restarted()
+        let first = LogPosition(index: LogIndex(1), term: Term(1))
+        stage.hearLeader(term: 1, after: first, committed: 1)
+        var (machine, outcomes) = (stage.node.machine, [Outcome]())
+        let change = Command.changeRules(
+            of: 1, adding: [], removing: lines([("payments", .hold, "*")]))
+        machine.apply(
+            LogRecord(origin: 2, number: 2, logTimeMilliseconds: 0, command: change), at: 2,
+            raftTerm: 1, into: &outcomes)
+        stage.background.isBusy = true
+        stage.hearSnapshot(
+            machine.encodeSnapshot(), at: LogPosition(index: LogIndex(2), term: Term(1)))
+        stage.background.isBusy = false
+        #expect(isDenied(stage.call(as: payments) { .read(.view(.demo), $0) }, .observe))
+    }
+
     @Test("a node that has just started judges by the current rules, not by those of its disk")
     func restart() throws {
         let stage = try restarted()

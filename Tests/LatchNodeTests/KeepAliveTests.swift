@@ -83,4 +83,15 @@ struct KeepAliveTests {
         // The patient keep-alive shares the entry of the urgent one.
         #expect(isAlive(patient))
     }
+
+    @Test("a silent session of a single idle node ends right after its TTL")
+    func singleNode() throws {
+        let stage = try NodeStage()
+        stage.node.startOnLoop()
+        #expect(stage.open(timeout: 30_000) > 0)
+        stage.loop.advanceTime(by: .milliseconds(29_900))
+        #expect(stage.node.machine.sessionCount == 1)
+        stage.loop.advanceTime(by: .milliseconds(200))
+        #expect(stage.node.machine.sessionCount == 0)
+    }
 }

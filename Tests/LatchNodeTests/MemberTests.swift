@@ -66,6 +66,25 @@ struct MemberTests {
         #expect(second.map(\.disk) == [0, 6])
     }
 
+    @Test("a wish is answered with its own members, although the same turn changes them again")
+    func twoWishes() throws {
+        let stage = try NodeStage()
+        stage.node.startOnLoop()
+        stage.wait { stage.node.raft.isReadyToServe }
+        stage.disk.isBusy = true
+        let answer: MemberAnswer? = stage.ask { reply in
+            stage.node.submit(.changeMembers(.resize(5), reply))
+            stage.loop.run()
+            stage.disk.isBusy = false
+            return .changeMembers(.resize(7), Reply(on: stage.loop) { _ in })
+        }
+        guard case .done(let members)? = answer else {
+            Issue.record("the wish is not fulfilled")
+            return
+        }
+        #expect(members.wantedVoters == 5 && stage.node.raft.configuration.wantedVoters == 7)
+    }
+
     @Test("a removal takes out all members with the number")
     func removal() throws {
         let members = [

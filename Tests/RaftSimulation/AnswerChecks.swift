@@ -8,22 +8,22 @@ import RaftCore
 extension Simulation {
     /// Notes a request that a node is about to get. Returns the check of its answer.
     func noteGiven(
-        _ request: SimulatedClient.Request, to process: SimulatedProcess
+        _ request: SimulatedClient.Request, as call: GivenCall
     ) -> (NodeResult) -> Void {
-        if let command = request.command { truth.copies.noteGiven(command, to: process.id) }
-        let commit = observer.commitIndex.rawValue
+        if let command = request.command { truth.copies.noteGiven(command, to: call.process.id) }
+        if case .read(.get(_, let session, let requestID)) = request {
+            let key = StreamKey(session: session, stream: requestID)
+            firstGets[key] = firstGets[key] ?? now
+        }
         return { [self] result in
-            check { () throws(Violation) in
-                try judge(result, of: request, by: process.id, notBefore: commit)
-            }
+            check { () throws(Violation) in try judge(result, of: request, as: call) }
         }
     }
 
-    /// Checks an answer. `commit` is the index that was committed when the node got the request.
     private func judge(
-        _ result: NodeResult, of request: SimulatedClient.Request, by id: ServerID,
-        notBefore commit: UInt64
+        _ result: NodeResult, of request: SimulatedClient.Request, as call: GivenCall
     ) throws(Violation) {
+        let (id, commit) = (call.process.id, call.committed)
         switch (request, result) {
         case (.command(let command, .latch(let name)), .view(let view, let index)):
             mark(.shownWithAnswer)
@@ -47,7 +47,7 @@ extension Simulation {
                 "a watch begins at \(report.index), \(commit) was committed before it")
             try truth.queues.check(report, of: lease)
         case (.read(let query), _):
-            try checkRead(result, of: query, notBefore: commit)
+            try checkRead(result, of: query, as: call)
         case (.localView(let name), .view(let view, let index)):
             try truth.check(view, of: name, at: index)
         case (_, .failed(let failure)):
@@ -62,13 +62,20 @@ extension Simulation {
 
     /// Passes the answer to a stale read on to `sink`, and checks its age.
     func localReply(to sink: AnswerSink, from process: SimulatedProcess) -> Reply<LocalView> {
-        let askedAt = now
+        let (askedAt, call) = (now, sink.call)
         return Reply(on: sink.loop) { [self] result in
             switch result {
             case .success(let local):
                 check { () throws(Violation) in
                     guard let age = local.ageMilliseconds else { return }
                     try checkAge(age, at: local.index, of: process, askedAt: askedAt)
+                    // A leader says 0 for the shortest election timeout.
+                    let leads = age == 0 && process.ledInLife == process.life
+                    let bound =
+                        leads ? options.settings.electionTimeoutMilliseconds.lowerBound : age
+                    try require(
+                        call.record.freshAt.map { $0 + bound >= call.givenAt } == true,
+                        "I18 no stale answer", "\(process.id) is older than its \(age) ms")
                 }
                 sink.complete(.view(local.latch, index: local.index))
             case .failure(let failure):
@@ -107,37 +114,49 @@ extension Simulation {
     /// I18: a read must include everything that was committed when it was sent, and must show the
     /// true state at its index.
     private func checkRead(
-        _ result: NodeResult, of query: ReadQuery, notBefore commit: UInt64
+        _ result: NodeResult, of query: ReadQuery, as call: GivenCall
     ) throws(Violation) {
+        let commit = call.committed
+        /// The read must show a state since it was sent: that at its index, if it has one.
+        func expect(at index: UInt64? = nil, _ fits: (MachineModel) -> Bool) throws(Violation) {
+            let (first, last) = (max(commit, index ?? 0), index ?? call.record.applied)
+            try require(
+                first <= last && (first...last).contains { fits(truth.models[$0]) },
+                "I18 no stale answer", "\(query) gets \(result), \(commit) was committed before it")
+        }
         switch (query, result) {
-        case (.get(let name, _, _), .latch(let state, let index)):
+        case (.get(let name, let id, let requestID), .latch(let state, let index)):
             mark(.readInSession)
             try checkRead(name, state, index, commit)
+            try expect(at: index) { $0.sessions[id].map { $0.decided >= requestID } == true }
         case (.get(_, let session, _), .unknownSession):
             mark(.readOfUnknownSession)
             try require(
                 !truth.latches.isOpen(session), "I27 answers",
                 "session \(session) is said to be unknown, it is open")
-        case (.list, .latches(let rows, let index)):
+        case (.list(let namespace, let prefix, let after, let limit), .latches(let rows, let at)):
             mark(.readOfList)
-            for name in SimulatedClient.names {
-                let state = rows.first { $0.name == name }?.state
-                try checkRead(name, state, index, commit)
+            try expect(at: at) { model in
+                rows.map(\.name)
+                    == model.names(
+                        in: namespace, prefix: prefix, after: after, limit: limit, for: call.caller)
             }
+            for row in rows { try truth.check(row, of: row.name, at: at) }
+        case (.history(let name), .history(let view, let deleter)):
+            try expect(at: view?.index) {
+                $0.deleters[name] == deleter && ($0.latches[name] == nil) == (view == nil)
+            }
+            if let view { try truth.check(view, of: name, at: view.index) }
         case (_, .failed(let failure)):
             if failure == .noLeader { mark(.readExpired) }
         case (.view(let name), .view(let view, let index)):
             mark(.readOfLedger)
             try checkRead(name, view?.state, index, commit)
             try truth.check(view, of: name, at: index)
-        case (.primitives, .primitives(let names)):
-            for name in SimulatedClient.names {
-                try require(
-                    truth.was(name, there: names.contains(name), since: commit),
-                    "I18 no stale answer", "\(name) is in a list of names, or not, and never was so"
-                )
-            }
-        case (.access, .access): break
+        case (.primitives(let namespace), .primitives(let names)):
+            try expect { $0.names(in: namespace, for: call.caller) == names }
+        case (.access, .access(let access, let index)):
+            try expect(at: index) { $0.rules.matches(access) }
         case (.primitives, _), (.get, _), (.list, _), (.view, _), (.history, _), (.access, _),
             (.lease, _):
             throw Violation("I27 answers", "\(query) is answered with \(result)")

@@ -5,28 +5,31 @@ import NIOCore
 /// The client's connection to one node, for one attempt of a call or one connection of a stream.
 final class AnswerSink: SubscriberSink, @unchecked Sendable {
     let loop: any EventLoop
-    let canAskElsewhere = true
+    let call: GivenCall
     let shownLatch: PrimitiveName?
     private let onResult: (NodeResult) -> Void
     private let onFrame: (Frame) -> Void
     private let onAbandon: (AbandonReason) -> Void
     private(set) var isCompleted = false
     private let onTwice: () -> Void
+    /// The index of the answer that opened the stream.
+    private(set) var openedAt: UInt64 = 0
     /// The stream of this connection and its newest frame. Nil until the stream is open.
     private(set) var stream: StreamKey?
     private(set) var lastResponseID: UInt64?
     /// Whether the stream is closed, abandoned, or cancelled by its client.
-    var isEnded = false
+    var isEnded = false { didSet { call.end() } }
     /// Describes a frame that does not follow the one before it. Nil if there was none.
     private(set) var gap: String?
 
     init(
-        loop: any EventLoop, showing shownLatch: PrimitiveName? = nil,
+        _ call: GivenCall, loop: any EventLoop, showing shownLatch: PrimitiveName? = nil,
         onTwice: @escaping () -> Void,
         onFrame: @escaping (Frame) -> Void = { _ in },
         onAbandon: @escaping (AbandonReason) -> Void = { _ in },
         onResult: @escaping (NodeResult) -> Void
     ) {
+        self.call = call
         self.loop = loop
         self.shownLatch = shownLatch
         self.onTwice = onTwice
@@ -35,15 +38,18 @@ final class AnswerSink: SubscriberSink, @unchecked Sendable {
         self.onAbandon = onAbandon
     }
 
+    var canAskElsewhere: Bool { call.canAskElsewhere }
+
     /// Takes the result. A second result is a violation.
     func complete(_ result: NodeResult) {
         if isCompleted { return onTwice() }
         isCompleted = true
-        if case .answer(.streamOpened(let key, let replay), _) = result {
-            stream = key
+        if case .answer(.streamOpened(let key, let replay), let index) = result {
+            (stream, openedAt) = (key, index)
             for frame in replay { note(frame) }
         }
         onResult(result)
+        call.judge(result)
     }
 
     func deliver(_ frame: Frame) {
@@ -52,6 +58,7 @@ final class AnswerSink: SubscriberSink, @unchecked Sendable {
     }
 
     func abandon(_ reason: AbandonReason) {
+        call.judge(reason, on: self)
         isEnded = true
         onAbandon(reason)
     }

@@ -1,26 +1,61 @@
+import LatchMachine
 import LatchNode
 import RaftCore
 
 // I19: neither clients nor silent servers can make a node keep more than its limits.
 
 extension Simulation {
+    /// Checks the numbers in a node's status, and its readiness.
+    func checkStatus(_ status: NodeStatus, of process: SimulatedProcess) throws(Violation) {
+        try checkBounds(status, of: process)
+        let (record, timeouts) = (process.record, options.settings.electionTimeoutMilliseconds)
+        let isFresh = record.freshAt.map { process.clock - $0 <= 2 * timeouts.upperBound } == true
+        try require(
+            status.readiness != .ready
+                || !record.isStopping && (isFresh || status.raft.role == .leader),
+            "I18 no stale answer", "\(process.id) says that it is ready")
+        guard process.turns.isMultiple(of: 64) else { return }
+        let counts = [
+            status.sessions, status.leases, status.acquisitions, status.primitives,
+            status.renewalsPerSecond,
+        ]
+        try require(
+            process.hasDiverged || counts == truth.models[status.lastApplied].counts, "I42 model",
+            "the status of \(process.id) at \(status.lastApplied) counts \(counts)")
+    }
+
     /// Checks the number of calls and streams that a node keeps.
     ///
-    /// A node counts reads apart from calls. For each held call it also proposes to close the gap
-    /// again and again, until one of these proposals is decided. Opening streams count as calls.
-    /// Keep-alives have as much room again.
-    func checkBounds(
-        _ status: NodeStatus, of process: SimulatedProcess
-    ) throws(Violation) {
+    /// A node counts reads apart from calls. Opening streams count as calls. Keep-alives and
+    /// withdrawals have as much room again, and new links add a few probes. For each held call the
+    /// node proposes to close the gap again and again, until one of these proposals is decided.
+    private func checkBounds(_ status: NodeStatus, of process: SimulatedProcess) throws(Violation) {
         let calls = process.maximumPendingCalls
+        let hasHeld = truth.models.lastEarly[process.id.number] ?? 0 > process.record.firstApplied
         let asked = 1 + options.requestTimeoutMilliseconds / options.gapTimeoutMilliseconds
         try require(
-            status.pendingCalls <= calls * (3 + Int(asked)), "I19 bounds",
+            status.pendingCalls <= calls * (3 + (hasHeld ? Int(asked) : 0)) + 2, "I19 bounds",
             "\(process.id) keeps \(status.pendingCalls) calls and reads for a limit of \(calls)")
         let streams = options.maximumSubscribers
         try require(
             status.subscribers <= streams + calls, "I19 bounds",
             "\(process.id) serves \(status.subscribers) streams, at most \(streams)")
+    }
+
+    /// At rest, a node has taken its snapshot, and has deleted the log before it.
+    func checkLogLength(of process: SimulatedProcess) throws(Violation) {
+        let last = truth.commitTime(of: observer.commitIndex.rawValue) ?? now
+        guard now - last >= options.settings.electionTimeoutMilliseconds.upperBound else { return }
+        let image = process.disk.image
+        let snapshot = image.snapshot?.lastIncludedIndex ?? .zero
+        let after = image.entries.count { $0.index > snapshot }
+        // A leader waits longer while it sends a snapshot, perhaps to a member that is gone.
+        let patience: UInt64 = process.node?.raft.isSendingSnapshot == true ? 10 : 1
+        try require(
+            after < patience * options.snapshotEveryEntries
+                && image.entries.count - after <= options.settings.entriesKeptBehindSnapshot,
+            "I19 bounds",
+            "\(process.id) keeps \(image.entries.count) entries, \(after) after its snapshot")
     }
 
     /// Checks the bytes that a leader has taken but not committed or written, and the bytes on

@@ -22,7 +22,7 @@ final class JoinSink: PlaceSink, @unchecked Sendable {
     /// The newest place, and its index.
     private var shown: (place: Place, index: UInt64)?
     /// Whether the node or the client has ended the reports.
-    private var isEnded = false
+    private var isEnded = false { didSet { if isEnded { answer.call.end() } } }
 
     /// One second on a clock that is 5 % slow, and the delays of a timer and a delivery.
     private static let positionDelay: UInt64 = 1_100
@@ -72,7 +72,10 @@ final class JoinSink: PlaceSink, @unchecked Sendable {
         onPlace(place, index)
     }
 
-    func end(_ failure: NodeFailure) { isEnded = true }
+    func end(_ failure: NodeFailure) {
+        answer.call.judge(failure)
+        isEnded = true
+    }
 
     /// A holder under a lease hears from its lease.
     private func isLast(_ standing: Place.Standing) -> Bool {

@@ -100,6 +100,17 @@ extension LeaseClient {
         }
     }
 
+    /// Sends more renewals to one node than it has room for, and ignores the answers (I19).
+    func flood(_ id: LeaseID) {
+        let process = simulation.server()
+        guard process.maximumPendingCalls < 100 else { return }
+        for delay: UInt64 in 0..<30 {
+            simulation.time.after(delay) { [self] in
+                simulation.submit(to: process, .renew(Renewal(lease: id)), as: caller)
+            }
+        }
+    }
+
     func watch(_ id: LeaseID) {
         let request = SimulatedClient.Request.watch(id) { [self] report in
             deliver { [self] in take(report, of: id, renewedAt: nil) }

@@ -100,7 +100,8 @@ final class LeaseClient {
         case 67..<69: if let some, some.isPlaced { misuseRequestID(of: some.request) }
         case 69..<77: if let some, let token = some.token { use(some.request, token: token) }
         case 77..<87: if let some { operate(on: some.request.latch) }
-        case 87..<92: watch(lease.id)
+        case 87..<91: watch(lease.id)
+        case 91: flood(lease.id)
         case 92..<96: tryLeaseOfAnother()
         case 96..<98: if happens(options.leavePermille) { revoke(lease) }
         default:  // default: open set (a draw)

@@ -39,18 +39,20 @@ package enum Mark: Int, CaseIterable, Sendable {
     case crashed, crashedLeader, crashedAll, crashedAgainEarly, restarted, stopped
     case stoppedLeader, stoppedLong, resumedOldLeader, driftingClocks
     case manyFramesInOneTurn, restoredBackup, startedLate
+    case stoppedUnderCalls, tookBackup, recoveredDisk, beganNewLife
+    case divergedTwin, haltedForDivergence
     // Network
     case lostFrame, duplicatedFrame, stragglingFrame, linkDown, linkUp
     case linkTimedOut, unreachablePeer, falseEvidence, bufferFull, stalledFrames, bridge
     case isolated, stranded, deaf, mute, split, flapped, ambushed, partitionedLeader
     case staleFrameAfterReconnect, isolatedLeader, halfIsolatedLeader, heldMessages
-    case lateReply, lateReplyBeyondMatch
+    case lateReply, lateReplyBeyondMatch, echoedFrame, damagedSnapshot
     // Calls
     case answeredCall, retriedCall, lostReply, answeredAtSecondNode, forwardedCalls
     case outcomeUnknown, failedWithoutLeader, failedLeftOut, failedOverloaded,
         failedStopping, failedGap
     case abandonedCall, renewedTogether, refusedProposalsFrame, refusedLate
-    case staleAnswer, severalCalls
+    case staleAnswer, severalCalls, crowdedRenewals
     // Rights
     case denied, changedRules, triedForeignSession, dismissedObserver
     // Sessions and latches

@@ -19,6 +19,16 @@ struct KnownMembers: Sendable {
 
     var newest: ClusterConfiguration { committed[committed.count - 1].value }
 
+    func configuration(at index: UInt64) -> ClusterConfiguration {
+        committed.last { $0.index.rawValue <= index }?.value ?? newest
+    }
+
+    /// Whether these were the committed members at some index from `index` on.
+    func wasInForce(_ members: ClusterConfiguration, since index: UInt64) -> Bool {
+        members == configuration(at: index)
+            || committed.contains { $0.index.rawValue > index && $0.value == members }
+    }
+
     /// I30: a snapshot has the members of its own index.
     func check(_ snapshot: Snapshot, of id: ServerID) throws(Violation) {
         let known = committed.last { $0.index <= snapshot.lastIncludedIndex }?.value
@@ -125,6 +135,7 @@ extension Simulation {
         if configuration != process.configuration || process.turns % 16 == 0 {
             try checkForce(of: configuration, process, raft)
             try checkTransfers(raft)
+            try checkNewcomer(at: raft)
         }
         try require(
             configuration.level <= process.level, "I37 levels",
@@ -164,6 +175,33 @@ extension Simulation {
                 copy(after: .timerFired, at: 1 << 50).role == .follower, "I35 learners",
                 "\(raft.id) has no vote, and would campaign if \(leader) fell silent")
         }
+    }
+
+    /// I29: a new leader changes no member before its term has a commit. It is seldom asked to, so
+    /// a copy of it is.
+    func checkFirstChange(of raft: Raft) throws(Violation) {
+        guard raft.role == .leader, raft.log.term(at: raft.commitIndex) != raft.currentTerm else {
+            return
+        }
+        var (copy, effects, next) = (raft, Effects(), raft.configuration)
+        next.wantedVoters += 2
+        copy.step(.reconfigure(next), at: Instant(milliseconds: 0), into: &effects)
+        try require(
+            copy.configuration != next, "I29 one voter at a time",
+            "\(raft.id) would change members before its own term has a commit")
+    }
+
+    /// I20: a server follows a leader that has joined after the end of its log (thesis §4.1).
+    private func checkNewcomer(at raft: Raft) throws(Violation) {
+        let newcomer = ServerID(99, admittedAt: raft.log.lastIndex.next())
+        let heartbeat = AppendEntries(
+            prevLogIndex: .zero, prevLogTerm: .zero, entries: [], leaderCommit: .zero, readRound: 0)
+        let message = Message(
+            from: newcomer, term: raft.currentTerm.next(), body: .appendEntries(heartbeat))
+        var (copy, effects) = (raft, Effects())
+        copy.step(.received(message), at: Instant(milliseconds: 0), into: &effects)
+        try require(
+            copy.leader == newcomer, "I20 liveness", "\(raft.id) would not follow a new member")
     }
 
     /// I30: the members in force are those of the newest configuration in the log, else those of

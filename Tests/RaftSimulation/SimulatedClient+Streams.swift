@@ -69,13 +69,17 @@ extension SimulatedClient {
         // Frames of one connection arrive in order.
         let connection = Connection(simulation)
         simulation.time.after(simulation.generator.draw(from: 0...5)) { [self] in
-            guard let node = process.node, let edge = process.edge, process.life == life else {
+            guard process.isAlive, let node = process.node, let edge = process.edge,
+                process.life == life
+            else {
                 return
             }
-            let judge = simulation.noteGiven(.command(command), to: process)
+            let call = GivenCall(
+                .stream(command), to: process, by: caller, canAskElsewhere: false, in: simulation)
+            let judge = simulation.noteGiven(.command(command), as: call)
             weak var weakSink: AnswerSink?
             let sink = AnswerSink(
-                loop: edge, onTwice: { [self] in simulation.failTwice() },
+                call, loop: edge, onTwice: { [self] in simulation.failTwice() },
                 onFrame: { frame in
                     connection.deliver { [self] in take(frame, session, id, connectionNumber) }
                 },
@@ -179,15 +183,7 @@ extension SimulatedClient {
     ) {
         switch reason {
         case .takenOver: simulation.mark(.abandonedTaken)
-        case .lagged(let last, let index):
-            simulation.mark(.abandonedLagged)
-            let key = StreamKey(session: session, stream: id)
-            simulation.check { () throws(Violation) in
-                try require(
-                    index > 0 && simulation.truth.machine.frames(of: key, after: last) == nil,
-                    "I17 event streams",
-                    "\(key) ends at \(index) for lost frames, but all after \(last) are there")
-            }
+        case .lagged: simulation.mark(.abandonedLagged)
         case .shuttingDown: break
         }
         guard self.session == session, streams[id]?.attached?.connectionNumber == connectionNumber

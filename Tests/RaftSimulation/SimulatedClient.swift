@@ -284,7 +284,8 @@ final class SimulatedClient {
             "client \(self.number) → \(process.id): \(open.request), attempt \(open.attempts)")
         let attempt = Attempt(
             call: open.number, operation: open.operation, sentAt: simulation.now)
-        simulation.submit(to: process, open.request, as: caller) { [self] result in
+        simulation.submit(to: process, open.request, as: caller, canAskElsewhere: !isStock) {
+            [self] result in
             take(result, attempt, from: process)
         }
     }
@@ -295,9 +296,13 @@ final class SimulatedClient {
             return simulation.submit(to: pickProcess(), .localView(name), as: caller)
         }
         let query: ReadQuery
-        switch simulation.generator.below(5) {
+        switch simulation.generator.below(7) {
         case 0: query = .primitives(namespace: nil)
-        case 1: query = .list(namespace: "sim", prefix: "", after: nil, limit: 10)
+        case 1:
+            let after = simulation.generator.pick([nil, nil, name])
+            let limit = simulation.generator.pick([1, 10, 10])
+            query = .list(namespace: "sim", prefix: "", after: after, limit: limit)
+        case 2: query = .history(name)
         default:
             query = .view(
                 SimulatedClient.names[
@@ -308,9 +313,7 @@ final class SimulatedClient {
             operation = simulation.history.begin(
                 1_000 + number, .get(name, nil), at: simulation.now)
         }
-        // Only an operator surely sees all latches.
-        let reader = if case .view = query { caller } else { simulation.operatorCaller }
-        simulation.submit(to: pickProcess(), .read(query), as: reader) { [self] result in
+        simulation.submit(to: pickProcess(), .read(query), as: caller) { [self] result in
             if let operation { simulation.noteRead(result, operation) }
             if case .view(name) = query, case .view(let view?, _) = result {
                 lastState = view.state

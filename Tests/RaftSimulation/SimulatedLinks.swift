@@ -239,6 +239,7 @@ final class SimulatedLinks: PeerLinks {
     func emit(_ event: PeerEvent) {
         process.loop?.run { [self] in
             simulation.trace.note("\(process.id) < \(event)")
+            if case .unreachable = event { process.record.timers.evidenceAt = process.clock }
             onEvent(event)
         }
     }

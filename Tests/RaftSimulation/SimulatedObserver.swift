@@ -85,7 +85,9 @@ final class SimulatedObserver {
             isPatient && !simulation.areFaultsOver && simulation.generator.happens(permille: 300)
         let wanted = isAhead ? committed + 10 : lastIndex
         let minimum = max(wanted, committed)
-        let sink = Sink(simulation, loop: edge, minimumIndex: minimum) { [self] view, index, sink in
+        let call = GivenCall(.observe(name), to: process, by: caller, in: simulation)
+        let sink = Sink(simulation, call, loop: edge, minimumIndex: minimum) {
+            [self] view, index, sink in
             simulation.check { () throws(Violation) in
                 try take(view, index, on: sink, of: process)
             }
@@ -131,27 +133,32 @@ final class SimulatedObserver {
         let loop: any EventLoop
         let minimumIndex: UInt64
         /// Whether the observer has moved to another node.
-        var isLeft = false
+        var isLeft = false { didSet { call.end() } }
         private(set) var isEnded = false
         private(set) var hasView = false
         private let simulation: Simulation
+        private let call: GivenCall
         private let onShow: (LatchView?, UInt64, Sink) -> Void
 
         init(
-            _ simulation: Simulation, loop: any EventLoop, minimumIndex: UInt64,
+            _ simulation: Simulation, _ call: GivenCall, loop: any EventLoop, minimumIndex: UInt64,
             onShow: @escaping (LatchView?, UInt64, Sink) -> Void
         ) {
             self.simulation = simulation
+            self.call = call
             self.loop = loop
             self.minimumIndex = minimumIndex
             self.onShow = onShow
         }
 
         func show(_ view: LatchView?, index: UInt64) {
+            if !hasView { call.judgeService() }
+            call.judgeView(at: index)
             hasView = true
             onShow(view, index, self)
         }
         func end(_ failure: NodeFailure) {
+            call.judge(failure)
             isEnded = true
             if case .denied = failure { simulation.mark(.dismissedObserver) }
         }

@@ -1,3 +1,4 @@
+import LatchMachine
 import LatchNode
 import NIOCore
 import PeerTransport
@@ -33,6 +34,11 @@ final class SimulatedProcess: @unchecked Sendable {
     private(set) var loop: VirtualLoop?
     /// The thread of the client connections, which sends the replies.
     private(set) var edge: VirtualLoop?
+    /// The observations of the current process.
+    private(set) var record = NodeRecord()
+    var echoes = Echoes()
+    /// Whether its state was changed on purpose.
+    var hasDiverged = false
     var links: SimulatedLinks?
     var store: SimulatedStore?
 
@@ -103,7 +109,9 @@ final class SimulatedProcess: @unchecked Sendable {
     }
 
     var isAlive: Bool { node != nil && !isHalted }
-    var isRunning: Bool { isAlive && !isStopped }
+    var isRunning: Bool { isAlive && !isStopped && !record.isShutDown }
+    /// The milliseconds on the clock of the process.
+    var clock: UInt64 { (loop?.now.uptimeNanoseconds ?? 0) / 1_000_000 }
 
     func begin(_ node: LatchNode, loop: VirtualLoop, edge: VirtualLoop, at now: UInt64) {
         self.node = node
@@ -111,6 +119,8 @@ final class SimulatedProcess: @unchecked Sendable {
         self.edge = edge
         startedAt = now
         heardAt = now
+        record = NodeRecord(applied: node.machine.lastApplied)
+        (record.turnedAt, record.stops, record.timers.reset) = (clock, stops, (clock, clock))
     }
 
     func nextLife() {
@@ -139,6 +149,7 @@ final class SimulatedProcess: @unchecked Sendable {
         loop?.kill()
         edge?.kill()
         store?.kill()
+        record.wishes = []
         node = nil
         loop = nil
         edge = nil

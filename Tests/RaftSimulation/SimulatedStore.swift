@@ -64,6 +64,7 @@ final class SimulatedStore: NodeDisk, @unchecked Sendable {
             if count > 1 { simulation.mark(.groupCommit) }
             guard let last = simulation.makeDurable(count, of: process) else { return }
             simulation.mark(.persisted)
+            process.record.writes.removeAll { $0.id <= last }
             onPersisted?(last)
             begin()
         case .crashesBefore:

@@ -9,6 +9,7 @@ extension Simulation {
     /// Delivers a request to a process and its answer to the client, unless one of them is lost.
     func submit(
         to process: SimulatedProcess, _ request: SimulatedClient.Request, as caller: Caller,
+        canAskElsewhere: Bool = true,
         answer: @escaping (NodeResult) -> Void = { _ in }
     ) {
         time.after(generator.draw(from: 0...5)) { [self] in
@@ -16,9 +17,12 @@ extension Simulation {
             guard let request = process.level == 1 ? request.atLevelOne : request else {
                 return answer(.failed(.notUnderstood))
             }
-            let judge = noteGiven(request, to: process)
+            let call = GivenCall(
+                .request(request), to: process, by: caller, canAskElsewhere: canAskElsewhere,
+                in: self)
+            let judge = noteGiven(request, as: call)
             let sink = AnswerSink(
-                loop: edge, showing: request.shownLatch, onTwice: { [self] in failTwice() }
+                call, loop: edge, showing: request.shownLatch, onTwice: { [self] in failTwice() }
             ) { [self] result in
                 judge(result)
                 guard !losesReply() else { return }
@@ -27,6 +31,21 @@ extension Simulation {
             noteAsked(process)
             node.submit(request.forNode(sink, of: process, in: self), from: caller)
             expectAnswer(on: sink, from: process)
+        }
+    }
+
+    /// Renews many unknown sessions at once. The node then collects keep-alives for a while.
+    func scheduleCrowd() {
+        guard generator.happens(permille: 200) else { return }
+        time.after(generator.draw(upTo: options.faultMilliseconds)) { [self] in
+            mark(.crowdedRenewals)
+            let process = server()
+            for incarnation: UInt64 in 2..<20 {
+                let renewal = Renewal(
+                    primitive: SimulatedClient.names[0], session: incarnation << 48 | 1,
+                    acknowledgedRequestID: 0, streams: [])
+                submit(to: process, .renew(renewal), as: operatorCaller)
+            }
         }
     }
 

@@ -16,6 +16,8 @@ struct Judgement {
     var isReadAnswered = false
     var isCommandAnswered = false
     var agreedAt: UInt64?
+    /// Whether the cluster has come to rest. Only a divergence or two last calls follow.
+    var isCalm = false
     var isDone = false
 }
 
@@ -41,7 +43,7 @@ extension Simulation {
     /// Checks once per election timeout: the cluster must have a leader, agree, and keep its term.
     /// It looks more often when it only waits for the end.
     private func judge() {
-        guard !judgement.isDone else { return }
+        guard !judgement.isCalm else { return }
         time.after(areClientsStopped ? timeout / 4 : timeout) { [self] in judge() }
         check { () throws(Violation) in try judgeNow() }
     }
@@ -196,6 +198,12 @@ extension Simulation {
                 process.node?.status.readiness == .ready, "I20 liveness",
                 "\(process.id) has everything, and is not ready")
             try require(
+                process.node?.status.subscribers == 0, "I19 bounds",
+                "\(process.id) serves streams, and no session lives")
+            try checkLogLength(of: process)
+            try require(
+                process.record.wishes.isEmpty, "I46 wishes", "\(process.id) leaves a wish open")
+            try require(
                 process.node?.machine.encodeSnapshot() == bytes, "I8 state machine safety",
                 "\(process.id) holds another state than its log gives")
         }
@@ -205,7 +213,28 @@ extension Simulation {
                 "an observer of \(name) was not shown how it ended: "
                     + String(describing: watcher.lastState))
         }
-        judgement.isDone = true
+        judgement.isCalm = true
+        if !beginDivergence(under: leader) { examine(server()) }
+    }
+
+    /// I45: a cluster at rest answers a command and then a read without waiting for a heartbeat.
+    /// Reordered or dropped messages and snapshots take longer, so some seeds leave this out.
+    private func examine(_ process: SimulatedProcess) {
+        guard options.network.isStream, options.network.bufferedFrames > 3,
+            options.settings.entriesKeptBehindSnapshot > 0
+        else { return judgement.isDone = true }
+        func ask(_ request: SimulatedClient.Request, then next: @escaping () -> Void) {
+            let askedAt = now
+            submit(to: process, request, as: operatorCaller) { [self] result in
+                guard now - askedAt > 40 else { return next() }
+                let detail = "\(process.id) is idle, and says \(result) after \(now - askedAt) ms"
+                fail(Violation("I45 never late", detail))
+            }
+        }
+        let name = SimulatedClient.names[0]
+        ask(.command(.closeSession(name, 1))) { [self] in
+            ask(.read(.view(name))) { [self] in judgement.isDone = true }
+        }
     }
 
     private var summaries: String {

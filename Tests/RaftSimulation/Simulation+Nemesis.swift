@@ -146,34 +146,12 @@ extension Simulation {
         trace.note("\(process.id) crashes, \(waiting - kept) writes are lost")
         trace.fold(7, UInt64(process.position), UInt64(kept))
         process.die()
+        if !process.hasDiverged, generator.happens(permille: 100) {
+            check { () throws(Violation) in try recover(from: process) }
+        }
         let pauses: [ClosedRange<UInt64>] = [1...20, 50...800, 500...2_500]
         let back = generator.draw(from: areFaultsOver ? 1...20 : generator.pick(pauses))
         time.after(back) { [self] in start(process) }
-    }
-
-    /// Stops a process like SIGTERM: it hands leadership over first and keeps all its writes.
-    private func retire(_ process: SimulatedProcess) {
-        guard process.isRunning, !process.isRetiring, let node = process.node,
-            let loop = process.loop
-        else { return }
-        let wasLeader = isLeader(process)
-        mark(wasLeader ? .retiredLeader : .retiredFollower)
-        trace.note("\(process.id) is told to stop")
-        process.isRetiring = true
-        if wasLeader, options.nemesis.hold > 0, generator.happens(permille: 600) {
-            beginHold(at: process, isFarewell: true)
-        }
-        let life = process.life
-        let promise = loop.makePromise(of: Void.self)
-        process.retirement = promise
-        promise.futureResult.whenComplete { [self] _ in
-            time.after(generator.draw(from: 0...20)) { [self] in
-                guard process.life == life, process.node != nil else { return }
-                if wasLeader, !isLeader(process) { mark(.transferCompleted) }
-                crash(process, survivors: process.disk.queue.count)
-            }
-        }
-        node.retire(within: .milliseconds(300), completing: promise)
     }
 
     /// Reports a live process as unreachable. False evidence must cause no more than an election.

@@ -18,6 +18,14 @@ extension Simulation: TurnObserver {
             2, now, UInt64(process.position), raft.currentTerm.rawValue,
             raft.commitIndex.rawValue, raft.log.lastIndex.rawValue,
             UInt64(effects.decisions.count), UInt64(effects.sendNow.count))
+        if let oldest = process.record.writes.first, process.clock - oldest.at > 2_000 {
+            process.record.diskStuckAt = process.clock
+        }
+        for wish in process.record.wishes { wish.note(raft) }
+        check { () throws(Violation) in
+            try checkTimers(effects, of: process, raft)
+            try advanceLogTime(of: process, raft)
+        }
         for decision in effects.decisions { note(decision, of: process, node) }
         check { () throws(Violation) in
             try require(!process.isHalted, "D1 disk", "\(process.id) goes on after its halt")
@@ -34,6 +42,7 @@ extension Simulation: TurnObserver {
         if let snapshot = effects.restore {
             mark(.restoredAtNewNode)
             process.restoring = snapshot.lastIncludedIndex
+            process.record.installs += 1
         }
     }
 
@@ -49,20 +58,41 @@ extension Simulation: TurnObserver {
             try checkLeader(process, raft)
             try checkBytes(of: process, raft)
             try checkMembers(of: process, raft)
+            try noteTurn(of: process, node, raft)
+            let isNewLeader = raft.role == .leader && process.electedAt == now
+            if isNewLeader || process.turns.isMultiple(of: 32) { try raft.checkProbes() }
             process.configuration = raft.configuration
         }
-        if let index = process.restoring, node.machine.lastApplied >= index.rawValue {
-            expectStreamsToResume(at: process, node)
+        if let index = process.restoring, process.record.applied >= index.rawValue {
+            (process.restoring, process.restoredAt) = (nil, process.record.applied)
+            expectFrames(at: process)
+        } else if process.turns.isMultiple(of: 8) {
+            expectFrames(at: process)
         }
         // `checkInvariants` ends the process. Report an earlier violation first.
         guard violation == nil else { return }
         node.raft.checkInvariants()
         check { () throws(Violation) in
-            try checkBounds(node.status, of: process)
+            try checkStatus(node.status, of: process)
             // Equal machines keep or break their invariants together. So the true machine is
             // checked after each entry, and the others only now and then.
             if process.turns % 64 == 0 { try checkMachine(node.machine, "\(process.id)") }
         }
+    }
+
+    private func noteTurn(
+        of process: SimulatedProcess, _ node: LatchNode, _ raft: Raft
+    ) throws(Violation) {
+        let (record, applied) = (process.record, node.machine.lastApplied)
+        // A leader knows every commit. It may have stepped down later in this turn.
+        if raft.role == .leader || record.wasLeader { record.reported = 0 }
+        record.noteTurn(
+            at: process.clock, applied: applied,
+            isInTerm: truth.models[applied].raftTerm == raft.currentTerm.rawValue)
+        try checkDeadlines(of: process, raft)
+        planDuties(of: process, raft)
+        (record.turnedAt, record.stops) = (process.clock, process.stops)
+        record.wasLeader = raft.role == .leader
     }
 
     private func checkMachine(
@@ -93,23 +123,20 @@ extension Simulation: TurnObserver {
         try require(
             applied <= raft.commitIndex, "I9 index chain",
             "\(process.id)'s machine is at \(applied), its log at \(raft.commitIndex)")
-        if isBehind, process.restoring == nil, options.maximumEntriesPerTurn == 4_096 {
-            expect(process, toApply: raft.commitIndex)
-        }
+        if isBehind, process.restoring == nil { expect(process, toGoOnFrom: applied.rawValue) }
         let digest = node.machine.digest
         trace.fold(5, applied.rawValue, digest)
-        try observer.noteDigest(digest, at: applied, of: process.id)
+        if !process.hasDiverged { try observer.noteDigest(digest, at: applied, of: process.id) }
     }
 
     /// A node pauses between two slices of long work. It must go on right after the pause.
-    private func expect(_ process: SimulatedProcess, toApply index: LogIndex) {
+    private func expect(_ process: SimulatedProcess, toGoOnFrom index: UInt64) {
+        let record = process.record
+        guard record.awaitedProgress != index else { return }
+        record.awaitedProgress = index
         after(Self.deliveryDelay, ifUndisturbed: process) { [self] in
-            let applied = process.node?.machine.lastApplied ?? .max
-            guard applied < index.rawValue, process.restoring == nil else { return }
-            fail(
-                Violation(
-                    "I9 index chain", "\(process.id)'s machine stays at \(applied), before \(index)"
-                ))
+            guard record.applied == index, process.restoring == nil else { return }
+            fail(Violation("I9 index chain", "\(process.id)'s machine stays at \(index)"))
         }
     }
 
@@ -150,6 +177,7 @@ extension Simulation: TurnObserver {
             1, UInt64(process.position), raft.currentTerm.rawValue, raft.log.lastIndex.rawValue)
         guard process.life > 1 else { return }
         mark(.restarted)
+        planEchoes(to: process, within: 2 * options.settings.electionTimeoutMilliseconds.upperBound)
         if raft.snapshot != nil { mark(.restartedFromSnapshot) }
         if raft.log.lastIndex == .zero { mark(.restartedEmpty) }
     }
@@ -157,14 +185,17 @@ extension Simulation: TurnObserver {
     private func note(_ decision: Decision, of process: SimulatedProcess, _ node: LatchNode) {
         trace.note("\(process.id): \(decision)")
         if let mark = Mark(decision) { self.mark(mark) }
+        if case .startedElection = decision { planEchoes(to: process, within: 20) }
         switch decision {
         case .becameLeader(let term, _):
+            planEchoes(to: process, within: options.settings.heartbeatIntervalMilliseconds)
             planAmbush(on: process)
             planRelease(to: process)
             process.ledSince = now
             process.electedAt = now
             check { () throws(Violation) in
                 try checkVotes(for: process, in: term)
+                try checkFirstChange(of: node.raft)
                 // A paused candidate may still win a term that was over before its removal.
                 try require(
                     members.removed[process.id].map { term < $0 } ?? true, "I33 removed servers",
@@ -180,7 +211,11 @@ extension Simulation: TurnObserver {
             else {
                 return
             }
-            check { () throws(Violation) in try checkChange(to: configuration, by: process, node) }
+            check { () throws(Violation) in
+                try checkChange(to: configuration, by: process, node)
+                guard let before = process.configuration else { return }
+                try checkReasons(for: configuration, after: before, by: process)
+            }
         case .lostElection(_, isPreVote: false):
             mark(.splitVote)
         case .committed(let index):
@@ -200,6 +235,7 @@ extension Simulation: TurnObserver {
 
     func noteWrite(_ persist: Persist, by process: SimulatedProcess) {
         trace.note("\(process.id) writes \(persist.summary) as \(persist.id)")
+        process.record.writes.append((persist.id, process.clock))
         check { () throws(Violation) in
             try require(
                 persist.id.rawValue == process.lastPersistID.rawValue + 1, "persist ids",
@@ -211,10 +247,15 @@ extension Simulation: TurnObserver {
             }
             if node.raft.role == .leader {
                 for entry in persist.append where entry.term == node.raft.currentTerm {
-                    try truth.noteAppended(entry)
+                    guard let record = try? LogRecord(decoding: entry.payload) else { continue }
+                    try truth.noteAppended(record, as: entry)
+                    try checkAppended(
+                        record, at: entry.index.rawValue, by: process, in: entry.term)
                 }
             }
-            if let snapshot = persist.snapshot { try noteSnapshot(snapshot, of: process) }
+            if let snapshot = persist.snapshot, !process.hasDiverged {
+                try noteSnapshot(snapshot, of: process)
+            }
             try members.check(persist.append, of: process.id, committed: observer.commitIndex)
         }
     }
@@ -283,7 +324,13 @@ extension Simulation: TurnObserver {
         check { () throws(Violation) in
             try require(
                 !process.isHalted, "I10 durable before send", "\(process.id) speaks after its halt")
+            if case .readIndexRequest(let number) = frame {
+                try noteReadNumber(number, of: process)
+            }
             guard case .raft(let message) = frame else { return }
+            if case .appendEntries = message.body {
+                process.record.timers.sentAt[server] = process.clock
+            }
             try process.disk.checkPromise(Envelope(to: server, message: message), log: nil)
             try checkEcho(message, of: process)
         }
@@ -312,8 +359,10 @@ extension Simulation: TurnObserver {
     /// Two election timeouts, as a real node is configured.
     var linkTimeout: UInt64 { 2 * options.settings.electionTimeoutMilliseconds.lowerBound }
 
-    func deliver(_ frame: PeerFrame, from sender: ServerID, to process: SimulatedProcess) {
+    func deliver(_ sent: PeerFrame, from sender: ServerID, to process: SimulatedProcess) {
         guard let links = process.links, let loop = process.loop, process.isAlive else { return }
+        remember(sent, from: sender, at: process)
+        let frame = damaged(sent)
         loop.run { [self] in
             trace.note("\(process.id) < from \(sender): \(frame.summary)")
             process.heardAt = now
@@ -326,8 +375,13 @@ extension Simulation: TurnObserver {
                 }
                 noteRound(message, at: process)
                 noteConfirmation(message, at: process)
-                check { () throws(Violation) in try checkLateReply(message, to: process) }
+                check { () throws(Violation) in
+                    guard !process.record.isShutDown, !process.isHalted else { return }
+                    try checkLateReply(message, to: process)
+                    try noteArrival(of: message, at: process)
+                }
             }
+            if frame.isAnswerToNode { process.record.leading?.refusedAt = process.clock }
             if process.handedCalls.noteReceived(frame) { mark(.refusedLate) }
             links.onEvent(.received(frame, from: sender))
             process.framesOfTurn += 1

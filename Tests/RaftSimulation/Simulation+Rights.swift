@@ -46,9 +46,10 @@ extension Simulation {
         let missing = all.filter { !access.rules.contains($0) }
         guard missing.isEmpty else {
             // A withdrawn grant ends only if the right stays away for a TTL.
-            let waits = options.clients.leases > 0 && generator.happens(permille: 700)
+            let waits = options.clients.leases > 0 && generator.happens(permille: 850)
             if !waits || areFaultsOver || missing.count > 1 {
-                change(access.revision, adding: missing)
+                let lesser = access.rules.filter { !all.contains($0) && $0 != guestRule }
+                change(access.revision, adding: missing + [guestRule], removing: lesser)
             }
             return
         }
@@ -56,8 +57,52 @@ extension Simulation {
             return
         }
         let unused = names.dropFirst(options.clients.latchNames)
-        change(
-            access.revision, removing: [generator.pick(all.filter { !unused.contains($0.latch) })])
+        let rule = generator.pick(all.filter { !unused.contains($0.latch) })
+        // The client may keep a lesser right.
+        let lesser = generator.pick([[], [], [Right.observe], [Right.hold]]).map {
+            AccessRule(identity: rule.identity, right: $0, namespace: "sim", latch: rule.latch)
+        }
+        change(access.revision, adding: lesser, removing: [rule])
+    }
+
+    /// The only rule of a client that tries everything else.
+    private var guestRule: AccessRule {
+        let right: Right = seed.isMultiple(of: 2) ? .observe : .hold
+        return AccessRule(identity: "guest", right: right, namespace: "sim", latch: "a")
+    }
+
+    /// Sends calls of every kind for which the guest never has the right, and reads.
+    func scheduleGuest() {
+        time.after(generator.draw(from: 10...150)) { [self] in
+            guard !areClientsStopped else { return }
+            scheduleGuest()
+            let (guest, requests) = (caller(named: "guest"), guestRequests)
+            switch generator.below(12) {
+            case 0: askForCopy(as: guest)
+            case 1: change(.resize(1), as: guest)
+            default: submit(to: server(), generator.pick(requests), as: guest)  // default: open set
+            }
+        }
+    }
+
+    private var guestRequests: [SimulatedClient.Request] {
+        let (own, other) = (SimulatedClient.names[0], SimulatedClient.names[1])
+        let unheld = guestRule.right == .hold ? other : own
+        var commands: [Command] = [
+            .openSession(unheld, timeoutMilliseconds: 100),
+            .join(unheld, 1, requestID: 0, participant: "guest"),
+            Command.publish(unheld, 1, requestID: 0, fencingToken: 1, value: "").briefly,
+            .acquire(Acquisition(unheld, lease: 1, requestID: 1, participant: "guest")),
+            .delete([own]), .evict(own, participant: "shared", session: 0, fencingToken: 0),
+            .handOverByOperator(own, fencingToken: 1, to: "shared"),
+            .changeRules(of: 1, adding: [], removing: []), .withdraw(1, requestIDs: [1]),
+        ]
+        if guestRule.right == .observe { commands.append(.grantLease(timeoutMilliseconds: 100)) }
+        return commands.map { .command($0) } + [
+            .renew(Renewal(primitive: unheld, session: 1, acknowledgedRequestID: 0, streams: [])),
+            .read(.get(unheld, 1, requestID: 0)), .read(.view(other)), .read(.history(other)),
+            .read(.history(own)), .read(.primitives(namespace: "sim")), .localView(other),
+        ]
     }
 
     private func change(
@@ -104,7 +149,8 @@ extension Simulation {
             guard let request = process.level == 1 ? request.atLevelOne : request else { return }
             mark(.triedForeignSession)
             if let command = request.command { truth.copies.noteGiven(command, to: process.id) }
-            let sink = AnswerSink(loop: edge, onTwice: { [self] in failTwice() }) {
+            let call = GivenCall(.request(request), to: process, by: caller, in: self)
+            let sink = AnswerSink(call, loop: edge, onTwice: { [self] in failTwice() }) {
                 [self] result in
                 check { () throws(Violation) in
                     try require(

@@ -1,5 +1,6 @@
 import LatchNode
 import RaftCore
+import Sockets
 
 // People who add, remove and replace servers, and make mistakes.
 
@@ -229,41 +230,54 @@ extension Simulation {
             && generator.happens(permille: 100)
         mark(isForced ? .removalForced : .removalAsked)
         staff.hasForced = staff.hasForced || isForced
-        change(.remove(number: member.id.number, isForced: isForced))
+        let isMistyped = generator.happens(permille: 100)
+        change(.remove(number: isMistyped ? 99 : member.id.number, isForced: isForced))
     }
 
     /// Asks the leader once. People look at the answer, and try again later if they must.
-    func change(_ request: MemberRequest) {
-        guard let leader = processes.first(where: isLeader) else { return }
+    func change(_ request: MemberRequest, as caller: Caller? = nil) {
+        let leaders = processes.filter(isLeader)
+        guard !leaders.isEmpty else { return }
+        let leader = generator.pick(leaders)
         trace.note("people ask \(leader.id): \(request)")
-        submit(request, to: leader) { [self] answer in
+        submit(request, to: leader, as: caller) { [self] answer in
             trace.note("people are told: \(answer)")
             if case .refused(.unsafe) = answer { mark(.removalRefused) }
             if case .done = answer, case .resize = request { mark(.resized) }
-            if case .done = answer, case .raise = request { mark(.finishedUpgrade) }
+            if case .done = answer, case .raise = request {
+                mark(.finishedUpgrade)
+                useNextRelease()
+            }
             if case .refused(.outdated) = answer { mark(.upgradeRefused) }
         }
     }
 
     private func submit(
-        _ request: MemberRequest, to process: SimulatedProcess,
+        _ request: MemberRequest, to process: SimulatedProcess, as caller: Caller? = nil,
         _ answer: @escaping (MemberAnswer) -> Void
     ) {
         time.after(generator.draw(from: 0...5)) { [self] in
             guard process.isAlive, let node = process.node, let edge = process.edge else { return }
-            let question = Question(answer: answer)
+            let caller = caller ?? operatorCaller
+            let call = GivenCall(.members, to: process, by: caller, in: self)
+            let question = Question(GivenWish(request, call, to: node.raft), answer: answer)
+            process.record.wishes.append(question.wish)
             let reply = Reply<MemberAnswer>(on: edge) { [self] result in
+                judge(result, of: question.wish)
                 guard case .success(let value) = result, !losesReply() else { return }
                 time.after(generator.draw(from: 0...5)) { question.answer(value) }
             }
-            node.submit(.changeMembers(request, reply), from: operatorCaller)
+            node.submit(.changeMembers(request, reply), from: caller)
         }
     }
 
     /// `@unchecked Sendable`: only one thread uses a simulation and everything in it.
     private final class Question: @unchecked Sendable {
+        let wish: GivenWish
         let answer: (MemberAnswer) -> Void
-        init(answer: @escaping (MemberAnswer) -> Void) { self.answer = answer }
+        init(_ wish: GivenWish, answer: @escaping (MemberAnswer) -> Void) {
+            (self.wish, self.answer) = (wish, answer)
+        }
     }
 
     // MARK: Links

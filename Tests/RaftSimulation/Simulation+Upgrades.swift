@@ -31,18 +31,29 @@ extension Simulation {
             let level = generator.happens(permille: 250) ? olderLevel : newerLevel
             let others = present.filter { $0.level != level }
             if !others.isEmpty { install(level, on: generator.pick(others)) }
-        case 5..<7 where olderLevel == 1:
+        case 5:
             upgradeAll()
-        case 5..<7:
-            let modern = present.filter { $0.level == NextRelease.level }
-            guard !modern.isEmpty else { return }
-            submit(to: generator.pick(modern), .command(NextRelease.command), as: operatorCaller) {
-                [self] result in
-                if case .failed(let failure) = result { note(failure) }
-            }
+        case 6:
+            olderLevel == 1 ? upgradeAll() : useNextRelease()
         default:  // default: open set (a draw)
             change(.raise(to: newerLevel))
         }
+    }
+
+    /// Sends the command of the next release to a node that knows it.
+    func useNextRelease() {
+        let modern = present.filter { $0.level == NextRelease.level }
+        guard !modern.isEmpty, !areClientsStopped else { return }
+        submit(to: generator.pick(modern), .command(NextRelease.command), as: operatorCaller) {
+            [self] result in
+            if case .failed(let failure) = result { note(failure) }
+        }
+    }
+
+    /// Finishes most upgrades in the end, so that the new commands follow old ones in one log.
+    func scheduleLastUpgrade() {
+        guard hasUpgrades, generator.happens(permille: 700) else { return }
+        time.at(options.faultMilliseconds - 1) { [self] in upgradeAll() }
     }
 
     /// Installs the newer version everywhere, and tries a few times to finish the upgrade.

@@ -46,6 +46,8 @@ package final class Simulation: @unchecked Sendable {
     var latecomer: SimulatedProcess?
     /// Whether a session was opened while the cluster was at level 1.
     var wasUsedAtLevelOne = false
+    /// The time of the first Get that waits for each request id.
+    var firstGets: [StreamKey: UInt64] = [:]
     var areFaultsOver = false
     var areClientsStopped = false
     package internal(set) var history = History()
@@ -119,6 +121,8 @@ package final class Simulation: @unchecked Sendable {
     }
 
     var now: UInt64 { time.now }
+    /// The wall clock of all machines, in milliseconds since 1970.
+    var wallTime: UInt64 { now + 1_700_000_000_000 }
 
     /// Runs the simulation to its end. Afterwards `trace` and `marks` show the results.
     package func run() throws(Violation) {
@@ -131,13 +135,19 @@ package final class Simulation: @unchecked Sendable {
         for process in processes { start(process) }
         for client in clients { client.schedule() }
         for client in leaseClients { client.schedule() }
-        if options.clients.identities > 0 { scheduleAdministrator() }
+        if options.clients.identities > 0 {
+            scheduleAdministrator()
+            scheduleGuest()
+        }
         watchers = (0..<options.clients.observers).map {
             SimulatedObserver(self, of: SimulatedClient.names[$0])
         }
         for watcher in watchers { watcher.schedule() }
         scheduleNemesis()
         scheduleStaff()
+        scheduleLastUpgrade()
+        scheduleBackup()
+        scheduleCrowd()
         time.at(options.faultMilliseconds) { [self] in endFaults() }
         tickLinks()
         while violation == nil, !judgement.isDone, let event = time.next() {
@@ -152,6 +162,8 @@ package final class Simulation: @unchecked Sendable {
         if truth.latches.repeatedAnswerCount > 0 { mark(.repeatedAnswer) }
         marks.operations = history.operations.count
         if let violation { throw violation }
+        var drill = MachineDrill(seed: seed)
+        try run(&drill, entries: 240)
         for client in leaseClients { client.dropLostCalls() }
         try history.check()
         // The leader's clock may be up to 5 % fast.
@@ -246,7 +258,10 @@ package final class Simulation: @unchecked Sendable {
         settings.tuning.maximumSubscribers = options.maximumSubscribers
         settings.tuning.snapshotEveryEntries = options.snapshotEveryEntries
         settings.digestEveryEntries = options.digestEveryEntries
-        settings.wallClock = { [unowned self] in now + 1_700_000_000_000 }
+        settings.maximumContenders = options.maximumContenders
+        settings.maximumObservers = SwarmOptions.maximumObservers
+        settings.maximumRenewalsPerSecond = options.maximumRenewalsPerSecond
+        settings.wallClock = { [unowned self] in wallTime }
         return settings
     }
 
@@ -264,6 +279,8 @@ package final class Simulation: @unchecked Sendable {
                     process.store?.hasFailed == true, "D1 disk",
                     "\(process.id) halts for its disk, which is well")
             }
+        case .invariant where process.hasDiverged:
+            return mark(.haltedForDivergence)
         case .invariant(let text), .outlived(let text):
             fail(Violation("I8 node halted", "\(process.id): \(text)"))
         }

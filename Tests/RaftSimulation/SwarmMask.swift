@@ -10,7 +10,7 @@ package struct SwarmMask: Sendable, Equatable, CustomStringConvertible {
         case lostReplies, reconnects, tinyLimits, tinyRaft, snapshots, tinyQueues, isolate
         case strand, hold, sticking, moves, observers
         case severalCalls, stockClients, sight, unsettle, backup, latecomer, members, rights
-        case upgrades, leases
+        case upgrades, leases, echoes
     }
 
     package var parts: Set<Part> = []
@@ -100,6 +100,7 @@ extension SwarmOptions {
         case .members: members = Members()
         case .upgrades: members.upgrade = 0
         case .leases: clients.leases = 0
+        case .echoes: network.hasEchoes = false
         case .rights: clients.identities = 0
         case .ambush: nemesis.ambushPermille = 0
         case .drift: areClocksDrifting = false
@@ -119,6 +120,8 @@ extension SwarmOptions {
         case .tinyQueues:
             maximumPendingCalls = 1_000
             maximumSubscribers = 1_000
+            maximumContenders = 1_000
+            maximumRenewalsPerSecond = 30_000
             network.bufferedFrames = 400
         }
     }

@@ -21,6 +21,8 @@ package struct SwarmOptions: Sendable {
         package var isOrdered = true
         /// The number of frames that a stream keeps for a peer that does not read.
         package var bufferedFrames = 400
+        /// Whether old messages arrive again after a restart or an election.
+        package var hasEchoes = false
     }
 
     /// The relative frequency of each fault. 0 means never.
@@ -120,6 +122,10 @@ package struct SwarmOptions: Sendable {
     package var maximumEntriesPerTurn = 4_096
     package var maximumPendingCalls = 1_000
     package var maximumSubscribers = 1_000
+    package var maximumContenders = 1_000
+    package var maximumRenewalsPerSecond = 30_000
+    /// One for each latch. So a node that keeps an old observer refuses the next one.
+    static let maximumObservers = 3
     /// Whether clocks run up to 5 % fast or slow.
     package var areClocksDrifting = false
     package var trueEvidencePermille: UInt64 = 800
@@ -188,11 +194,17 @@ package struct SwarmOptions: Sendable {
             clients.callsAtOnce = own.pick([1, 3, 5])
         }
         if members.olderLevel == 1 || own.happens(permille: 450) { drawLeases(&own) }
+        network.hasEchoes = !network.isStream && own.happens(permille: 600)
+        maximumContenders = own.pick([2, 1_000, 1_000, 1_000, 1_000])
+        maximumRenewalsPerSecond = own.pick([10, 30_000, 30_000, 30_000, 30_000])
     }
 
     /// Whether the servers tell each other their disks, as real ones do. A cluster whose servers do
     /// not stays at level 1.
     var hasIntroductions: Bool { members.isOn || clients.leases > 0 }
+
+    /// Whether a leader may refuse commands because too many are not committed.
+    var hasSmallLog: Bool { settings.maximumUncommittedBytes < 1 << 20 }
 
     /// The largest number of servers in a run.
     package var capacity: Int { serverCount + members.joinLimit }
@@ -228,6 +240,7 @@ package struct SwarmOptions: Sendable {
         requestTimeoutMilliseconds = 1_500
         clients.identities = generator.pick([0, 1, 2, 2])
         faultMilliseconds += 500
+        if generator.happens(permille: 400) { clients.sessionTimeoutMilliseconds = 150...400 }
         nemesis.pauseBetweenMilliseconds = 400...1_500
         network.lossPermille = min(network.lossPermille, 10)
         network.delayMilliseconds = 0...3

@@ -11,6 +11,7 @@ struct Truth {
     private(set) var ledgers = LedgerChecks()
     private(set) var uses: UseChecks
     var queues: QueueModel
+    private(set) var models: ModelLog
     /// The first entry with a command of level 2.
     private(set) var firstIndexOfLevelTwo: UInt64?
     private var times: SessionTimes
@@ -53,6 +54,7 @@ struct Truth {
         machine = LatchMachine(limits: limits)
         uses = UseChecks(limits: limits)
         queues = QueueModel(limits: limits)
+        models = ModelLog(limits: limits)
     }
 
     /// Applies the next committed entry. Returns nil if it has no record.
@@ -63,6 +65,7 @@ struct Truth {
         guard !entry.payload.isEmpty, !entry.isConfiguration else {
             machine.skip(to: index)
             noteTold(nil, at: now)
+            try models.apply(nil, in: entry.term.rawValue, giving: [], by: machine)
             try restored.apply(nil, term: entry.term.rawValue, truth: machine)
             return nil
         }
@@ -77,6 +80,7 @@ struct Truth {
         try noteOnce(record, at: index)
         outcomes.removeAll(keepingCapacity: true)
         machine.apply(whole, at: index, raftTerm: entry.term.rawValue, into: &outcomes)
+        let given = outcomes
         simplifyOutcomes()
         let level = whole.command.documentedLevel
         if level == 2, firstIndexOfLevelTwo == nil { firstIndexOfLevelTwo = index }
@@ -101,6 +105,7 @@ struct Truth {
         }
         try restored.apply(whole, term: entry.term.rawValue, truth: machine)
         try queues.compare(with: machine)
+        try models.apply(whole, in: entry.term.rawValue, giving: given, by: machine)
         return applied
     }
 
@@ -155,8 +160,7 @@ struct Truth {
     }
 
     /// I12, before the commit: a leader appends a call only once in its term.
-    mutating func noteAppended(_ entry: Entry) throws(Violation) {
-        guard let record = try? LogRecord(decoding: entry.payload) else { return }
+    mutating func noteAppended(_ record: LogRecord, as entry: Entry) throws(Violation) {
         let name = CallName(origin: record.origin, number: record.number, term: entry.term)
         try require(
             appended.insert(name).inserted, "I12 exactly once",
@@ -371,12 +375,6 @@ struct Truth {
 
     private func view(of name: PrimitiveName, at index: UInt64) -> LatchView? {
         views[name]?.last { $0.index <= index }?.view
-    }
-
-    /// Returns whether the latch existed, or was missing, at some index from `first` on.
-    func was(_ name: PrimitiveName, there isThere: Bool, since first: UInt64) -> Bool {
-        (view(of: name, at: first) != nil) == isThere
-            || views[name]?.contains { $0.index > first && ($0.view != nil) == isThere } == true
     }
 }
 

@@ -17,7 +17,7 @@ final class WatchSink: ReplySink, LeaseSink, @unchecked Sendable {
     private let onReport: (LeaseReport) -> Void
     private var shown: LeaseReport?
     /// Whether the node or the client has ended the watch.
-    private var isEnded = false
+    private var isEnded = false { didSet { if isEnded { answer.call.end() } } }
 
     init(
         _ simulation: Simulation, _ process: SimulatedProcess, _ lease: LeaseID,
@@ -56,7 +56,10 @@ final class WatchSink: ReplySink, LeaseSink, @unchecked Sendable {
         onReport(report)
     }
 
-    func end(_ failure: NodeFailure) { isEnded = true }
+    func end(_ failure: NodeFailure) {
+        answer.call.judge(failure)
+        isEnded = true
+    }
 
     private func leave() {
         guard !isEnded, process.life == life, let node = process.node else { return }

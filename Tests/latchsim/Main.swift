@@ -82,7 +82,7 @@ struct Main {
 
     private func runMany() async -> Int32 {
         let progress = Progress(total: wishes.seeds, isQuiet: wishes.isQuiet)
-        let runner = SeedRunner(failureLimit: 1) { progress.note() }
+        let runner = SeedRunner(failureLimit: wishes.keepsGoing ? .max : 1) { progress.note() }
         let range = wishes.first..<(wishes.first + wishes.seeds)
         let summary = await runner.run(seeds: range, lanes: wishes.threads)
         progress.finish()
@@ -99,6 +99,9 @@ struct Main {
             guard let weakness = summary.marks.weakness(of: summary.seeds) else { return 0 }
             print("no violation, but \(weakness): this proves too little")
             return 1
+        }
+        for other in summary.failures.dropFirst() {
+            print("seed \(other.seed): \(other.violation)")
         }
         print(wishes.isQuiet ? "\(failure.violation)" : "\(failure.shrunk())")
         print("reproduce: \(failure.command)")

@@ -3,7 +3,7 @@ import RaftSimulation
 /// The options of the command line.
 struct Wishes {
     static let usage = """
-        usage: latchsim [--seeds N] [--first S] [--threads T] [--marks] [--quiet]
+        usage: latchsim [--seeds N] [--first S] [--threads T] [--marks] [--quiet] [--keep-going]
                latchsim --seed S [--without PARTS]     one seed with its whole story
                latchsim --shrink S [--without PARTS]   the smallest world in which it fails
         PARTS: a list such as crash,loss,clients=1,ms=400 of what to leave out:
@@ -21,6 +21,8 @@ struct Wishes {
     var areMarksWanted = false
     /// Whether to print only the result, without progress and without shrinking.
     var isQuiet = false
+    /// Whether to run all seeds and list every failure.
+    var keepsGoing = false
 
     init?(_ arguments: some Sequence<String>) {
         var rest = Array(arguments)[...]
@@ -28,6 +30,7 @@ struct Wishes {
             switch word {
             case "--marks": areMarksWanted = true
             case "--quiet": isQuiet = true
+            case "--keep-going": keepsGoing = true
             case "--without":
                 guard let mask = rest.popFirst().flatMap({ SwarmMask($0) }) else { return nil }
                 self.mask = mask

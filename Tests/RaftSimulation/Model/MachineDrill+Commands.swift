@@ -1,0 +1,191 @@
+import LatchMachine
+import RaftCore
+
+// The commands of a drill. Most of their fields fit the state of the model, and some do not.
+extension MachineDrill {
+    static let names: [PrimitiveName] =
+        Array(SimulatedClient.names.prefix(2)) + [
+            PrimitiveName(namespace: "sim", name: "ab"), PrimitiveName(namespace: "sin", name: "a"),
+        ]
+    static let callers = ["c0", "c0", "c1", "c", "admin", "anonymous"]
+    private static let participants = ["p", "q", "r", "s"]
+
+    private mutating func seldom() -> Bool { generator.happens(permille: 60) }
+
+    /// The first latch gets most commands, so that it has a queue.
+    private mutating func name() -> PrimitiveName {
+        generator.happens(permille: 600) ? Self.names[0] : generator.pick(Self.names)
+    }
+
+    private mutating func participant(in name: PrimitiveName) -> String {
+        let queue = model.latches[name]?.queue ?? []
+        return queue.isEmpty || seldom() ? "p" : generator.pick(queue).name
+    }
+
+    private mutating func token(of name: PrimitiveName) -> UInt64 {
+        let tokens = model.latches[name]?.ledger.suffix(2).map(\.token) ?? []
+        return (generator.happens(permille: 150) ? tokens.first : tokens.last) ?? 1
+    }
+
+    private mutating func timeout() -> UInt64 {
+        seldom() ? generator.pick([0, 9, .max]) : generator.draw(from: 20...300)
+    }
+
+    mutating func nextCommand(at time: UInt64) -> Command {
+        if !recent.isEmpty, generator.happens(permille: 100) { return generator.pick(recent) }
+        if model.nextExpiry <= time, generator.happens(permille: 400) { return expiry(at: time) }
+        let ids = model.sessions.keys.sorted()
+        var command: Command
+        var caller = generator.pick(["", "", "admin", "admin"] + Self.callers)
+        if ids.count > generator.below(4), generator.happens(permille: 750) {
+            let id = generator.pick(ids)
+            guard let session = model.sessions[id] else { return .renew([]) }
+            let isLease = session.isLease != (entriesAtLevelOne <= 0 && generator.below(50) == 0)
+            command = isLease ? self.command(ofLease: id, session) : self.command(of: id, session)
+            if !seldom() { caller = session.owner }
+        } else {
+            command = commandWithoutSession(opens: ids.count < 3 + generator.below(6))
+        }
+        if !caller.isEmpty, command.mayBeSigned { command = .by(caller, command) }
+        recent = recent.suffix(11) + [command]
+        return command
+    }
+
+    /// The entry of a leader that may have looked a little earlier, or far too early.
+    private mutating func expiry(at time: UInt64) -> Command {
+        let command = Command.expire(model.dueSessions(at: time + (seldom() ? 200 : 1)))
+        recent.append(command)
+        return command
+    }
+
+    private mutating func commandWithoutSession(opens: Bool) -> Command {
+        let name = name()
+        if opens, generator.happens(permille: 700) {
+            return entriesAtLevelOne <= 0 && generator.happens(permille: 450)
+                ? .grantLease(timeoutMilliseconds: timeout())
+                : .openSession(name, timeoutMilliseconds: timeout())
+        }
+        switch generator.below(16) {
+        case 0, 1: return .leaderElected(graceMilliseconds: generator.pick([0, 15, 60, 400]))
+        case 2: return .delete([name, self.name()], evenIfHeld: generator.happens(permille: 400))
+        case 3..<7:
+            return .handOverByOperator(
+                name, fencingToken: token(of: name), to: participant(in: name))
+        case 7..<11:
+            let ids = model.latches[name]?.queue.map(\.id) ?? []
+            return .evict(
+                name, participant: participant(in: name), session: generator.pick([0, 0] + ids),
+                fencingToken: generator.happens(permille: 500) ? token(of: name) : 0)
+        default:  // default: open set (a draw)
+            let known = model.rules.rules.sorted()
+            return .changeRules(
+                of: model.rules.revision + (seldom() ? 1 : 0),
+                adding: (0..<generator.below(3)).map { _ in rule() },
+                removing: known.filter { _ in generator.happens(permille: 200) })
+        }
+    }
+
+    private mutating func rule() -> AccessRule {
+        let identity = generator.pick(Self.callers + ["*", "*"])
+        let right = generator.pick([Right.observe, .hold, .operate])
+        if generator.happens(permille: 150) {
+            let right = generator.pick(Right.allCases)
+            return AccessRule(identity: identity, right: right, namespace: "*", latch: "*")
+        }
+        let isOdd = seldom()
+        return AccessRule(
+            identity: identity, right: isOdd ? generator.pick([right, .admin]) : right,
+            namespace: generator.pick(isOdd ? ["*", "si"] : ["sim", "sim", "sin"]),
+            latch: generator.pick(isOdd ? ["", "*a", "a"] : ["a", "ab", "b", "a*", "ab*", "*"]))
+    }
+
+    private mutating func command(of id: SessionID, _ session: MachineModel.Session) -> Command {
+        let name = session.isLease || generator.below(40) == 0 ? name() : session.latch
+        let next = session.decided + 1
+        switch generator.below(40) {
+        case 0: return .closeSession(name, id)
+        case 1, 2: return .closeGap(id, requestID: next + generator.draw(upTo: 2) - 1)
+        case 3..<10:
+            let streams = session.streams.sorted { $0.key < $1.key }.filter { _ in !seldom() }
+            let listed = streams.map { number, stream in
+                let seen = generator.draw(upTo: UInt64(stream.frames.count) + 1)
+                return StreamAcknowledgement(stream: number, responseID: seen)
+            }
+            let acknowledged = generator.pick([next - 1, next - 1, next, next / 2])
+            return .renew([
+                Renewal(
+                    primitive: name, session: id, acknowledgedRequestID: acknowledged,
+                    streams: listed)
+            ])
+        case 10, 11:
+            let stream = generator.pick(session.streams.keys.sorted() + [next])
+            return .openStream(name, id, requestID: stream, index: 0)
+        default:  // default: open set (a draw)
+            let ids = [next, next, next, next, next + 1, next + 1, next + 2, next - 1, next / 2, 0]
+            let command = Command.sequenced(
+                name, id, requestID: generator.pick(ids), sessionCommand(on: name))
+            return entriesAtLevelOne <= 0 && generator.below(3) == 0 ? command.briefly : command
+        }
+    }
+
+    private mutating func sessionCommand(on name: PrimitiveName) -> SessionCommand {
+        switch generator.below(10) {
+        case 0..<4: .join(ExactText(seldom() ? "" : generator.pick(Self.participants)))
+        case 4, 5: .leave(ExactText(participant(in: name)))
+        case 6:
+            .openStream(
+                index: max(1, model.latches[name]?.changedAt ?? 0) - generator.draw(upTo: 1))
+        default: holderCommand(on: name)  // default: open set (a draw)
+        }
+    }
+
+    private mutating func holderCommand(on name: PrimitiveName) -> SessionCommand {
+        generator.happens(permille: 500)
+            ? .handOver(token: token(of: name), to: ExactText(participant(in: name)))
+            : .publish(token: token(of: name), value: ExactText(generator.pick(["", "v", "w"])))
+    }
+
+    private mutating func command(ofLease id: LeaseID, _ lease: MachineModel.Session) -> Command {
+        let newest = lease.usedRequestIDs.max() ?? 0
+        let held = lease.stays.keys.sorted()
+        let any = generator.draw(upTo: newest + 2)
+        let requestID = held.isEmpty || generator.below(5) == 0 ? any : generator.pick(held)
+        let key = ParticipantKey(lease: id, requestID: requestID)
+        let name = lease.stays[requestID].flatMap { seldom() ? nil : $0.latch } ?? name()
+        switch generator.below(40) {
+        case 0: return .revokeLease(id)
+        case 1..<6: return .renew([Renewal(lease: id)])
+        case 6..<11: return .release(key)
+        case 11..<15: return .withdraw(id, requestIDs: [requestID, any])
+        case 15..<21:
+            let command = Command.sequenced(
+                name, id, requestID: seldom() ? 1 : 0,
+                seldom() ? sessionCommand(on: name) : holderCommand(on: name))
+            return generator.happens(permille: 700) ? command.briefly : command
+        case 21..<26:
+            let known = model.latches[name]?.queue.first { $0.key == key }?.name
+            let participant = seldom() ? generator.pick(["", "t"]) : known ?? "p"
+            return .acquire(
+                Acquisition(name, lease: id, requestID: requestID, participant: participant))
+        default:  // default: open set (a draw)
+            return .acquire(
+                Acquisition(
+                    self.name(), lease: id, requestID: newest + generator.pick([1, 1, 1, 2, 3]),
+                    participant: generator.pick(Self.participants),
+                    value: generator.pick(["", "u"]),
+                    waitMilliseconds: generator.pick([0, 1, 10, 40, .max, .max])))
+        }
+    }
+}
+
+extension Command {
+    /// Nodes make some commands themselves, which name no caller.
+    fileprivate var mayBeSigned: Bool {
+        switch self {
+        case .leaderElected, .restore, .closeGap, .expire, .withdraw, .by: false
+        case .openSession, .renew, .closeSession, .delete, .sequenced, .handOverByOperator, .evict,
+            .changeRules, .brief, .grantLease, .acquire, .release:
+            true
+        }
+    }
+}

@@ -1,0 +1,304 @@
+import BinaryCoding
+import LatchMachine
+import LatchNode
+import RaftCore
+
+/// Feeds one machine and its model with dense random commands, without a cluster (I42).
+///
+/// The commands of a cluster under faults seldom meet small limits or the exact millisecond of a
+/// deadline. These do. The machine also goes through snapshots and restores, and meets twins whose
+/// state has diverged.
+struct MachineDrill {
+    var generator: SeededGenerator
+    private(set) var machine: LatchMachine
+    private(set) var model: MachineModel
+    /// The newest commands, for repetitions.
+    var recent: [Command] = []
+    /// The number of entries before commands of level 2 come.
+    var entriesAtLevelOne = 0
+    /// The wall clock in milliseconds since 1970, some time after 1 January 2026.
+    private var wallTime = MachineDrill.epoch
+    /// A machine with the same digest, and another state.
+    private var twin: LatchMachine?
+    private(set) var marks: [Mark] = []
+
+    private static let epoch: UInt64 = 1_767_225_600_000
+    private static let day: UInt64 = 86_400_000
+
+    init(_ machine: LatchMachine, _ model: MachineModel, seed: UInt64) {
+        generator = SeededGenerator(seed: seed)
+        (self.machine, self.model) = (machine, model)
+        wallTime += generator.draw(upTo: 3_000 * Self.day)
+    }
+
+    /// Begins with an empty machine. Each limit is small in some seeds.
+    init(seed: UInt64) {
+        var generator = SeededGenerator(seed: seed)
+        var limits = Limits()
+        let small: [(WritableKeyPath<Limits, Int>, ClosedRange<UInt64>)] = [
+            (\.sessions, 3...6), (\.primitives, 1...3), (\.participantsPerLatch, 2...3),
+            (\.acquisitions, 2...5), (\.acquisitionsPerLease, 1...3), (\.streamsPerSession, 1...2),
+            (\.earlyCommandsPerSession, 1...2), (\.answersPerSession, 1...3),
+            (\.eventsPerLatch, 1...4), (\.ringNamesPerLatch, 2...8), (\.termsInAllLedgers, 1...9),
+            (\.sessionsPerExpiry, 1...2),
+        ]
+        for (limit, range) in small where generator.happens(permille: 300) {
+            limits[keyPath: limit] = Int(generator.draw(from: range))
+        }
+        if limits.participantsPerLatch < 4 { limits.contendersPerLatch = 4 }
+        if generator.happens(permille: 500) {
+            limits.forgetAfterMilliseconds = generator.draw(upTo: 40)
+        }
+        self.init(LatchMachine(limits: limits), MachineModel(limits: limits), seed: ~seed)
+        entriesAtLevelOne = generator.pick([0, 0, 40, 1_000])
+    }
+
+    mutating func run(entries: Int) throws(Violation) {
+        for count in 1...entries {
+            try applyNext()
+            entriesAtLevelOne -= 1
+            if count.isMultiple(of: 8) { try compareReads() }
+            if generator.happens(permille: 40) { try restart() }
+            if generator.happens(permille: 2) {
+                try restore(from: nil, after: Term(model.raftTerm))
+            }
+        }
+    }
+
+    private mutating func applyNext() throws(Violation) {
+        let time = nextLogTime()
+        try model.compareExpiry(at: time, with: &machine)
+        let record = LogRecord(
+            origin: 1, number: model.index, logTimeMilliseconds: time,
+            wallTimeMilliseconds: wallTime + time, command: nextCommand(at: time))
+        let bytes = record.encoded()
+        try require(
+            (try? LogRecord(decoding: bytes)) == record, "I22 snapshots",
+            "\(record) changes in the log")
+        let (before, index) = (machine, model.index + 1)
+        let term = model.raftTerm + (generator.happens(permille: 50) ? 1 : 0)
+        var outcomes: [Outcome] = []
+        machine.apply(record, at: index, raftTerm: term, into: &outcomes)
+        model.apply(record, at: index, in: term)
+        try model.compare(outcomes, of: record.command, by: machine)
+        try checkTwin(record, outcomes)
+        if generator.happens(permille: 200) { try checkDigest(of: bytes, appliedTo: before) }
+        if twin == nil, generator.happens(permille: 80) { twin = makeTwin(before) }
+    }
+
+    /// Often the very moment of a deadline, or the one after it. Sometimes a stamp from the past.
+    private mutating func nextLogTime() -> UInt64 {
+        let (now, due) = (model.logTime, model.nextExpiry)
+        if generator.happens(permille: 80), (now..<now + 100).contains(due) {
+            return due + generator.draw(upTo: 1)
+        }
+        return generator.happens(permille: 30) ? now / 2 : now + generator.draw(upTo: 4)
+    }
+
+    private mutating func compareReads() throws(Violation) {
+        try model.compare(with: machine)
+        let (caller, name) = (generator.pick(Self.callers), generator.pick(Self.names))
+        let right = generator.pick(Right.allCases)
+        let (access, rules) = (machine.access, model.rules)
+        try require(
+            access.allows(caller, right, on: name) == rules.allows(caller, right, on: name)
+                && access.allows(caller, right, on: nil) == rules.allows(caller, right, on: nil)
+                && access.allowsAnywhere(caller, right)
+                    == rules.allows(caller, right) { _ in true },
+            "I43 rights", "\(access.rules) judge the right \(right) of \(caller) to \(name) wrongly"
+        )
+        let namespace = generator.pick([nil, name.namespace])
+        let (prefix, after) = (generator.pick(["", "", name.name]), generator.pick([nil, name]))
+        let (limit, reader) = (1 + generator.below(4), generator.pick([nil, caller, caller]))
+        let listed = machine.primitives(
+            namespace: namespace, prefix: prefix, after: after, limit: limit,
+            in: reader.flatMap { Sight($0, by: access) })
+        let expected = model.names(
+            in: namespace, prefix: prefix, after: after, limit: limit, for: reader)
+        try require(listed == expected, "I42 model", "a list has \(listed), not \(expected)")
+        guard let record = model.latches[name]?.ledger.suffix(2).first, let end = record.ended
+        else { return }
+        try model.compareAbsence(
+            of: record.holder, record.session, from: name,
+            joinedAt: end.index - generator.draw(upTo: 1), with: machine)
+    }
+
+    // MARK: Snapshots and restores
+
+    private mutating func restart() throws(Violation) {
+        let broken = machine.brokenInvariants()
+        try require(broken.isEmpty, "I13 machine", "at \(model.index): \(broken)")
+        let digest = machine.digest
+        try load(machine.encodeSnapshot())
+        try require(machine.digest == digest, "I22 snapshots", "the digest changes in a snapshot")
+    }
+
+    private mutating func load(_ snapshot: [UInt8]) throws(Violation) {
+        do {
+            machine = try LatchMachine(snapshot: snapshot, limits: model.limits)
+        } catch {
+            throw Violation("I22 snapshots", "that at \(model.index) fails: \(error)")
+        }
+        try model.compare(with: machine)
+    }
+
+    /// I48: begins a new life as `latchd restore` does. Its numbers follow from the wall clock.
+    mutating func restore(from former: ClusterConfiguration?, after term: Term) throws(Violation) {
+        wallTime += generator.pick([1_000, 400 * Self.day])
+        let (member, now) = (Member(id: ServerID(9)), wallTime)
+        func begin(notBefore earliest: UInt64) -> NewLife? {
+            try? NewLife(
+                of: machine, as: member, former: former, after: term, notBefore: earliest, at: now)
+        }
+        guard let life = begin(notBefore: now), begin(notBefore: now + 1) == nil else {
+            throw Violation("I48 restore", "a restore misjudges the clock at \(now)")
+        }
+        let (snapshot, age) = (life.snapshot, now - Self.epoch)
+        let (index, members) = (snapshot.lastIncludedIndex.rawValue, snapshot.configuration)
+        let isLater = index > model.index && index >= age * 65_536 / 1_000
+        let expected = ClusterConfiguration(
+            members: [member], wantedVoters: former?.wantedVoters ?? 3,
+            level: former?.level ?? ClusterConfiguration.newestLevel)
+        try require(
+            isLater && snapshot.lastIncludedTerm > term && members == expected
+                && life.endedSessions == model.counts[0],
+            "I48 restore",
+            "the life after \(model.index)@\(term) begins at \(index)@\(snapshot.lastIncludedTerm) "
+                + "with \(members), and ends \(life.endedSessions) sessions")
+        let record = LogRecord(
+            origin: 0, number: 0, logTimeMilliseconds: 0, wallTimeMilliseconds: now,
+            command: .restore(incarnation: UInt16(age / Self.day)))
+        model.apply(record, at: index, in: snapshot.lastIncludedTerm.rawValue)
+        twin = nil
+        marks.append(.beganNewLife)
+        try load(snapshot.data)
+    }
+
+    // MARK: Divergence
+
+    /// I8: an entry that differs in one field gives another digest.
+    private mutating func checkDigest(
+        of bytes: [UInt8], appliedTo before: LatchMachine
+    ) throws(Violation) {
+        var (bytes, other) = (bytes, before)
+        let record = try? LogRecord(decoding: bytes)
+        bytes[generator.below(bytes.count)] ^= 1
+        guard let changed = try? LogRecord(decoding: bytes), changed != record else { return }
+        var outcomes: [Outcome] = []
+        other.apply(changed, at: model.index, raftTerm: model.raftTerm, into: &outcomes)
+        try require(
+            other.digest != machine.digest, "I8 digests",
+            "\(changed) has the digest of \(String(describing: record))")
+    }
+
+    /// A machine that has missed the last entry, or has another incarnation, or one wrong bit.
+    private mutating func makeTwin(_ before: LatchMachine) -> LatchMachine? {
+        var behind = before
+        behind.skip(to: model.index)
+        var bytes: [UInt8]
+        switch generator.below(3) {
+        case 0: bytes = behind.encodeSnapshot().replacingField(behind.digest, by: machine.digest)
+        case 1: bytes = machine.snapshotOfNextIncarnation()
+        default:  // default: open set (a draw)
+            bytes = machine.encodeSnapshot()
+            let reach = generator.pick([min(64, bytes.count), bytes.count])
+            bytes[generator.below(reach)] ^= 1
+        }
+        guard let twin = try? LatchMachine(snapshot: bytes.resealed(), limits: model.limits),
+            twin.digest == machine.digest, twin.lastApplied == model.index,
+            twin.brokenInvariants().isEmpty
+        else { return nil }
+        return twin
+    }
+
+    /// I8: the digests differ as soon as the twin tells a client other numbers.
+    private mutating func checkTwin(_ record: LogRecord, _ outcomes: [Outcome]) throws(Violation) {
+        guard var other = twin.take() else { return }
+        var theirs: [Outcome] = []
+        other.apply(record, at: model.index, raftTerm: model.raftTerm, into: &theirs)
+        guard other.digest == machine.digest else { return marks.append(.divergedTwin) }
+        try require(
+            theirs.compactMap(\.numbers) == outcomes.compactMap(\.numbers), "I8 digests",
+            "\(theirs) have the digest of \(outcomes)")
+        if generator.happens(permille: 900) { twin = other }
+    }
+}
+
+extension LatchMachine {
+    /// A snapshot that differs only in the incarnation, and so in all later ids and tokens.
+    func snapshotOfNextIncarnation() -> [UInt8] {
+        var (bytes, writer) = (encodeSnapshot(), ByteWriter(reservingCapacity: 2))
+        writer.write(incarnation + 1)
+        bytes.replaceSubrange(10..<12, with: writer.bytes)
+        return bytes.resealed()
+    }
+}
+
+// A snapshot has eight bytes of magic, two of layout and two of incarnation. A checksum ends it.
+extension [UInt8] {
+    fileprivate func replacingField(_ old: UInt64, by new: UInt64) -> [UInt8] {
+        func encoded(_ value: UInt64) -> [UInt8] {
+            var writer = ByteWriter(reservingCapacity: 10)
+            writer.isCompact = self[9] > 6
+            writer.write(value)
+            return writer.bytes
+        }
+        let field = encoded(old)
+        guard let start = indices.dropFirst(10).first(where: { self[$0...].starts(with: field) })
+        else { return self }
+        return Array(self[..<start]) + encoded(new) + Array(self[(start + field.count)...])
+    }
+
+    fileprivate func resealed() -> [UInt8] {
+        var writer = ByteWriter(reservingCapacity: count)
+        writer.writeRaw(Array(dropLast(4)))
+        writer.write(CRC32C.checksum(writer.bytes))
+        return writer.bytes
+    }
+}
+
+extension Outcome {
+    /// The part that a digest covers: all but names, values, causes and texts. Nil for none.
+    fileprivate var numbers: Outcome? {
+        switch self {
+        case .answer(let answer): .answer(answer.numbers)
+        case .earlyAnswer(let id, let request, let answer):
+            .earlyAnswer(id, requestID: request, answer.numbers)
+        case .frame(let key, let frame): .frame(key, frame.numbers)
+        case .departed(let key, _): key.isOfLease ? .departed(key, .timedOut) : nil
+        case .streamTaken, .sessionEnded, .leaseChanged: self
+        case .changed, .acquisitionBegan: nil
+        }
+    }
+}
+
+extension Answer {
+    fileprivate var numbers: Answer {
+        switch self {
+        case .latched(let state, let index): return .latched(state.numbers, index: index)
+        case .streamOpened(let key, let replay):
+            return .streamOpened(key, replay: replay.map(\.numbers))
+        case .placed(var place):
+            place.holder = ""
+            return .placed(place)
+        case .refused(.limit): return .refused(.limit(""))
+        case .done, .sessionOpened, .renewed, .closed, .deleted, .applied, .leaseGranted, .early,
+            .refused:
+            return self
+        }
+    }
+}
+
+extension Frame {
+    fileprivate var numbers: Frame {
+        guard case .changed(let state) = content else { return self }
+        return Frame(responseID: responseID, index: index, content: .changed(state.numbers))
+    }
+}
+
+extension LatchState {
+    fileprivate var numbers: LatchState {
+        LatchState(
+            term: term, participants: participants.map { _ in "" }, fencingToken: fencingToken)
+    }
+}

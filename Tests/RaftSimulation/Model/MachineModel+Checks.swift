@@ -1,0 +1,204 @@
+import LatchMachine
+
+// I42: the real machine must give the outcomes and the reads of the model.
+extension MachineModel {
+    private func expect<Value: Equatable>(
+        _ actual: Value, _ expected: Value, _ subject: @autoclosure () -> String
+    ) throws(Violation) {
+        try require(
+            actual == expected, "I42 model",
+            "\(subject()) at \(index): the machine has \(actual), the model \(expected)")
+    }
+
+    /// Compares the outcomes of the newest entry, and the latches that it has changed.
+    func compare(
+        _ actual: [Outcome], of command: Command, by machine: LatchMachine
+    ) throws(Violation) {
+        let actual = actual.map(\.withoutLimitText)
+        if actual != outcomes {
+            try expect(actual.filter(\.isAnswer), outcomes.filter(\.isAnswer), "\(command)")
+            try expect(Set(actual), Set(outcomes), "\(command)")
+            try expect(actual.count(where: \.isFrame), outcomes.count(where: \.isFrame), "frames")
+        }
+        for case .changed(let name) in outcomes { try compare(machine.view(name), of: name) }
+    }
+
+    private func compare(_ view: LatchView?, of name: PrimitiveName) throws(Violation) {
+        try expect(view?.state, latches[name]?.state, "\(name)")
+        guard let view, let latch = latches[name] else { return }
+        let ledger = view.ledger
+        try expect(view.participantSessions, latch.queue.map(\.id), "the ids in \(name)")
+        try expect(ledger.map(Record.init), latch.ledger, "the ledger of \(name)")
+        try expect(view.newestTerm, ledger.last, "the newest term of \(name)")
+        try expect(
+            ledger.first?.beginsLedger ?? true, !latch.hasDroppedRecords, "the chain of \(name)")
+    }
+
+    /// Compares everything that a node can read from a machine.
+    func compare(with machine: LatchMachine) throws(Violation) {
+        try expect(
+            [machine.lastApplied, machine.logTimeMilliseconds, UInt64(machine.incarnation)],
+            [index, logTime, UInt64(incarnation)], "index, log time and incarnation")
+        try expect(
+            [
+                machine.sessionCount, machine.leaseCount, machine.acquisitionCount,
+                machine.primitiveCount, machine.renewalsPerSecond,
+            ], counts, "the counts")
+        try expect(rules.matches(machine.access), true, "the rules \(machine.access.rules)")
+        for (name, latch) in latches.sorted(by: { $0.key < $1.key }) {
+            try compare(machine.view(name), of: name)
+            try compare(queueOf: latch, name, with: machine)
+        }
+        for name in deleters.keys.sorted() + latches.keys.sorted() {
+            try expect(machine.deleter(of: name), deleters[name], "the deleter of \(name)")
+        }
+        for (id, session) in sessions.sorted(by: { $0.key < $1.key }) {
+            try compare(session, id, with: machine)
+            if session.isLease { try compare(lease: session, id, with: machine) }
+        }
+    }
+
+    /// The numbers of sessions as clients see them, leases, acquisitions, latches, and renewals.
+    var counts: [Int] {
+        let (leases, acquisitions) = (sessions.values.count(where: \.isLease), acquisitionCount)
+        return [
+            sessions.count - leases + acquisitions, leases, acquisitions, latches.count,
+            renewalsPerSecond,
+        ]
+    }
+
+    private func compare(
+        queueOf latch: Latch, _ name: PrimitiveName, with machine: LatchMachine
+    ) throws(Violation) {
+        let keys = latch.queue.map(\.key)
+        try expect(machine.owners(in: name, all: true), keys, "the owners in \(name)")
+        try expect(machine.owners(in: name, all: false), Array(keys.prefix(2)), "the first two")
+        for (position, one) in latch.queue.enumerated() {
+            try expect(
+                machine.place(of: one.key, named: one.name, in: name), latch.place(at: position),
+                "the place of \(one)")
+        }
+    }
+
+    private func compare(
+        _ session: Session, _ id: SessionID, with machine: LatchMachine
+    ) throws(Violation) {
+        try expect(machine.timeoutMilliseconds(of: id), session.timeout, "the TTL of \(id)")
+        try expect(machine.isOwnerless(id), session.owner.isEmpty, "the owner of \(id)")
+        var remaining: UInt64?
+        if case .own(let time) = machine.ownership(of: id, for: "c0") { remaining = time }
+        let isOwn = session.owner.isEmpty || session.owner == "c0"
+        try expect(
+            remaining, isOwn ? max(session.deadline, logTime) - logTime : nil, "the life of \(id)")
+        guard let latch = latches[session.latch] else { return }
+        try expect(
+            [session.decided, session.decided + 1].map {
+                machine.get(session.latch, session: id, requestID: $0)
+            }, [.found(latch.state), .notYet], "a Get of \(id)")
+        for (number, stream) in session.streams.sorted(by: { $0.key < $1.key }) {
+            let (key, seen) = (StreamKey(session: id, stream: number), stream.acknowledged)
+            try expect(machine.lastResponseID(of: key), UInt64(stream.frames.count), "\(key)")
+            try expect(machine.frames(of: key, after: seen), frames(of: key, after: seen), "\(key)")
+        }
+    }
+
+    private func compare(
+        lease: Session, _ id: LeaseID, with machine: LatchMachine
+    ) throws(Violation) {
+        let losses = machine.losses(of: id)
+        try expect(losses?.count, UInt64(lease.losses.count), "the losses of \(id)")
+        for known in [0, index % 4] {
+            let news = losses?.after(known).losses.map {
+                QueueModel.KnownLoss(
+                    requestID: $0.requestID, token: $0.fencingToken, cause: $0.cause,
+                    index: $0.index)
+            }
+            let expected = lease.losses.dropFirst(Int(known)).suffix(256)
+            try expect(news, Array(expected), "the losses of \(id) after \(known)")
+        }
+        try expect(
+            machine.acquisitions(of: id) { _ in true }.map(\.requestID),
+            lease.stays.filter { !$1.isWithdrawn }.keys.sorted(), "the acquisitions of \(id)")
+    }
+
+    /// Compares the work that a leader finds at a log time. The search changes only a cache.
+    func compareExpiry(at time: UInt64, with machine: inout LatchMachine) throws(Violation) {
+        let (found, due) = (machine.expiredSessions(at: time), dueSessions(at: time))
+        if limits.sessionsPerExpiry >= sessions.count + acquisitionCount {
+            try expect(found, due, "the sessions that are over by \(time)")
+        }
+        try expect(
+            found.count <= limits.sessionsPerExpiry && found.allSatisfy(due.contains), true,
+            "the expiry of \(found) by \(time)")
+        try expect(machine.hasOverdueWork(at: time), nextTimeLimit < time, "work by \(time)")
+        let next = machine.nextExpiryMilliseconds ?? .max
+        try expect(min(next, nextExpiry), next, "the next expiry")
+    }
+
+    /// Compares the place of a session's participant that is not in its latch.
+    func compareAbsence(
+        of participant: String, _ id: SessionID, from name: PrimitiveName, joinedAt: UInt64,
+        with machine: LatchMachine
+    ) throws(Violation) {
+        let (key, latch) = (ParticipantKey(session: id), latches[name])
+        guard latch?.queue.contains(where: { $0.key == key && $0.name == participant }) != true
+        else { return }
+        var place = latch?.place(at: nil) ?? Place(.out(.deleted))
+        place.isOwnerOver = sessions[id]?.latch != name
+        let end = latch?.ledger.last { $0.session == id && $0.holder == participant }?.ended
+        if let end, end.index > joinedAt, end.cause != .handedOver {
+            place.standing = .out(end.cause)
+        }
+        try expect(
+            machine.place(of: key, named: participant, in: name, joinedAt: joinedAt), place,
+            "the absence of \(participant)")
+    }
+
+    /// The latches of a list. A nil caller sees all.
+    func names(
+        in namespace: String?, prefix: String = "", after: PrimitiveName? = nil, limit: Int = .max,
+        for caller: String?
+    ) -> [PrimitiveName] {
+        func parts(_ name: PrimitiveName) -> (String, String) { (name.namespace, name.name) }
+        let listed = latches.keys.filter { name in
+            if let namespace, name.namespace != namespace { return false }
+            if let after, parts(name) <= parts(after) { return false }
+            if let caller, !rules.allows(caller, .observe, on: name) { return false }
+            return name.name.hasPrefix(prefix)
+        }
+        return Array(listed.sorted { parts($0) < parts($1) }.prefix(limit))
+    }
+}
+
+extension MachineModel.Record {
+    fileprivate init(_ record: TermRecord) {
+        func edge(_ edge: TermEdge) -> MachineModel.Edge {
+            MachineModel.Edge(
+                cause: edge.cause, index: edge.index, raftTerm: edge.raftTerm,
+                logTime: edge.logTimeMilliseconds, wallTime: edge.wallTimeMilliseconds)
+        }
+        self.init(
+            holder: record.holder, term: record.term, token: record.fencingToken,
+            session: record.session, began: edge(record.began), ended: record.ended.map(edge),
+            endedBy: record.endedBy, gap: record.gapMilliseconds,
+            overlap: record.overlapBoundMilliseconds)
+    }
+}
+
+extension Outcome {
+    /// The outcome with only the name of a limit, which stands before the colon of its text.
+    var withoutLimitText: Outcome {
+        func short(_ text: String) -> Answer { .refused(.limit(String(text.prefix { $0 != ":" }))) }
+        if case .answer(.refused(.limit(let text))) = self { return .answer(short(text)) }
+        guard case .earlyAnswer(let id, let requestID, .refused(.limit(let text))) = self else {
+            return self
+        }
+        return .earlyAnswer(id, requestID: requestID, short(text))
+    }
+
+    fileprivate var isAnswer: Bool {
+        if case .answer = self { true } else if case .earlyAnswer = self { true } else { false }
+    }
+
+    fileprivate var isFrame: Bool { if case .frame = self { true } else { false } }
+}

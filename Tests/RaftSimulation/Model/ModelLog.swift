@@ -1,0 +1,61 @@
+import LatchMachine
+
+/// The model after each committed entry. Answers are judged by the states that their node had.
+struct ModelLog {
+    private var states: [MachineModel]
+    /// The rules from each index on.
+    private var revisions = [(index: UInt64(0), rules: RuleModel())]
+    /// The entries whose commands open each stream, and those that took it from its connection.
+    private(set) var openings: [StreamKey: [UInt64]] = [:]
+    private(set) var takeovers: [StreamKey: [(index: UInt64, origin: UInt16)]] = [:]
+    /// The newest entry that withdraws each acquisition.
+    private(set) var withdrawals: [ParticipantKey: UInt64] = [:]
+    /// The newest entry of each node whose command had to wait for earlier request ids.
+    private(set) var lastEarly: [UInt16: UInt64] = [:]
+    /// The first such entry of each request id.
+    private(set) var firstEarly: [StreamKey: UInt64] = [:]
+
+    init(limits: Limits) { states = [MachineModel(limits: limits)] }
+
+    subscript(index: UInt64) -> MachineModel { states[Int(index)] }
+
+    /// The rules that were in force at some index of the range.
+    func rules(in range: ClosedRange<UInt64>) -> [RuleModel] {
+        let first = revisions.lastIndex { $0.index <= range.lowerBound } ?? 0
+        return revisions[first...].prefix { $0.index <= range.upperBound }.map(\.rules)
+    }
+
+    /// Applies the entry that `machine` has just applied, and compares both.
+    mutating func apply(
+        _ record: LogRecord?, in term: UInt64, giving outcomes: [Outcome], by machine: LatchMachine
+    ) throws(Violation) {
+        var model = states[states.count - 1]
+        let index = model.index + 1
+        model.apply(record, at: index, in: term)
+        states.append(model)
+        guard let record else { return }
+        note(record, model)
+        try model.compare(outcomes, of: record.command, by: machine)
+        if index.isMultiple(of: 32) { try model.compare(with: machine) }
+    }
+
+    private mutating func note(_ record: LogRecord, _ model: MachineModel) {
+        let index = model.index
+        if model.rules.revision == revisions.count { revisions.append((index, model.rules)) }
+        if case .sequenced(_, let id, let stream, .openStream) = record.command.plain {
+            openings[StreamKey(session: id, stream: stream), default: []].append(index)
+        }
+        for case .streamTaken(let key) in model.outcomes {
+            takeovers[key, default: []].append((index, record.origin))
+        }
+        if case .withdraw(let lease, let requestIDs) = record.command {
+            for id in requestIDs {
+                withdrawals[ParticipantKey(lease: lease, requestID: id)] = index
+            }
+        }
+        guard case .answer(.early)? = model.outcomes.last, let key = record.command.request else {
+            return
+        }
+        (lastEarly[record.origin], firstEarly[key]) = (index, firstEarly[key] ?? index)
+    }
+}

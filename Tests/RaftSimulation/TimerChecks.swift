@@ -1,0 +1,187 @@
+import LatchNode
+import RaftCore
+
+/// The events from which the timers of one Raft server count, on the clock of its process.
+struct RaftTimers {
+    /// The term of each server's newest message in this turn, and the newest term of a leader's.
+    var arrived: [(from: ServerID, term: Term)] = []
+    var leaderTerm: Term?
+    /// The last turn with a message of the current term, for each server.
+    var heardAt: [ServerID: UInt64] = [:]
+    /// The last turn with a message of the current leader.
+    var contactAt: UInt64 = 0
+    /// The last evidence that a process is gone. It may make a campaign early.
+    var evidenceAt: UInt64 = 0
+    /// The election timeout counts from no earlier and no later than these times.
+    var reset: (earliest: UInt64, latest: UInt64) = (0, 0)
+    var wasVotingFollower = false
+    var electedAt: UInt64 = 0
+    /// The last message with entries or a heartbeat, for each server.
+    var sentAt: [ServerID: UInt64] = [:]
+    /// The servers that have granted the open round of pre-votes.
+    var preVoters: Set<ServerID> = []
+    var transfer: (since: UInt64, lastIndex: LogIndex) = (0, .zero)
+    /// The time by which the next turn is due. Nil while the node is behind.
+    var wakeUp: UInt64?
+}
+
+// I49: votes follow the rules of `Docs/Raft.md`, and no timer of Raft is early or late.
+extension Simulation {
+    private var timeouts: ClosedRange<UInt64> { options.settings.electionTimeoutMilliseconds }
+
+    /// Notes a message that the next turn takes.
+    func noteArrival(of message: Message, at process: SimulatedProcess) throws(Violation) {
+        let record = process.record
+        record.timers.arrived.append((message.from, message.term))
+        switch message.body {
+        case .appendEntries, .installSnapshot:
+            guard let term = process.node?.raft.currentTerm, message.term >= term else { return }
+            record.timers.leaderTerm = max(record.timers.leaderTerm ?? .zero, message.term)
+            guard case .appendEntries(let append) = message.body else { return }
+            record.reported = min(record.reported ?? .max, append.leaderCommit.rawValue)
+        case .requestVote(let request):
+            if process.framesOfTurn == 0 { try checkVote(request, of: message, at: process) }
+        case .requestVoteReply(let reply):
+            if reply.hearsLeader { record.hearsay.count += 1 }
+            if reply.isPreVote, reply.voteGranted, reply.round == process.node?.raft.openRound {
+                record.timers.preVoters.insert(message.from)
+            }
+        case .appendEntriesReply, .installSnapshotReply, .timeoutNow:
+            break
+        }
+    }
+
+    /// Gives a request for a vote to a copy of the server, which must decide as the rules say.
+    private func checkVote(
+        _ request: RequestVote, of message: Message, at process: SimulatedProcess
+    ) throws(Violation) {
+        let timers = process.record.timers
+        guard let raft = process.node?.raft, message.from != raft.id,
+            raft.leader == nil || raft.role == .leader || timers.evidenceAt < timers.contactAt
+        else { return }
+        let hearsLeader =
+            raft.leader != nil && raft.leader != message.from
+            && (raft.role == .leader || process.clock - timers.contactAt < timeouts.lowerBound)
+        let isNewTerm =
+            message.term > raft.currentTerm && (!hearsLeader || request.isLeadershipTransfer)
+        let isFree =
+            !request.isPreVote && message.term == raft.currentTerm
+            && raft.votedFor ?? message.from == message.from
+        let isUpToDate =
+            (request.lastLogTerm, request.lastLogIndex) >= (raft.log.lastTerm, raft.log.lastIndex)
+        var (copy, effects) = (raft, Effects())
+        copy.step(.received(message), at: Instant(milliseconds: process.clock), into: &effects)
+        let isGranted = (effects.sendNow + effects.sendAfterPersist).contains { envelope in
+            guard case .requestVoteReply(let reply) = envelope.message.body else { return false }
+            return reply.voteGranted
+        }
+        let term = isNewTerm && !request.isPreVote ? message.term : raft.currentTerm
+        try require(
+            isGranted == ((isNewTerm || isFree) && isUpToDate) && copy.currentTerm == term,
+            "I49 elections",
+            "\(process.id) decides \(effects.decisions) about \(message.summary) of "
+                + "\(message.from) as \(raft.status.summary)")
+    }
+
+    /// Checks the decisions of a turn, before they are executed.
+    func checkTimers(
+        _ effects: borrowing Effects, of process: SimulatedProcess, _ raft: Raft
+    ) throws(Violation) {
+        let (record, clock) = (process.record, process.clock)
+        func expect(_ condition: Bool, _ text: @autoclosure () -> String) throws(Violation) {
+            try require(condition, "I49 elections", "\(process.id) \(text())")
+        }
+        if let due = record.timers.wakeUp, record.stops == process.stops {
+            try expect(clock <= due + Self.deliveryDelay, "wakes up \(clock - due) ms late")
+        }
+        if record.timers.leaderTerm != nil { record.timers.reset.latest = clock }
+        if record.timers.leaderTerm == raft.currentTerm {
+            (record.timers.contactAt, record.timers.reset) = (clock, (clock, clock))
+        }
+        for decision in effects.decisions {
+            let timers = record.timers
+            switch decision {
+            case .grantedVote(_, _, isPreVote: false):
+                record.timers.reset = (clock, clock)
+            case .steppedDown(_, .higherTerm), .steppedDown(_, .otherLeader):
+                record.timers.reset.latest = clock
+            case .startedPreVote:
+                let silence = clock - timers.reset.earliest
+                try expect(
+                    silence >= timeouts.lowerBound || timers.evidenceAt >= timers.contactAt,
+                    "campaigns after \(silence) ms")
+                (record.timers.preVoters, record.timers.reset.latest) = ([], clock)
+            case .startedElection(_, isLeadershipTransfer: false):
+                try expect(
+                    hasMajority(process, raft, among: timers.preVoters.contains),
+                    "raises its term with the pre-votes of \(timers.preVoters.sorted())")
+            case .becameLeader:
+                record.timers.electedAt = clock
+            case .steppedDown(_, .quorumLost):
+                let lacksMajority = configurations(of: process, raft).contains { members in
+                    let heard = members.voters.count { id in
+                        let last = max(timers.heardAt[id] ?? 0, timers.electedAt)
+                        return id == raft.id || clock - last < timeouts.upperBound
+                    }
+                    return heard < members.majority
+                }
+                try expect(lacksMajority, "steps down, and hears a majority")
+            case .startedTransfer:
+                record.timers.transfer = (clock, raft.log.lastIndex)
+            case .sentTimeoutNow(let target) where raft.isTransferring:
+                try expect(
+                    raft.matchIndex(of: target) == raft.log.lastIndex,
+                    "offers leadership to \(target), which lacks entries")
+            // default: open set (only these decisions concern timers)
+            default: break
+            }
+        }
+    }
+
+    private func hasMajority(
+        _ process: SimulatedProcess, _ raft: Raft, among supports: (ServerID) -> Bool
+    ) -> Bool {
+        configurations(of: process, raft).contains { members in
+            members.voters.count { $0 == raft.id || supports($0) } >= members.majority
+        }
+    }
+
+    /// Checks the deadlines after a turn.
+    func checkDeadlines(of process: SimulatedProcess, _ raft: Raft) throws(Violation) {
+        let (record, clock) = (process.record, process.clock)
+        func expect(_ condition: Bool, _ text: @autoclosure () -> String) throws(Violation) {
+            try require(condition, "I49 elections", "\(process.id) \(text())")
+        }
+        for (id, term) in record.timers.arrived where term == raft.currentTerm {
+            record.timers.heardAt[id] = clock
+        }
+        record.timers.arrived.removeAll(keepingCapacity: true)
+        let isFollower = raft.role == .follower
+        let isVotingFollower = isFollower && raft.configuration.voters.contains(raft.id)
+        if !isVotingFollower || !record.timers.wasVotingFollower {
+            record.timers.reset.latest = clock
+        }
+        (record.timers.leaderTerm, record.timers.wasVotingFollower) = (nil, isVotingFollower)
+        if isFollower, raft.leader != nil { record.hearsay.whenFollowing = record.hearsay.count }
+        let deadline = raft.deadline.milliseconds
+        let isBehind = record.applied < raft.commitIndex.rawValue
+        record.timers.wakeUp = isBehind ? nil : max(deadline, clock)
+        try expect(
+            deadline <= record.timers.reset.latest + timeouts.upperBound,
+            "waits for \(deadline - record.timers.reset.latest) ms as a \(raft.role)")
+        guard raft.role == .leader else { return }
+        let transfer = record.timers.transfer
+        try expect(
+            !raft.isTransferring
+                || clock - transfer.since < timeouts.upperBound
+                    && raft.log.lastIndex == transfer.lastIndex,
+            "has been handing over for \(clock - transfer.since) ms, or takes entries meanwhile")
+        guard process.turns.isMultiple(of: 4) else { return }
+        for member in raft.configuration.members where member.id != raft.id {
+            let silence = clock - (record.timers.sentAt[member.id] ?? 0)
+            try expect(
+                silence <= options.settings.heartbeatIntervalMilliseconds,
+                "has sent \(member.id) nothing for \(silence) ms")
+        }
+    }
+}
