@@ -74,7 +74,7 @@ struct NodeIdentity: Sendable, Hashable {
             ? History(
                 life: told.life, disks: told.disks,
                 isSettled: response.node.ready && told.disks.count > 1) : nil
-        rivals = told.rivals
+        rivals = told.rivals.map { printableLine($0) }
         standsBack = told.standsBack
         // The margins cover clocks whose rates differ.
         processes = told.processes.map {

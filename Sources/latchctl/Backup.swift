@@ -10,8 +10,8 @@ struct Backup: AsyncParsableCommand {
         abstract: "Writes the state of the whole cluster to a file.",
         discussion: """
             Any node can make a backup while the cluster works. It contains every change that was acknowledged before \
-            the command. Only you can read the file. An earlier file of that name is replaced when the new one is \
-            complete. - is standard output. A pipe or a device gets the backup when it is complete.
+            the command. Only you can read a named file. An earlier file of that name is replaced when the new one \
+            is complete. - is standard output. A pipe or a device gets the backup when it is complete.
 
             Without a leader, --stale takes the state of one node as it is. Then name only that node in --endpoints.
 
@@ -42,6 +42,7 @@ struct Backup: AsyncParsableCommand {
                 let summary = try await cluster.backup(
                     consistency: stale ? .stale : .linearizable, writer.take)
                 let bytes = try writer.finish()
+                guard !writer.takesMessages else { return }
                 telling.say(
                     backupText(summary, bytes: bytes, isStale: stale),
                     summary.json(bytes: bytes, isStale: stale),
@@ -65,9 +66,16 @@ final class BackupWriter: Sendable {
     }
 
     private let state: Mutex<State>
+    /// Whether a message would land in the backup, as with `backup - > file 2>&1`.
+    let takesMessages: Bool
 
     init(path: String) throws {
         state = Mutex(State(draft: try FileDraft(of: path, isSecret: true)))
+        var (output, errors): (stat, stat) = (stat(), stat())
+        takesMessages =
+            state.withLock { $0.draft.isStandardOutput } && fstat(1, &output) == 0
+            && fstat(2, &errors) == 0
+            && (output.st_dev, output.st_ino) == (errors.st_dev, errors.st_ino)
         guard !state.withLock({ $0.draft.isTerminal }) else {
             Console.complain(
                 "latchctl: a backup is no text for a terminal. Name a file, or a pipe.")
@@ -86,7 +94,7 @@ final class BackupWriter: Sendable {
             case .part(let bytes, let fileBytes):
                 try state.draft.write(bytes)
                 state.written += bytes.count
-                guard ContinuousClock.now - state.told > .seconds(1) else { return }
+                guard !takesMessages, ContinuousClock.now - state.told > .seconds(1) else { return }
                 state.told = .now
                 Console.complain(
                     "\(readable(bytes: state.written)) of \(readable(bytes: Int(fileBytes))) …")

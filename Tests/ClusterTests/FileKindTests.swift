@@ -9,6 +9,7 @@ struct FileKindTests {
     private static let scripts: [String: String] = [
         "standard streams": """
         latchctl backup - 2> said | gzip | gunzip | latchd verify -
+        latchctl backup - 2>&1 | latchd verify -
         grep -q digest said
         latchctl backup --json /dev/stdout > whole
         latchd verify <(cat whole)

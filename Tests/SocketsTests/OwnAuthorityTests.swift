@@ -61,6 +61,17 @@ struct OwnAuthorityTests {
         #expect(wide.risks(in: "/none").first?.hasSuffix("only the authority \"CN=ours\".") == true)
     }
 
+    @Test("an authority without its root is not trusted beside the root of the own certificate")
+    func stray() throws {
+        try pki.authority("other")
+        try pki.authority("stray", by: "other")
+        try pki.leaf("foreign", "client/admin", by: "stray")
+        let node = try Credentials(pki.files("node", trusting: "root", "ours", "stray"))
+        let foreign = try pki.files("foreign", "stray", trusting: "root", "ours", "other")
+        #expect(try connect(foreign, to: node).server.failure != nil)
+        #expect(node.risks(in: "/none").first?.hasSuffix("only the authority \"CN=ours\".") == true)
+    }
+
     @Test("the first end in a chain counts, and every authority near its end is named")
     func ends() throws {
         #expect(try Credentials(pki.files("node", "ours", trusting: "root")).nearEnds == [])

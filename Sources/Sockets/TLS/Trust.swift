@@ -17,11 +17,13 @@ struct Trust: Sendable {
         for authority in authorities {
             guard X509_STORE_add_cert(store, authority.pointer) == 1 else { throw .newest }
         }
-        // An authority counts without its root. If all roots are there, their limits count too.
-        if authorities.contains(where: { one in !authorities.contains { Self.signs($0, one) } }) {
+        var check: Owned = try Owned(tls_verify_own(context.pointer), X509_STORE_CTX_free)
+        // Authorities count without their roots only if the own certificate has no root here. So a
+        // stray one beside a root gains nothing, and the root's limits stay in force.
+        if TLSFailure.lacksAuthority(X509_STORE_CTX_get_error(check.pointer)) {
             X509_STORE_set_flags(store, UInt(X509_V_FLAG_PARTIAL_CHAIN))
+            check = try Owned(tls_verify_own(context.pointer), X509_STORE_CTX_free)
         }
-        let check: Owned = try Owned(tls_verify_own(context.pointer), X509_STORE_CTX_free)
         var chain: [Owned] = []
         for certificate in certificates(in: X509_STORE_CTX_get0_chain(check.pointer)) {
             X509_up_ref(certificate)
