@@ -14,7 +14,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// The number of calls that a flooder has open at most. A node allows 1,024 on a connection.
+// The number of calls that a flooder has open at most.
 const openCalls = 1000
 
 // A flooder tries a held latch again and again. Each try is one log entry, and leaves nothing
