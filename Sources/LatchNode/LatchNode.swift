@@ -226,6 +226,8 @@ package final class LatchNode: @unchecked Sendable {
         remindOfRivals(at: now)
         endOverdueCalls(at: now)
         takeSnapshotIfDue()
+        // A peer's digest may have halted the node. It then forwards no call and begins no read.
+        guard life.isRunning else { return }
         dispatch(at: now)
         guard life.isRunning else { return }
         turnObserver?.willExecute(effects, of: self)
