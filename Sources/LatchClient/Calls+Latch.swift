@@ -72,7 +72,7 @@ extension ParticipantTracker.Place {
         case .queued: self = .queued(position: Int(max(response.position, 1)) + 1)
         case .holding: self = .holding(token: response.fencingToken, term: response.term)
         // The participant itself has set the limit of its wait.
-        case .busy: self = .out(.resigned)
+        case .busy, .skipped: self = .out(.resigned)
         case .out: self = .out(LossReason(response.cause))
         case .unspecified, .UNRECOGNIZED: return nil
         }

@@ -83,6 +83,9 @@ package nonisolated enum Latchd_V1_AcquireState: SwiftProtobuf.Enum, Swift.CaseI
 
   /// The participant is not in the latch, and this request_id is used up. Nothing is left to release.
   case out // = 4
+
+  /// A term began less than `min_interval_ms` ago. Nothing is left to release.
+  case skipped // = 5
   case UNRECOGNIZED(Int)
 
   package init() {
@@ -96,6 +99,7 @@ package nonisolated enum Latchd_V1_AcquireState: SwiftProtobuf.Enum, Swift.CaseI
     case 2: self = .holding
     case 3: self = .busy
     case 4: self = .out
+    case 5: self = .skipped
     default: self = .UNRECOGNIZED(rawValue)
     }
   }
@@ -107,6 +111,7 @@ package nonisolated enum Latchd_V1_AcquireState: SwiftProtobuf.Enum, Swift.CaseI
     case .holding: return 2
     case .busy: return 3
     case .out: return 4
+    case .skipped: return 5
     case .UNRECOGNIZED(let i): return i
     }
   }
@@ -118,6 +123,7 @@ package nonisolated enum Latchd_V1_AcquireState: SwiftProtobuf.Enum, Swift.CaseI
     .holding,
     .busy,
     .out,
+    .skipped,
   ]
 
 }
@@ -595,6 +601,15 @@ package nonisolated struct Latchd_V1_AcquireRequest: Sendable {
   /// Whether to report changes of the position, as Join does. Otherwise QUEUED comes once, and then as a sign of life.
   package var reportPosition: Bool = false
 
+  /// The number of participants that may hold the latch at once: 1 to 1000. 0: 1. The first participant of an empty
+  /// latch sets it. While the latch has participants, a request with another number is refused; Join and Atomix mean 1.
+  package var slots: UInt32 = 0
+
+  /// Gives SKIPPED instead of a place or a grant if a term of the latch began less than this long ago, in milliseconds
+  /// of the cluster's log time. The cluster checks it when the request arrives, and again when its turn comes. At most
+  /// 400 days. 0: no interval.
+  package var minIntervalMs: UInt64 = 0
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -621,7 +636,7 @@ package nonisolated struct Latchd_V1_AcquireResponse: Sendable {
   /// For QUEUED: 1 if the participant is next.
   package var position: UInt32 = 0
 
-  /// For QUEUED, and for BUSY after a try: the name of the holder.
+  /// For QUEUED, and for BUSY after a try: the name of the holder. With several slots, that of the lowest one.
   package var holder: String = String()
 
   /// The log index of this place.
@@ -632,6 +647,13 @@ package nonisolated struct Latchd_V1_AcquireResponse: Sendable {
 
   /// Whether this is only a sign of life. The node sends one every 5 seconds while nothing changes.
   package var heartbeat: Bool = false
+
+  /// For HOLDING: the slot of this grant, from 0 to `slots` - 1. Each slot has its own tokens and terms, so a store
+  /// must compare tokens within a slot. Two slots can have the same token.
+  package var slot: UInt32 = 0
+
+  /// For SKIPPED: the log time since the newest term began, in milliseconds.
+  package var sinceLastTermMs: UInt64 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -648,9 +670,21 @@ package nonisolated struct Latchd_V1_ReleaseRequest: Sendable {
   /// The number of the Acquire.
   package var requestID: UInt64 = 0
 
+  /// How the holder's job ended, for the ledger: 0 to 255, as a shell reports it.
+  package var exitStatus: UInt32 {
+    get {_exitStatus ?? 0}
+    set {_exitStatus = newValue}
+  }
+  /// Returns true if `exitStatus` has been explicitly set.
+  package var hasExitStatus: Bool {self._exitStatus != nil}
+  /// Clears the value of `exitStatus`. Subsequent reads from it will return its default value.
+  package mutating func clearExitStatus() {self._exitStatus = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+
+  fileprivate var _exitStatus: UInt32? = nil
 }
 
 package nonisolated struct Latchd_V1_ReleaseResponse: Sendable {
@@ -947,6 +981,9 @@ package nonisolated struct Latchd_V1_HandOverRequest: Sendable {
   /// The lease of a holder that came by Acquire. The request then has no session.
   package var leaseID: UInt64 = 0
 
+  /// The slot of the grant.
+  package var slot: UInt32 = 0
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1014,6 +1051,9 @@ package nonisolated struct Latchd_V1_PublishRequest: Sendable {
   /// Clears the value of `latch`. Subsequent reads from it will return its default value.
   package mutating func clearLatch() {self._latch = nil}
 
+  /// The slot of the grant.
+  package var slot: UInt32 = 0
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1053,7 +1093,7 @@ package nonisolated struct Latchd_V1_EvictRequest: Sendable {
   /// Evicts only the participant of this session. 0: the first participant of that name.
   package var sessionID: UInt64 = 0
 
-  /// Evicts only while this is the current token. 0: any token.
+  /// Evicts only while this is the current token. With several slots, a holder must have it. 0: any token.
   package var fencingToken: UInt64 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1212,11 +1252,11 @@ package nonisolated struct Latchd_V1_HistoryResponse: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The terms, oldest first. The last one may still be open.
+  /// The terms, oldest first. The last one of each slot may still be open.
   package var terms: [Latchd_V1_Term] = []
 
   /// Whether older terms may be missing. The servers keep the newest 64, or fewer if there are more than 15,000
-  /// latches, and none of a latch that went away by itself.
+  /// latches, and none of a latch that went away by itself. With more than 16 slots, each slot keeps fewer.
   package var truncated: Bool = false
 
   package var index: UInt64 = 0
@@ -1308,6 +1348,22 @@ package nonisolated struct Latchd_V1_Term: @unchecked Sendable {
     set {_uniqueStorage()._endedBy = newValue}
   }
 
+  /// The slot that was held. Terms, tokens, gaps and the chain count within a slot.
+  package var slot: UInt32 {
+    get {_storage._slot}
+    set {_uniqueStorage()._slot = newValue}
+  }
+
+  /// See ReleaseRequest. Absent if the holder reported none.
+  package var exitStatus: UInt32 {
+    get {_storage._exitStatus ?? 0}
+    set {_uniqueStorage()._exitStatus = newValue}
+  }
+  /// Returns true if `exitStatus` has been explicitly set.
+  package var hasExitStatus: Bool {_storage._exitStatus != nil}
+  /// Clears the value of `exitStatus`. Subsequent reads from it will return its default value.
+  package mutating func clearExitStatus() {_uniqueStorage()._exitStatus = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1353,6 +1409,9 @@ package nonisolated struct Latchd_V1_CheckTokenRequest: Sendable {
   package mutating func clearLatch() {self._latch = nil}
 
   package var fencingToken: UInt64 = 0
+
+  /// The slot that the token belongs to.
+  package var slot: UInt32 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1410,11 +1469,42 @@ package nonisolated struct Latchd_V1_LatchState: Sendable {
   /// The session of each participant, in the same order. Empty in ListLatches.
   package var sessionIds: [UInt64] = []
 
+  /// The number of slots if there are several, else 0. Then `participants` begins with all holders, in the order of
+  /// their slots. `term`, `holder`, `fencing_token` and `value` are those of the lowest held slot, or else of slot 0.
+  package var slots: UInt32 = 0
+
+  /// If there are several slots: the held ones, ascending.
+  package var holders: [Latchd_V1_Holder] = []
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _holder: String? = nil
+}
+
+/// The holder of one slot.
+package nonisolated struct Latchd_V1_Holder: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var slot: UInt32 = 0
+
+  package var name: String = String()
+
+  package var sessionID: UInt64 = 0
+
+  package var fencingToken: UInt64 = 0
+
+  package var term: UInt64 = 0
+
+  /// The text that the holder published.
+  package var value: String = String()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
 }
 
 // MARK: - Code below here is support for the SwiftProtobuf runtime.
@@ -1426,7 +1516,7 @@ nonisolated extension Latchd_V1_SessionState: SwiftProtobuf._ProtoNameProviding 
 }
 
 nonisolated extension Latchd_V1_AcquireState: SwiftProtobuf._ProtoNameProviding {
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0ACQUIRE_STATE_UNSPECIFIED\0\u{1}ACQUIRE_STATE_QUEUED\0\u{1}ACQUIRE_STATE_HOLDING\0\u{1}ACQUIRE_STATE_BUSY\0\u{1}ACQUIRE_STATE_OUT\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0ACQUIRE_STATE_UNSPECIFIED\0\u{1}ACQUIRE_STATE_QUEUED\0\u{1}ACQUIRE_STATE_HOLDING\0\u{1}ACQUIRE_STATE_BUSY\0\u{1}ACQUIRE_STATE_OUT\0\u{1}ACQUIRE_STATE_SKIPPED\0")
 }
 
 nonisolated extension Latchd_V1_JoinState: SwiftProtobuf._ProtoNameProviding {
@@ -1875,7 +1965,7 @@ nonisolated extension Latchd_V1_Loss: SwiftProtobuf.Message, SwiftProtobuf._Mess
 
 nonisolated extension Latchd_V1_AcquireRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".AcquireRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{3}request_id\0\u{1}latch\0\u{1}participant\0\u{1}value\0\u{3}wait_ms\0\u{3}report_position\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{3}request_id\0\u{1}latch\0\u{1}participant\0\u{1}value\0\u{3}wait_ms\0\u{3}report_position\0\u{1}slots\0\u{3}min_interval_ms\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1890,6 +1980,8 @@ nonisolated extension Latchd_V1_AcquireRequest: SwiftProtobuf.Message, SwiftProt
       case 5: try { try decoder.decodeSingularStringField(value: &self.value) }()
       case 6: try { try decoder.decodeSingularUInt64Field(value: &self._waitMs) }()
       case 7: try { try decoder.decodeSingularBoolField(value: &self.reportPosition) }()
+      case 8: try { try decoder.decodeSingularUInt32Field(value: &self.slots) }()
+      case 9: try { try decoder.decodeSingularUInt64Field(value: &self.minIntervalMs) }()
       default: break
       }
     }
@@ -1921,6 +2013,12 @@ nonisolated extension Latchd_V1_AcquireRequest: SwiftProtobuf.Message, SwiftProt
     if self.reportPosition != false {
       try visitor.visitSingularBoolField(value: self.reportPosition, fieldNumber: 7)
     }
+    if self.slots != 0 {
+      try visitor.visitSingularUInt32Field(value: self.slots, fieldNumber: 8)
+    }
+    if self.minIntervalMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.minIntervalMs, fieldNumber: 9)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1932,6 +2030,8 @@ nonisolated extension Latchd_V1_AcquireRequest: SwiftProtobuf.Message, SwiftProt
     if lhs.value != rhs.value {return false}
     if lhs._waitMs != rhs._waitMs {return false}
     if lhs.reportPosition != rhs.reportPosition {return false}
+    if lhs.slots != rhs.slots {return false}
+    if lhs.minIntervalMs != rhs.minIntervalMs {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1939,7 +2039,7 @@ nonisolated extension Latchd_V1_AcquireRequest: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Latchd_V1_AcquireResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".AcquireResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{3}fencing_token\0\u{1}term\0\u{3}session_id\0\u{1}position\0\u{1}holder\0\u{1}index\0\u{1}cause\0\u{1}heartbeat\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{3}fencing_token\0\u{1}term\0\u{3}session_id\0\u{1}position\0\u{1}holder\0\u{1}index\0\u{1}cause\0\u{1}heartbeat\0\u{1}slot\0\u{3}since_last_term_ms\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1956,6 +2056,8 @@ nonisolated extension Latchd_V1_AcquireResponse: SwiftProtobuf.Message, SwiftPro
       case 7: try { try decoder.decodeSingularUInt64Field(value: &self.index) }()
       case 8: try { try decoder.decodeSingularEnumField(value: &self.cause) }()
       case 9: try { try decoder.decodeSingularBoolField(value: &self.heartbeat) }()
+      case 10: try { try decoder.decodeSingularUInt32Field(value: &self.slot) }()
+      case 11: try { try decoder.decodeSingularUInt64Field(value: &self.sinceLastTermMs) }()
       default: break
       }
     }
@@ -1989,6 +2091,12 @@ nonisolated extension Latchd_V1_AcquireResponse: SwiftProtobuf.Message, SwiftPro
     if self.heartbeat != false {
       try visitor.visitSingularBoolField(value: self.heartbeat, fieldNumber: 9)
     }
+    if self.slot != 0 {
+      try visitor.visitSingularUInt32Field(value: self.slot, fieldNumber: 10)
+    }
+    if self.sinceLastTermMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.sinceLastTermMs, fieldNumber: 11)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2002,6 +2110,8 @@ nonisolated extension Latchd_V1_AcquireResponse: SwiftProtobuf.Message, SwiftPro
     if lhs.index != rhs.index {return false}
     if lhs.cause != rhs.cause {return false}
     if lhs.heartbeat != rhs.heartbeat {return false}
+    if lhs.slot != rhs.slot {return false}
+    if lhs.sinceLastTermMs != rhs.sinceLastTermMs {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2009,7 +2119,7 @@ nonisolated extension Latchd_V1_AcquireResponse: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Latchd_V1_ReleaseRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ReleaseRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{3}request_id\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{3}request_id\0\u{3}exit_status\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2019,24 +2129,33 @@ nonisolated extension Latchd_V1_ReleaseRequest: SwiftProtobuf.Message, SwiftProt
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularUInt64Field(value: &self.leaseID) }()
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.requestID) }()
+      case 3: try { try decoder.decodeSingularUInt32Field(value: &self._exitStatus) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if self.leaseID != 0 {
       try visitor.visitSingularUInt64Field(value: self.leaseID, fieldNumber: 1)
     }
     if self.requestID != 0 {
       try visitor.visitSingularUInt64Field(value: self.requestID, fieldNumber: 2)
     }
+    try { if let v = self._exitStatus {
+      try visitor.visitSingularUInt32Field(value: v, fieldNumber: 3)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Latchd_V1_ReleaseRequest, rhs: Latchd_V1_ReleaseRequest) -> Bool {
     if lhs.leaseID != rhs.leaseID {return false}
     if lhs.requestID != rhs.requestID {return false}
+    if lhs._exitStatus != rhs._exitStatus {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2492,7 +2611,7 @@ nonisolated extension Latchd_V1_LeaveResponse: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Latchd_V1_HandOverRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".HandOverRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}latch\0\u{1}session\0\u{3}fencing_token\0\u{1}to\0\u{3}request_id\0\u{3}lease_id\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}latch\0\u{1}session\0\u{3}fencing_token\0\u{1}to\0\u{3}request_id\0\u{3}lease_id\0\u{1}slot\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2506,6 +2625,7 @@ nonisolated extension Latchd_V1_HandOverRequest: SwiftProtobuf.Message, SwiftPro
       case 4: try { try decoder.decodeSingularStringField(value: &self.to) }()
       case 5: try { try decoder.decodeSingularUInt64Field(value: &self.requestID) }()
       case 6: try { try decoder.decodeSingularUInt64Field(value: &self.leaseID) }()
+      case 7: try { try decoder.decodeSingularUInt32Field(value: &self.slot) }()
       default: break
       }
     }
@@ -2534,6 +2654,9 @@ nonisolated extension Latchd_V1_HandOverRequest: SwiftProtobuf.Message, SwiftPro
     if self.leaseID != 0 {
       try visitor.visitSingularUInt64Field(value: self.leaseID, fieldNumber: 6)
     }
+    if self.slot != 0 {
+      try visitor.visitSingularUInt32Field(value: self.slot, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2544,6 +2667,7 @@ nonisolated extension Latchd_V1_HandOverRequest: SwiftProtobuf.Message, SwiftPro
     if lhs.to != rhs.to {return false}
     if lhs.requestID != rhs.requestID {return false}
     if lhs.leaseID != rhs.leaseID {return false}
+    if lhs.slot != rhs.slot {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2590,7 +2714,7 @@ nonisolated extension Latchd_V1_HandOverResponse: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Latchd_V1_PublishRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".PublishRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}session\0\u{3}fencing_token\0\u{1}value\0\u{3}request_id\0\u{3}lease_id\0\u{1}latch\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}session\0\u{3}fencing_token\0\u{1}value\0\u{3}request_id\0\u{3}lease_id\0\u{1}latch\0\u{1}slot\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2604,6 +2728,7 @@ nonisolated extension Latchd_V1_PublishRequest: SwiftProtobuf.Message, SwiftProt
       case 4: try { try decoder.decodeSingularUInt64Field(value: &self.requestID) }()
       case 5: try { try decoder.decodeSingularUInt64Field(value: &self.leaseID) }()
       case 6: try { try decoder.decodeSingularMessageField(value: &self._latch) }()
+      case 7: try { try decoder.decodeSingularUInt32Field(value: &self.slot) }()
       default: break
       }
     }
@@ -2632,6 +2757,9 @@ nonisolated extension Latchd_V1_PublishRequest: SwiftProtobuf.Message, SwiftProt
     try { if let v = self._latch {
       try visitor.visitSingularMessageField(value: v, fieldNumber: 6)
     } }()
+    if self.slot != 0 {
+      try visitor.visitSingularUInt32Field(value: self.slot, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2642,6 +2770,7 @@ nonisolated extension Latchd_V1_PublishRequest: SwiftProtobuf.Message, SwiftProt
     if lhs.requestID != rhs.requestID {return false}
     if lhs.leaseID != rhs.leaseID {return false}
     if lhs._latch != rhs._latch {return false}
+    if lhs.slot != rhs.slot {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3024,7 +3153,7 @@ nonisolated extension Latchd_V1_HistoryResponse: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Term"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}term\0\u{3}fencing_token\0\u{1}holder\0\u{3}session_id\0\u{1}began\0\u{1}ended\0\u{3}gap_ms\0\u{3}overlap_bound_ms\0\u{1}chain\0\u{3}ended_by\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}term\0\u{3}fencing_token\0\u{1}holder\0\u{3}session_id\0\u{1}began\0\u{1}ended\0\u{3}gap_ms\0\u{3}overlap_bound_ms\0\u{1}chain\0\u{3}ended_by\0\u{1}slot\0\u{3}exit_status\0")
 
   fileprivate class _StorageClass {
     var _term: UInt64 = 0
@@ -3037,6 +3166,8 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
     var _overlapBoundMs: UInt64 = 0
     var _chain: UInt64 = 0
     var _endedBy: String = String()
+    var _slot: UInt32 = 0
+    var _exitStatus: UInt32? = nil
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -3057,6 +3188,8 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
       _overlapBoundMs = source._overlapBoundMs
       _chain = source._chain
       _endedBy = source._endedBy
+      _slot = source._slot
+      _exitStatus = source._exitStatus
     }
   }
 
@@ -3085,6 +3218,8 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
         case 8: try { try decoder.decodeSingularUInt64Field(value: &_storage._overlapBoundMs) }()
         case 9: try { try decoder.decodeSingularFixed64Field(value: &_storage._chain) }()
         case 10: try { try decoder.decodeSingularStringField(value: &_storage._endedBy) }()
+        case 11: try { try decoder.decodeSingularUInt32Field(value: &_storage._slot) }()
+        case 12: try { try decoder.decodeSingularUInt32Field(value: &_storage._exitStatus) }()
         default: break
         }
       }
@@ -3127,6 +3262,12 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
       if !_storage._endedBy.isEmpty {
         try visitor.visitSingularStringField(value: _storage._endedBy, fieldNumber: 10)
       }
+      if _storage._slot != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._slot, fieldNumber: 11)
+      }
+      try { if let v = _storage._exitStatus {
+        try visitor.visitSingularUInt32Field(value: v, fieldNumber: 12)
+      } }()
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -3146,6 +3287,8 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
         if _storage._overlapBoundMs != rhs_storage._overlapBoundMs {return false}
         if _storage._chain != rhs_storage._chain {return false}
         if _storage._endedBy != rhs_storage._endedBy {return false}
+        if _storage._slot != rhs_storage._slot {return false}
+        if _storage._exitStatus != rhs_storage._exitStatus {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -3207,7 +3350,7 @@ nonisolated extension Latchd_V1_TermEdge: SwiftProtobuf.Message, SwiftProtobuf._
 
 nonisolated extension Latchd_V1_CheckTokenRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".CheckTokenRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}latch\0\u{3}fencing_token\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}latch\0\u{3}fencing_token\0\u{1}slot\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -3217,6 +3360,7 @@ nonisolated extension Latchd_V1_CheckTokenRequest: SwiftProtobuf.Message, SwiftP
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularMessageField(value: &self._latch) }()
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.fencingToken) }()
+      case 3: try { try decoder.decodeSingularUInt32Field(value: &self.slot) }()
       default: break
       }
     }
@@ -3233,12 +3377,16 @@ nonisolated extension Latchd_V1_CheckTokenRequest: SwiftProtobuf.Message, SwiftP
     if self.fencingToken != 0 {
       try visitor.visitSingularUInt64Field(value: self.fencingToken, fieldNumber: 2)
     }
+    if self.slot != 0 {
+      try visitor.visitSingularUInt32Field(value: self.slot, fieldNumber: 3)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Latchd_V1_CheckTokenRequest, rhs: Latchd_V1_CheckTokenRequest) -> Bool {
     if lhs._latch != rhs._latch {return false}
     if lhs.fencingToken != rhs.fencingToken {return false}
+    if lhs.slot != rhs.slot {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3286,7 +3434,7 @@ nonisolated extension Latchd_V1_CheckTokenResponse: SwiftProtobuf.Message, Swift
 
 nonisolated extension Latchd_V1_LatchState: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".LatchState"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}term\0\u{1}holder\0\u{1}participants\0\u{3}fencing_token\0\u{1}value\0\u{3}session_ids\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}term\0\u{1}holder\0\u{1}participants\0\u{3}fencing_token\0\u{1}value\0\u{3}session_ids\0\u{1}slots\0\u{1}holders\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -3300,6 +3448,8 @@ nonisolated extension Latchd_V1_LatchState: SwiftProtobuf.Message, SwiftProtobuf
       case 4: try { try decoder.decodeSingularUInt64Field(value: &self.fencingToken) }()
       case 5: try { try decoder.decodeSingularStringField(value: &self.value) }()
       case 6: try { try decoder.decodeRepeatedUInt64Field(value: &self.sessionIds) }()
+      case 7: try { try decoder.decodeSingularUInt32Field(value: &self.slots) }()
+      case 8: try { try decoder.decodeRepeatedMessageField(value: &self.holders) }()
       default: break
       }
     }
@@ -3328,6 +3478,12 @@ nonisolated extension Latchd_V1_LatchState: SwiftProtobuf.Message, SwiftProtobuf
     if !self.sessionIds.isEmpty {
       try visitor.visitPackedUInt64Field(value: self.sessionIds, fieldNumber: 6)
     }
+    if self.slots != 0 {
+      try visitor.visitSingularUInt32Field(value: self.slots, fieldNumber: 7)
+    }
+    if !self.holders.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.holders, fieldNumber: 8)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -3338,6 +3494,63 @@ nonisolated extension Latchd_V1_LatchState: SwiftProtobuf.Message, SwiftProtobuf
     if lhs.fencingToken != rhs.fencingToken {return false}
     if lhs.value != rhs.value {return false}
     if lhs.sessionIds != rhs.sessionIds {return false}
+    if lhs.slots != rhs.slots {return false}
+    if lhs.holders != rhs.holders {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_Holder: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".Holder"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}slot\0\u{1}name\0\u{3}session_id\0\u{3}fencing_token\0\u{1}term\0\u{1}value\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt32Field(value: &self.slot) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.name) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.sessionID) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.fencingToken) }()
+      case 5: try { try decoder.decodeSingularUInt64Field(value: &self.term) }()
+      case 6: try { try decoder.decodeSingularStringField(value: &self.value) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.slot != 0 {
+      try visitor.visitSingularUInt32Field(value: self.slot, fieldNumber: 1)
+    }
+    if !self.name.isEmpty {
+      try visitor.visitSingularStringField(value: self.name, fieldNumber: 2)
+    }
+    if self.sessionID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.sessionID, fieldNumber: 3)
+    }
+    if self.fencingToken != 0 {
+      try visitor.visitSingularUInt64Field(value: self.fencingToken, fieldNumber: 4)
+    }
+    if self.term != 0 {
+      try visitor.visitSingularUInt64Field(value: self.term, fieldNumber: 5)
+    }
+    if !self.value.isEmpty {
+      try visitor.visitSingularStringField(value: self.value, fieldNumber: 6)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_Holder, rhs: Latchd_V1_Holder) -> Bool {
+    if lhs.slot != rhs.slot {return false}
+    if lhs.name != rhs.name {return false}
+    if lhs.sessionID != rhs.sessionID {return false}
+    if lhs.fencingToken != rhs.fencingToken {return false}
+    if lhs.term != rhs.term {return false}
+    if lhs.value != rhs.value {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

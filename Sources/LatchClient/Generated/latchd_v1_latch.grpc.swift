@@ -294,6 +294,7 @@ extension Latchd_V1_LatchService {
     /// >   request_id to find out.
     /// > - FAILED_PRECONDITION with `unknown-session`: the lease or the session is over. Get a new one.
     /// > - FAILED_PRECONDITION with `upgrade-needed`: the cluster is at level 1, which has no leases. Use a session.
+    /// > - FAILED_PRECONDITION with `slots-mismatch`: the participants of the latch have another number of slots.
     /// > 
     /// > A latch cannot stop a former holder from writing elsewhere. So the store that you write to must remember the
     /// > highest fencing token it has seen, and refuse lower ones.
@@ -724,6 +725,7 @@ extension Latchd_V1_LatchService {
     /// >   request_id to find out.
     /// > - FAILED_PRECONDITION with `unknown-session`: the lease or the session is over. Get a new one.
     /// > - FAILED_PRECONDITION with `upgrade-needed`: the cluster is at level 1, which has no leases. Use a session.
+    /// > - FAILED_PRECONDITION with `slots-mismatch`: the participants of the latch have another number of slots.
     /// > 
     /// > A latch cannot stop a former holder from writing elsewhere. So the store that you write to must remember the
     /// > highest fencing token it has seen, and refuse lower ones.

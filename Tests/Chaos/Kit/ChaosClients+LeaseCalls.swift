@@ -251,7 +251,7 @@ extension AcquireAnswer {
                 session: response.sessionID, term: response.term, token: response.fencingToken)
         case .busy: self = .busy(holder: response.holder.isEmpty ? nil : response.holder)
         case .out: self = .out
-        case .unspecified, .UNRECOGNIZED: throw HarnessError("a response without a state")
+        case .skipped, .unspecified, .UNRECOGNIZED: throw HarnessError("an unexpected state")
         }
     }
 }
