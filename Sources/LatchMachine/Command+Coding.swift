@@ -21,6 +21,9 @@ private enum CommandCode: UInt8 {
     case acquire = 16
     case release = 17
     case withdraw = 18
+    case acquireWithExtras = 19
+    case releaseWithStatus = 20
+    case inSlot = 21
 }
 
 /// Receives the fields of a command in their order: for its bytes, or for a digest.
@@ -120,15 +123,23 @@ extension Command {
             sink.write(CommandCode.grantLease.rawValue)
             sink.write(timeout)
         case .acquire(let request):
-            sink.write(CommandCode.acquire.rawValue)
+            sink.write((request.isPlain ? CommandCode.acquire : .acquireWithExtras).rawValue)
             sink.write(request.latch)
             sink.write(request.key)
             sink.write(request.participant)
             sink.write(request.value)
             sink.write(request.waitMilliseconds)
-        case .release(let key):
-            sink.write(CommandCode.release.rawValue)
+            guard !request.isPlain else { break }
+            sink.write(UInt16(clamping: request.slots))
+            sink.write(request.intervalMilliseconds)
+        case .release(let key, let exitStatus):
+            sink.write((exitStatus == nil ? CommandCode.release : .releaseWithStatus).rawValue)
             sink.write(key)
+            if let exitStatus { sink.write(exitStatus) }
+        case .inSlot(let slot, let command):
+            sink.write(CommandCode.inSlot.rawValue)
+            sink.write(UInt16(clamping: slot))
+            command.write(to: &sink)
         case .withdraw(let lease, let requestIDs):
             sink.write(CommandCode.withdraw.rawValue)
             sink.write(lease)
@@ -137,10 +148,17 @@ extension Command {
         }
     }
 
-    /// - Parameter isInside: Whether the command stands in another one, which must have a caller.
-    init(from reader: inout ByteReader, isInside: Bool = false) throws(DecodingFailure) {
+    init(from reader: inout ByteReader) throws(DecodingFailure) {
+        try self.init(from: &reader, inside: nil)
+    }
+
+    /// - Parameter outer: The command in which this one stands.
+    private init(from reader: inout ByteReader, inside outer: CommandCode?) throws(DecodingFailure)
+    {
         let raw = try reader.read(UInt8.self, "command code")
-        guard let code = CommandCode(rawValue: raw), code != .by || !isInside else {
+        guard let code = CommandCode(rawValue: raw), code != .by || outer == nil,
+            code != .inSlot || outer != .inSlot
+        else {
             throw .invalid(field: "command code", reason: "\(raw) is no command")
         }
         switch code {
@@ -196,20 +214,23 @@ extension Command {
                 removing: try reader.readRules())
         case .by:
             let caller = try reader.readName("caller")
-            let command = try Command(from: &reader, isInside: true)
+            let command = try Command(from: &reader, inside: .by)
             self = .by(caller, command)
         case .grantLease:
             self = .grantLease(timeoutMilliseconds: try reader.read(UInt64.self, "timeout"))
-        case .acquire:
-            self = .acquire(
-                Acquisition(
-                    try PrimitiveName(from: &reader), lease: try reader.read(UInt64.self, "lease"),
-                    requestID: try reader.read(UInt64.self, "request id"),
-                    participant: try reader.readName("participant"),
-                    value: try reader.readName("value"),
-                    waitMilliseconds: try reader.read(UInt64.self, "wait")))
-        case .release:
-            self = .release(try ParticipantKey(from: &reader))
+        case .acquire, .acquireWithExtras:
+            self = .acquire(try Acquisition(from: &reader, hasExtras: code != .acquire))
+        case .release, .releaseWithStatus:
+            self = .release(
+                try ParticipantKey(from: &reader),
+                exitStatus: code == .release ? nil : try reader.read(UInt8.self, "exit status"))
+        case .inSlot:
+            let slot = Int(try reader.read(UInt16.self, "slot"))
+            let command = try Command(from: &reader, inside: .inSlot)
+            guard (1..<Limits.slotsPerLatch).contains(slot), command.namesGrant else {
+                throw .invalid(field: "slot", reason: "\(slot) does not fit its command")
+            }
+            self = .inSlot(slot, command)
         case .withdraw:
             self = .withdraw(
                 try reader.read(UInt64.self, "lease"),
@@ -217,6 +238,13 @@ extension Command {
                     reader throws(DecodingFailure) in try reader.read(UInt64.self, "request id")
                 })
         }
+    }
+
+    /// Whether the command names a grant by its token, and has no request id.
+    private var namesGrant: Bool {
+        if case .brief(_, _, 0, let command) = self { return command.isOfHolder }
+        if case .handOverByOperator = self { return true }
+        return false
     }
 }
 
@@ -280,53 +308,5 @@ extension FieldSink {
             write(stream.stream)
             write(stream.responseID)
         }
-    }
-}
-
-extension ByteReader {
-    /// Reads a name or a published value.
-    mutating func readName(_ field: StaticString) throws(DecodingFailure) -> String {
-        try readString(field, limit: Limits.nameBytes)
-    }
-}
-
-extension PrimitiveName {
-    init(from reader: inout ByteReader) throws(DecodingFailure) {
-        self.init(namespace: try reader.readName("namespace"), name: try reader.readName("name"))
-    }
-}
-
-extension ParticipantKey {
-    init(from reader: inout ByteReader) throws(DecodingFailure) {
-        self.init(
-            lease: try reader.read(UInt64.self, "lease"),
-            requestID: try reader.read(UInt64.self, "request id"))
-    }
-}
-
-extension Renewal {
-    fileprivate init(from reader: inout ByteReader) throws(DecodingFailure) {
-        self.init(
-            primitive: try PrimitiveName(from: &reader),
-            session: try reader.read(UInt64.self, "session"),
-            acknowledgedRequestID: try reader.read(UInt64.self, "acknowledged request id"),
-            streams: try reader.readArray(
-                "streams", minimumBytesEach: 16, StreamAcknowledgement.init(from:)))
-    }
-}
-
-extension StreamAcknowledgement {
-    fileprivate init(from reader: inout ByteReader) throws(DecodingFailure) {
-        self.init(
-            stream: try reader.read(UInt64.self, "stream"),
-            responseID: try reader.read(UInt64.self, "response id"))
-    }
-}
-
-extension Expiry {
-    fileprivate init(from reader: inout ByteReader) throws(DecodingFailure) {
-        self.init(
-            session: try reader.read(UInt64.self, "session"),
-            deadlineMilliseconds: try reader.read(UInt64.self, "deadline"))
     }
 }

@@ -45,10 +45,13 @@ package enum Command: Hashable, Sendable {
     case grantLease(timeoutMilliseconds: UInt64)
     /// Takes a latch or a place in its queue. A repetition or a late copy changes nothing.
     case acquire(Acquisition)
-    /// Ends an acquisition, also one that has not come yet.
-    case release(ParticipantKey)
+    /// Ends an acquisition, also one that has not come yet. The ledger keeps a holder's status.
+    case release(ParticipantKey, exitStatus: UInt8? = nil)
     /// Ends acquisitions whose owner has lost the right to their latches.
     case withdraw(LeaseID, requestIDs: [UInt64])
+    /// A command that names a grant by its token, for another slot than 0: a hand-over by an
+    /// operator, or a hand-over or a publication by a lease.
+    indirect case inSlot(Int, Command)
 
     /// The level that brought the command. A cluster below it must not get the command, because its
     /// older nodes could not apply it.
@@ -59,10 +62,27 @@ package enum Command: Hashable, Sendable {
             1
         case .sequenced(_, _, _, let command): command.level
         case .brief(_, _, _, let command): max(2, command.level)
-        case .grantLease, .acquire, .release, .withdraw: 2
+        case .grantLease, .acquire, .release, .withdraw, .inSlot: 2
         case .by(_, let command): command.level
         }
     }
+
+    /// The oldest layout of a snapshot that can keep the effects of the command.
+    var layout: UInt16 {
+        switch self {
+        case .leaderElected, .openSession, .renew, .closeSession, .delete, .closeGap, .expire,
+            .handOverByOperator, .evict, .restore, .changeRules, .sequenced:
+            6
+        case .brief, .grantLease, .withdraw: 7
+        case .acquire(let request): request.isPlain ? 7 : 8
+        case .release(_, let exitStatus): exitStatus == nil ? 7 : 8
+        case .inSlot: 8
+        case .by(_, let command): command.layout
+        }
+    }
+
+    /// The same command for the grant of this slot.
+    package func addressed(toSlot slot: Int) -> Command { slot == 0 ? self : .inSlot(slot, self) }
 
     /// The same command with a brief answer, if it has such a form.
     package var briefly: Command {

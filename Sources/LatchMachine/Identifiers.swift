@@ -81,7 +81,8 @@ package struct LatchState: Hashable, Sendable {
 package struct Limits: Hashable, Sendable {
     /// Sessions and leases together.
     package var sessions = 1_000_000
-    /// Latches that exist, used or unused. If there is no room, a new latch replaces an unused one.
+    /// Latches that exist, used or unused, each with the number of its slots that have a ledger. If
+    /// there is no room, a new latch or slot replaces an unused latch.
     package var primitives = 1_000_000
     /// The length of a queue that a command with a full answer no longer joins.
     package var participantsPerLatch = 1_024
@@ -122,6 +123,13 @@ package struct Limits: Hashable, Sendable {
         max(2, min(Ledger.kept, termsInAllLedgers / max(latches, 1)))
     }
 
+    /// The number of terms that each of `slots` slots keeps at most. It bounds the history of one
+    /// latch.
+    static func termsPerSlot(among slots: Int) -> Int { max(2, 16 * Ledger.kept / slots) }
+
+    package static let slotsPerLatch = 1_000
+    /// The longest minimum interval. It is enough for a yearly job.
+    package static let maximumIntervalMilliseconds: UInt64 = 400 * 86_400_000
     /// The longest name, namespace, participant or published value, in UTF-8 bytes.
     package static let nameBytes = 1_024
     package static let minimumTimeoutMilliseconds: UInt64 = 10

@@ -96,7 +96,7 @@ extension CommandResult {
 
 extension SessionCommand {
     /// Whether the command names a grant by its token.
-    fileprivate var isOfHolder: Bool {
+    var isOfHolder: Bool {
         switch self {
         case .handOver, .publish: true
         case .join, .leave, .openStream: false

@@ -16,25 +16,44 @@ extension LatchMachine {
             }
             return nil
         }
-        guard primitiveCount < limits.primitives || forgetLongestUnused(&step) else {
+        if let rejection = makeRoom(&step) { return rejection }
+        let latch = Primitive(firstSlot: Slot(term: state.highestForgottenTerm))
+        state.primitives.insert(Boxed(latch), for: name)
+        step.latchChanged(name)
+        return nil
+    }
+
+    /// Makes room for one more latch or slot. Returns the reason if it cannot.
+    mutating func makeRoom(_ step: inout Step) -> Rejection? {
+        guard state.ledgerCount >= limits.primitives, !forgetLongestUnused(&step) else {
+            return nil
+        }
+        guard state.extraSlots > 0 || !state.unused.isEmpty else {
             return .limit(
                 "latches: \(limits.primitives) have an open session, which is the limit; "
                     + "close the sessions of latches that nobody needs")
         }
-        state.primitives.insert(Boxed(Primitive(term: state.highestForgottenTerm)), for: name)
-        step.latchChanged(name)
-        return nil
+        return .limit(
+            "latches: \(limits.primitives) latches and slots are in use or within a minimum "
+                + "interval, which is the limit; release or delete those that nobody needs")
     }
 
     /// Notes that a participant of the latch has gone.
     mutating func markUnused(_ name: PrimitiveName) {
         let now = state.time.nowMilliseconds
-        if state.change(name, { $0.endUseIfEmpty(at: now) }) == true { listUnused(name) }
+        listUnused(name, since: state.change(name) { $0.endUseIfEmpty(at: now) } ?? nil)
     }
 
-    /// Lists a latch whose use has ended with this entry.
-    mutating func listUnused(_ name: PrimitiveName) {
-        state.unused.insert(UnusedLatch(sinceMilliseconds: state.time.nowMilliseconds, name: name))
+    /// Lists a latch whose use has ended with this entry. Does nothing without a time.
+    mutating func listUnused(_ name: PrimitiveName, since: UInt64?) {
+        if let since { state.unused.insert(UnusedLatch(sinceMilliseconds: since, name: name)) }
+    }
+
+    /// Whether log time decides something: a session or lease lives, or a minimum interval runs.
+    /// Then the leader must record it, because a failover loses the time since the last entry.
+    package var needsLogTime: Bool {
+        !state.sessions.isEmpty
+            || state.unused.last?.sinceMilliseconds ?? 0 > state.time.nowMilliseconds
     }
 
     /// Forgets latches that were unused for long enough, up to the limit for one entry.
@@ -47,14 +66,18 @@ extension LatchMachine {
         }
     }
 
-    /// Forgets the latch that was unused for the longest time. Returns false if all are in use.
+    /// Forgets the latch that was unused for the longest time. Returns false if all are in use, or
+    /// within a minimum interval.
     @discardableResult
     mutating func forgetLongestUnused(_ step: inout Step) -> Bool {
-        guard let name = state.unused.first?.name, let latch = remove(name, &step) else {
-            return false
+        guard let first = state.unused.first, first.sinceMilliseconds <= state.time.nowMilliseconds,
+            let latch = remove(first.name, &step)
+        else { return false }
+        for slot in 0..<latch.ledgerCount {
+            let term = latch[slot: slot]?.term ?? 0
+            state.highestForgottenTerm = max(state.highestForgottenTerm, term)
         }
-        state.highestForgottenTerm = max(state.highestForgottenTerm, latch.term)
-        state.digest.write(name)
+        state.digest.write(first.name)
         return true
     }
 
@@ -64,6 +87,8 @@ extension LatchMachine {
         if let since = primitive.unusedSinceMilliseconds {
             state.unused.remove(UnusedLatch(sinceMilliseconds: since, name: name))
         }
+        state.holders -= primitive.queue.holderCount
+        state.extraSlots -= primitive.ledgerCount - 1
         step.latchChanged(name)
         return primitive
     }

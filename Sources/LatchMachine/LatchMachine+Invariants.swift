@@ -7,15 +7,20 @@ extension LatchMachine {
     /// to the state, so it is for tests and the simulator.
     package func brokenInvariants() -> [String] {
         var broken: [String] = []
-        var sessions = 0
+        var (sessions, holders, ledgers) = (0, 0, 0)
         for (name, box) in state.primitives {
             let primitive = box.value
             sessions += primitive.sessions.count
+            holders += primitive.queue.holders.count
+            ledgers += primitive.ledgerCount
             checkLatch(primitive, name, &broken)
             for id in primitive.sessions { checkSession(id, primitive, name, &broken) }
         }
         if sessions + leaseCount != state.sessions.count {
             broken.append("a session belongs to no primitive")
+        }
+        if holders != state.holders || ledgers != state.ledgerCount {
+            broken.append("the holders or the slots are miscounted")
         }
         if deadlines.count != state.sessions.count { broken.append("a session has no deadline") }
         do throws(DecodingFailure) {
@@ -27,7 +32,7 @@ extension LatchMachine {
             box.value.unusedSinceMilliseconds.map { UnusedLatch(sinceMilliseconds: $0, name: name) }
         }
         if unused.sorted() != Array(state.unused) { broken.append("the unused latches are others") }
-        if state.sessions.count > limits.sessions || primitiveCount > limits.primitives {
+        if state.sessions.count > limits.sessions || ledgers > limits.primitives {
             broken.append("a bound is exceeded (I19)")
         }
         return broken
@@ -50,9 +55,12 @@ extension LatchMachine {
         }
         do throws(DecodingFailure) {
             try primitive.ring.check(against: latch, upTo: state)
-            try primitive.ledger.check(
-                primitive.terms, against: latch, heldBy: primitive.queue.holder?.session,
-                upTo: state)
+            try primitive.checkSlots(upTo: state)
+            for slot in 0..<primitive.ledgerCount {
+                try primitive[slot: slot]?.check(
+                    primitive.terms(of: slot), heldBy: primitive.queue.holder(of: slot), upTo: state
+                )
+            }
         } catch {
             broken.append("\(name): \(error) (I14, I17)")
         }

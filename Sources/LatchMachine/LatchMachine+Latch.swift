@@ -10,7 +10,7 @@ extension LatchMachine {
         _ step: inout Step
     ) -> CommandResult {
         let moment = moment(of: step)
-        let key = ParticipantKey(session: session)
+        let (key, slot) = (ParticipantKey(session: session), step.slot)
         let end: TermEnd
         let effect: Primitive.Effect?
         switch command {
@@ -29,12 +29,12 @@ extension LatchMachine {
         case .handOver(let token, let to):
             end = TermEnd(cause: .handedOver, idleSinceMilliseconds: state.time.nowMilliseconds)
             effect =
-                holds(name, session, token)
+                holds(name, session, token, slot)
                 ? handOver(name, to: to.text, end, &step) : .refused(.tokenMoved)
         case .publish(let token, let value):
             effect =
-                holds(name, session, token)
-                ? state.change(name) { $0.publish(value.text) } : .refused(.tokenMoved)
+                holds(name, session, token, slot)
+                ? state.change(name) { $0.publish(value.text, in: slot) } : .refused(.tokenMoved)
         // The request id is the stream's name, and this command has none.
         case .openStream:
             effect = .refused(.limit("request id: a stream needs one, counted from 1"))
@@ -51,17 +51,23 @@ extension LatchMachine {
         guard let primitive = state.primitives[name]?.value else {
             return .refused(.noSuchPrimitive)
         }
-        guard token == 0 || primitive.isCurrent(token: token) else { return .refused(.tokenMoved) }
+        let holders = primitive.queue.holders.filter {
+            token == 0 || primitive.isCurrent(token: token, in: $0.slot)
+        }
+        guard token == 0 || !holders.isEmpty else { return .refused(.tokenMoved) }
         func matches(_ other: Participant) -> Bool {
             (session == 0 || session == other.session) && other.name.hasSameBytes(as: participant)
         }
-        let holder = primitive.queue.holder.flatMap { matches($0) ? $0 : nil }
+        let held = holders.first { matches($0.participant) }
+        if held == nil, primitive.queue.holders.contains(where: { matches($0.participant) }) {
+            return .refused(.tokenMoved)
+        }
         let ticket =
-            holder == nil ? primitive.queue.firstWaiter(where: matches) : Queue.holderTicket
-        let end = throwingOut(primitive, .evicted, by: step.caller)
+            held.map { Queue.Ticket($0.slot) } ?? primitive.queue.firstWaiter(where: matches)
+        let end = throwingOut(held?.participant, .evicted, by: step.caller)
         let effect = ticket.flatMap { remove($0, from: name, end, &step) }
-        if let holder, case .changed = effect {
-            noteLoss(of: holder.key, token: primitive.fencingToken, .evicted, &step)
+        if let held, let grants = primitive[slot: held.slot], case .changed = effect {
+            noteLoss(of: held.participant.key, token: grants.fencingToken, .evicted, &step)
         }
         defer { markUnused(name) }
         return result(of: effect ?? .refused(.noSuchParticipant), name, isBrief: false, &step)
@@ -74,30 +80,32 @@ extension LatchMachine {
         guard let primitive = state.primitives[name]?.value else {
             return .refused(.noSuchPrimitive)
         }
-        guard primitive.isCurrent(token: token) else { return .refused(.tokenMoved) }
-        let end = throwingOut(primitive, .handedOver, by: step.caller)
+        guard primitive.isCurrent(token: token, in: step.slot) else { return .refused(.tokenMoved) }
+        let holder = primitive.queue.holder(of: step.slot)
+        let end = throwingOut(holder, .handedOver, by: step.caller)
         let effect = handOver(name, to: participant, end, &step)
-        if let holder = primitive.queue.holder, case .changed = effect {
+        if let holder, case .changed = effect {
             noteLoss(of: holder.key, token: token, .handedOver, &step)
         }
         return result(of: effect, name, isBrief: false, &step)
     }
 
     /// The end of a term that the holder learns of only afterwards.
-    private func throwingOut(
-        _ primitive: Primitive, _ cause: Cause, by author: String
-    ) -> TermEnd {
-        let session = primitive.queue.holder.flatMap { state.sessions[$0.key.owner] }
+    private func throwingOut(_ holder: Participant?, _ cause: Cause, by author: String) -> TermEnd {
+        let session = holder.flatMap { state.sessions[$0.key.owner] }
         return TermEnd(
             cause: cause, idleSinceMilliseconds: state.time.nowMilliseconds,
             believedUntilMilliseconds: session.map { state.time.effectiveDeadline(of: $0) } ?? 0,
             by: author)
     }
 
-    /// Whether the session or lease holds the latch under this token.
-    private func holds(_ name: PrimitiveName, _ session: SessionID, _ token: UInt64) -> Bool {
+    /// Whether the session or lease holds the slot under this token.
+    private func holds(_ name: PrimitiveName, _ session: SessionID, _ token: UInt64, _ slot: Int)
+        -> Bool
+    {
         guard let primitive = state.primitives[name]?.value else { return false }
-        return primitive.isCurrent(token: token) && primitive.queue.holder?.key.owner == session
+        return primitive.isCurrent(token: token, in: slot)
+            && primitive.queue.holder(of: slot)?.key.owner == session
     }
 
     private mutating func remove(
@@ -114,11 +122,12 @@ extension LatchMachine {
     private mutating func handOver(
         _ name: PrimitiveName, to participant: String, _ end: TermEnd, _ step: inout Step
     ) -> Primitive.Effect {
-        let moment = moment(of: step)
+        let (moment, slot) = (moment(of: step), step.slot)
         let passing = state.change(name) { latch -> (ParticipantKey?, Primitive.Effect) in
             let ticket = latch.queue.firstWaiter { $0.name.hasSameBytes(as: participant) }
             guard let ticket else { return (nil, .refused(.noSuchParticipant)) }
-            return (latch.queue.holder?.key, latch.handOver(to: ticket, end, at: moment))
+            let holder = latch.queue.holder(of: slot)?.key
+            return (holder, latch.handOver(slot, to: ticket, end, at: moment))
         }
         if case (let key?, .changed)? = passing { noteDeparture(of: key, .handedOver, &step) }
         return passing?.1 ?? .refused(.noSuchParticipant)
@@ -131,6 +140,7 @@ extension LatchMachine {
         switch effect {
         case .changed:
             state.change(name) { [limits] in $0.publishChange(of: name, &step, limits: limits) }
+            dismissSkipped(&step)
         case .unchanged: break
         case .refused(let rejection): return .refused(rejection)
         }

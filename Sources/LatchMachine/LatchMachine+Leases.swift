@@ -13,7 +13,7 @@ extension LatchMachine {
     /// Takes a latch or a place in its queue. A repetition reports the present place.
     mutating func acquire(_ request: Acquisition, _ step: inout Step) -> Answer {
         let key = request.key
-        guard key.isOfLease, !request.participant.isEmpty else { return .refused(.invalid) }
+        guard request.isValid else { return .refused(.invalid) }
         guard
             let (isNew, count) = state.leases.update(
                 key.owner, { ($0.use(key.requestID), $0.latches.count) })
@@ -23,7 +23,10 @@ extension LatchMachine {
             return .refused(rejection)
         }
         let answer = enqueue(request, &step)
-        guard case .placed(let place) = answer, place.standing != .busy else { return answer }
+        guard case .placed(let place) = answer, place.session != 0 else {
+            markUnused(request.latch)
+            return answer
+        }
         state.leases.update(key.owner) { $0.latches.insert(request.latch, for: key.requestID) }
         state.acquisitions += 1
         step.outcomes.append(.acquisitionBegan)
@@ -35,22 +38,48 @@ extension LatchMachine {
     }
 
     private mutating func enqueue(_ request: Acquisition, _ step: inout Step) -> Answer {
+        if request.slots > 1, let rejection = addSlot(for: request, &step) {
+            return .refused(rejection)
+        }
         let (moment, limits) = (moment(of: step), limits)
         let participant = Participant(
             key: request.key, session: moment.token, name: request.participant,
-            value: request.value)
+            value: request.value, intervalMilliseconds: request.intervalMilliseconds)
         let answer = state.change(request.latch) { latch -> Answer in
-            if request.waitMilliseconds == 0, latch.queue.holder != nil {
+            if let rejection = latch.objection(toSlots: request.slots) {
+                return .refused(rejection)
+            }
+            latch.keep(for: request.intervalMilliseconds)
+            let since = latch.tooSoon(for: request.intervalMilliseconds, at: moment)
+            let isFull = latch.queue.holderCount == request.slots
+            if since != nil || request.waitMilliseconds == 0 && isFull {
                 var place = latch.place(nil)
-                place.standing = .busy
+                place.standing = since.map { .skipped(sinceMilliseconds: $0) } ?? .busy
                 return .placed(place)
             }
-            let effect = latch.join(participant, at: moment, limit: limits.contendersPerLatch)
+            let effect = latch.join(
+                participant, slots: request.slots, at: moment, limit: limits.contendersPerLatch)
             if case .refused(let rejection) = effect { return .refused(rejection) }
             latch.publishChange(of: request.latch, &step, limits: limits)
             return .placed(latch.place(latch.queue.ticket(of: request.key)))
         }
         return answer ?? .refused(.noSuchPrimitive)
+    }
+
+    /// Gives the latch one more ledger if the request finds only a slot that was never held.
+    /// Returns the reason if it cannot.
+    private mutating func addSlot(for request: Acquisition, _ step: inout Step) -> Rejection? {
+        let new = state.primitives[request.latch].flatMap { box -> Int? in
+            let latch = box.value
+            let isNew = latch.queue.freeSlot(among: request.slots) == latch.ledgerCount
+            return isNew && latch.objection(toSlots: request.slots) == nil ? latch.ledgerCount : nil
+        }
+        guard let new else { return nil }
+        if let rejection = makeRoom(&step) { return rejection }
+        let slot = Slot(term: state.highestForgottenTerm)
+        state.change(request.latch) { $0.changeExtras { $0.slots.insert(slot, for: new) } }
+        state.extraSlots += 1
+        return nil
     }
 
     private mutating func repeated(_ request: Acquisition) -> Answer {
@@ -79,13 +108,15 @@ extension LatchMachine {
     }
 
     /// Ends an acquisition. Its request id is used up even if the acquisition has not come yet.
-    mutating func release(_ key: ParticipantKey, _ step: inout Step) -> Answer {
+    mutating func release(_ key: ParticipantKey, exitStatus: UInt8?, _ step: inout Step) -> Answer {
         guard key.isOfLease else { return .refused(.invalid) }
         let name = state.leases.update(key.owner) { lease in
             lease.use(key.requestID)
             return lease.latches[key.requestID]
         }
-        if case let name?? = name { dismiss(key, from: name, .closed, &step) }
+        if case let name?? = name {
+            dismiss(key, from: name, .closed, exitStatus: exitStatus, &step)
+        }
         return .closed
     }
 
@@ -145,31 +176,44 @@ extension LatchMachine {
 
     /// The token under which the acquisition holds its latch; nil if it waits.
     private func token(of key: ParticipantKey, in name: PrimitiveName) -> UInt64? {
-        guard let latch = state.primitives[name]?.value, latch.queue.holder?.key == key else {
-            return nil
-        }
-        return latch.fencingToken
+        guard let latch = state.primitives[name]?.value,
+            let slot = latch.queue.ticket(of: key).flatMap(Queue.slot(of:))
+        else { return nil }
+        return latch[slot: slot]?.fencingToken
     }
 
     /// Takes an acquisition out of its latch. Returns false if that needs a second grant.
     @discardableResult
     private mutating func dismiss(
         _ key: ParticipantKey, from name: PrimitiveName, _ cause: Cause,
-        as departure: Departure? = nil, _ step: inout Step
+        as departure: Departure? = nil, exitStatus: UInt8? = nil, _ step: inout Step
     ) -> Bool {
         let (moment, limits) = (moment(of: step), limits)
-        let end = TermEnd(cause: cause, idleSinceMilliseconds: moment.logTimeMilliseconds)
-        let isUnused = state.change(name) { latch -> Bool? in
+        let end = TermEnd(
+            cause: cause, idleSinceMilliseconds: moment.logTimeMilliseconds, exitStatus: exitStatus)
+        var unusedSince: UInt64?
+        let isGone = state.change(name) { latch in
             guard let ticket = latch.queue.ticket(of: key),
                 case .changed = latch.remove(ticket, end, at: moment)
-            else { return nil }
+            else { return false }
             latch.publishChange(of: name, &step, limits: limits)
-            return latch.endUseIfEmpty(at: moment.logTimeMilliseconds)
+            unusedSince = latch.endUseIfEmpty(at: moment.logTimeMilliseconds)
+            return true
         }
-        guard case let isUnused?? = isUnused else { return false }
-        if isUnused { listUnused(name) }
+        guard isGone == true else { return false }
+        listUnused(name, since: unusedSince)
         noteDeparture(of: key, departure ?? .out(cause), &step)
+        dismissSkipped(&step)
         return true
+    }
+
+    /// Takes the waiters whose turn came too soon out of their leases.
+    mutating func dismissSkipped(_ step: inout Step) {
+        guard !step.skipped.isEmpty else { return }
+        for skip in step.skipped {
+            noteDeparture(of: skip.key, .skipped(sinceMilliseconds: skip.sinceMilliseconds), &step)
+        }
+        step.skipped = []
     }
 
     /// Tells the node that a participant has lost its place, and takes it out of its lease.

@@ -108,18 +108,20 @@ extension LatchMachine {
         while let name = rest.first?.name {
             let gone = rest.prefix { $0.name == name }
             rest = rest.dropFirst(gone.count)
-            let isUnused = state.change(name) { latch in
-                let holder =
-                    cause == .expired ? gone.first { $0.key == latch.queue.holder?.key } : nil
-                let idleSince = holder?.lastSignMilliseconds ?? moment.logTimeMilliseconds
-                let end = TermEnd(cause: cause, idleSinceMilliseconds: idleSince)
-                if latch.removeParticipants(of: gone.lazy.map { $0.key }, end, at: moment) {
+            let now = moment.logTimeMilliseconds
+            let ends = gone.lazy.map { one in
+                let idleSince = cause == .expired ? one.lastSignMilliseconds : now
+                return (key: one.key, end: TermEnd(cause: cause, idleSinceMilliseconds: idleSince))
+            }
+            let unusedSince = state.change(name) { latch in
+                if latch.removeParticipants(of: ends, at: moment) {
                     latch.publishChange(of: name, &step, limits: limits)
                 }
-                return latch.endUseIfEmpty(at: moment.logTimeMilliseconds)
+                return latch.endUseIfEmpty(at: now)
             }
-            if isUnused == true { listUnused(name) }
+            listUnused(name, since: unusedSince ?? nil)
         }
+        dismissSkipped(&step)
     }
 
     /// Ends all sessions and leases. The incarnation rises, or stays if it is as high already.
@@ -134,9 +136,9 @@ extension LatchMachine {
         _ name: PrimitiveName, evenIfHeld: Bool, _ step: inout Step
     ) -> Deletion {
         guard let latch = state.primitives[name]?.value else { return .missing }
-        guard evenIfHeld || latch.queue.holder == nil else { return .spared }
-        if let holder = latch.queue.holder {
-            noteLoss(of: holder.key, token: latch.fencingToken, .deleted, &step)
+        guard evenIfHeld || latch.queue.isEmpty else { return .spared }
+        for (slot, holder) in latch.queue.holders {
+            noteLoss(of: holder.key, token: latch[slot: slot]?.fencingToken ?? 0, .deleted, &step)
         }
         for key in latch.queue.map(\.key) where key.isOfLease {
             noteDeparture(of: key, .out(.deleted), &step)

@@ -122,6 +122,13 @@ extension Primitive {
     ) {
         recordChange(at: step.index, keepsAllEvents: step.level == 1, limits: limits)
         step.latchChanged(name)
+        if extras != nil {
+            changeExtras { extras in
+                step.outcomes += extras.changedSlots.map { .slotChanged(name, $0) }
+                step.skipped += extras.skipped
+                (extras.changedSlots, extras.skipped) = ([], [])
+            }
+        }
         guard let audience = audience?.value, let event = audience.ring.newest else { return }
         for cursor in audience.cursors where cursor.key != step.unansweredStream {
             let frame = Frame(

@@ -38,6 +38,8 @@ package struct LatchMachine: Sendable {
     package var sessionCount: Int { state.sessions.count - leaseCount + state.acquisitions }
     /// The number of latches, used or unused.
     package var primitiveCount: Int { state.primitives.count }
+    /// The number of holders of all latches.
+    package var holderCount: Int { state.holders }
 
     /// Skips Raft no-ops and entries without a record, up to `index`.
     package mutating func skip(to index: UInt64) {
@@ -57,7 +59,7 @@ package struct LatchMachine: Sendable {
         state.time.advance(to: record.logTimeMilliseconds)
         state.digest.write(index)
         state.digest.write(record)
-        state.level = max(state.level, record.command.level)
+        state.layout = max(state.layout, record.command.layout)
 
         var step = Step(
             index: index, raftTerm: raftTerm, wallTimeMilliseconds: record.wallTimeMilliseconds,
@@ -86,6 +88,10 @@ package struct LatchMachine: Sendable {
         var changed: [PrimitiveName] = []
         /// The name of the caller; empty if it does not matter.
         var caller = ""
+        /// The slot whose token the command names.
+        var slot = 0
+        /// The waiters that have left their queue too soon, and are still in their leases.
+        var skipped: [Skip] = []
         /// The stream that this entry's own command opens. Its answer comes last and replays all
         /// its frames, so none is sent before.
         var unansweredStream: StreamKey?
@@ -121,8 +127,11 @@ package struct LatchMachine: Sendable {
             return grantLease(timeoutMilliseconds: timeout, &step)
         case .acquire(let request):
             return acquire(request, &step)
-        case .release(let key):
-            return release(key, &step)
+        case .release(let key, let exitStatus):
+            return release(key, exitStatus: exitStatus, &step)
+        case .inSlot(let slot, let command):
+            step.slot = slot
+            return perform(command, &step)
         case .withdraw(let lease, let requestIDs):
             withdraw(requestIDs, of: lease, &step)
             return .done
@@ -161,6 +170,6 @@ package struct LatchMachine: Sendable {
             logTimeMilliseconds: state.time.nowMilliseconds,
             wallTimeMilliseconds: step.wallTimeMilliseconds,
             token: state.entryNumber(at: step.index),
-            keptTerms: limits.termsPerLedger(among: state.primitives.count))
+            keptTerms: limits.termsPerLedger(among: state.ledgerCount))
     }
 }

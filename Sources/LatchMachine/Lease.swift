@@ -16,18 +16,34 @@ package struct Acquisition: Hashable, Sendable {
     package let value: String
     /// The longest log time to wait: 0 only tries, ``withoutLimit`` waits for ever.
     package let waitMilliseconds: UInt64
+    /// The number of participants that may hold the latch at once.
+    package let slots: Int
+    /// The log time that must have passed since the newest term of the latch began. Otherwise the
+    /// acquisition is skipped, when it comes or at its turn.
+    package let intervalMilliseconds: UInt64
 
     package static let withoutLimit = UInt64.max
 
     package init(
         _ latch: PrimitiveName, lease: LeaseID, requestID: UInt64, participant: String,
-        value: String = "", waitMilliseconds: UInt64 = withoutLimit
+        value: String = "", waitMilliseconds: UInt64 = withoutLimit, slots: Int = 1,
+        intervalMilliseconds: UInt64 = 0
     ) {
         key = ParticipantKey(lease: lease, requestID: requestID)
         self.latch = latch
         self.participant = participant
         self.value = value
         self.waitMilliseconds = waitMilliseconds
+        self.slots = slots
+        self.intervalMilliseconds = intervalMilliseconds
+    }
+
+    /// Whether it asks for one slot and no interval.
+    var isPlain: Bool { slots == 1 && intervalMilliseconds == 0 }
+
+    var isValid: Bool {
+        key.isOfLease && !participant.isEmpty && (1...Limits.slotsPerLatch).contains(slots)
+            && intervalMilliseconds <= Limits.maximumIntervalMilliseconds
     }
 }
 

@@ -1,13 +1,13 @@
-/// The newest terms of one latch: the holders, with the beginning and the end of their terms.
+/// The newest terms of one slot: the holders, with the beginning and the end of their terms.
 ///
 /// Invariant: terms follow each other without a gap. The open term follows the last closed one.
 struct Ledger: Sendable {
-    /// The largest number of records kept for each latch.
+    /// The largest number of records kept for each slot.
     static let kept = 64
 
     /// The terms that have ended, oldest first.
     private(set) var closed: [TermRecord] = []
-    /// Nil while the latch has no holder.
+    /// Nil while the slot has no holder.
     private var open: OpenTerm?
     /// The log time from which the next term's gap counts: the end of the newest term, or the last
     /// sign of life of a holder that expired.
@@ -48,23 +48,28 @@ struct Ledger: Sendable {
         believedUntilMilliseconds = believedUntil
     }
 
-    /// Begins a term. The term before has ended.
-    mutating func begin(_ cause: Cause, at moment: Moment) {
+    /// The log time at which the newest term began; nil before the first.
+    var newestBeginningMilliseconds: UInt64? {
+        open?.logTimeMilliseconds ?? closed.last?.began.logTimeMilliseconds
+    }
+
+    /// Begins a term, and keeps `kept` records with it. The term before has ended.
+    mutating func begin(_ cause: Cause, at moment: Moment, keeping kept: Int) {
         let now = moment.logTimeMilliseconds
         open = OpenTerm(
             moment.edge(cause),
             gap: closed.isEmpty ? 0 : now.subtractingToZero(idleSinceMilliseconds),
             overlapBound: believedUntilMilliseconds.subtractingToZero(now))
-        let excess = closed.count + 1 - moment.keptTerms
+        let excess = closed.count + 1 - kept
         if excess > 0 { closed.removeFirst(excess) }
     }
 
     /// Ends the open term.
     mutating func end(
-        of holder: Participant, term: UInt64, token: UInt64, _ end: TermEnd, at moment: Moment
+        of holder: Participant, in slot: Int, term: UInt64, token: UInt64, _ end: TermEnd,
+        at moment: Moment
     ) {
-        let ended = moment.edge(end.cause)
-        guard let record = record(of: holder, term: term, token: token, ended: ended, by: end.by)
+        guard let record = record(of: holder, in: slot, term: term, token: token, (end, moment))
         else { return }
         closed.append(record)
         open = nil
@@ -74,8 +79,8 @@ struct Ledger: Sendable {
 
     /// The record of the open term; nil if there is none.
     func record(
-        of holder: Participant, term: UInt64, token: UInt64, ended: TermEdge? = nil,
-        by author: String = ""
+        of holder: Participant, in slot: Int, term: UInt64, token: UInt64,
+        _ ending: (end: TermEnd, moment: Moment)? = nil
     ) -> TermRecord? {
         guard let open else { return nil }
         let began = TermEdge(
@@ -84,8 +89,10 @@ struct Ledger: Sendable {
             wallTimeMilliseconds: open.wallTimeMilliseconds)
         var record = TermRecord(
             holder: holder.name, term: term, fencingToken: token, session: holder.session,
-            began: began, ended: ended, endedBy: author, gapMilliseconds: open.gapMilliseconds,
-            overlapBoundMilliseconds: open.overlapBoundMilliseconds)
+            began: began, ended: ending.map { $0.moment.edge($0.end.cause) },
+            endedBy: ending?.end.by ?? "", gapMilliseconds: open.gapMilliseconds,
+            overlapBoundMilliseconds: open.overlapBoundMilliseconds, slot: slot,
+            exitStatus: ending?.end.exitStatus)
         record.chain = record.chained(after: closed.chain(before: closed.endIndex))
         return record
     }
@@ -108,6 +115,8 @@ struct TermEnd {
     var believedUntilMilliseconds: UInt64 = 0
     /// The operator that ended it.
     var by = ""
+    /// See ``TermRecord/exitStatus``.
+    var exitStatus: UInt8?
 }
 
 /// The moment at which an entry is applied, for the ledger.
@@ -137,12 +146,13 @@ extension TermRecord {
         var digest = RollingDigest(previous)
         digest.write(holder)
         digest.write(self)
+        if let exitStatus { digest.write(exitStatus) }
         return digest.value
     }
 }
 
 extension FieldSink {
-    /// Writes a record without its holder and its chain value.
+    /// Writes a record without its holder, its slot, its exit status and its chain value.
     mutating func write(_ record: TermRecord) {
         write(record.term)
         write(record.fencingToken)

@@ -30,7 +30,7 @@ extension RollingDigest {
             write(7)
             write(lease)
         // They follow from the entry itself.
-        case .changed, .acquisitionBegan: break
+        case .changed, .acquisitionBegan, .slotChanged: break
         }
     }
 
@@ -80,11 +80,13 @@ extension RollingDigest {
             write(40)
             write(token)
             write(term)
+            if place.slot > 0 { write(place.slot) }
         case .queued(let position):
             write(41)
             write(position)
         case .busy: write(42)
         case .out: write(43)
+        case .skipped: write(44)
         }
     }
 

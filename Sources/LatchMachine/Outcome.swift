@@ -20,6 +20,8 @@ package enum Outcome: Hashable, Sendable {
     case departed(ParticipantKey, Departure)
     /// An acquisition has entered a latch. In no digest.
     case acquisitionBegan
+    /// A term of this slot began or ended. Slot 0 has no such outcome. In no digest.
+    case slotChanged(PrimitiveName, Int)
     /// The lease has a new loss, or has ended.
     case leaseChanged(LeaseID)
 }
@@ -95,6 +97,8 @@ package enum Rejection: Hashable, Sendable {
     case noSuchPrimitive
     /// Somebody else has changed the rules in the meantime.
     case rulesMoved
+    /// The participants of the latch have another number of slots. The text has both numbers.
+    case slotsMismatch(String)
 }
 
 /// One frame of an Events stream. Response ids count from 1 in each stream (AE2).

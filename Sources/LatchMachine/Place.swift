@@ -6,6 +6,8 @@ package struct Place: Hashable, Sendable {
         case queued(position: Int)
         /// An acquisition has waited as long as it wanted to, and is gone.
         case busy
+        /// An acquisition is gone, because a term began within its minimum interval: this long ago.
+        case skipped(sinceMilliseconds: UInt64)
         /// The participant is gone. The cause is nil if it is not known.
         case out(Cause?)
     }
@@ -13,9 +15,11 @@ package struct Place: Hashable, Sendable {
     package var standing: Standing
     /// The id of the participant; 0 if it is gone.
     package var session: SessionID = 0
-    /// The name of the holder; empty if there is none.
+    /// The slot that the participant holds; 0 if it holds none.
+    package var slot = 0
+    /// The name of the first holder; empty if there is none.
     package var holder = ""
-    /// The number of participants, the holder included.
+    /// The number of participants, the holders included.
     package var participants = 0
     /// Whether the participant's session or lease is over.
     package var isOwnerOver = false
@@ -29,6 +33,8 @@ package enum Departure: Hashable, Sendable {
     case handedOver
     /// An acquisition has waited as long as it wanted to.
     case timedOut
+    /// See ``Place/Standing/skipped(sinceMilliseconds:)``.
+    case skipped(sinceMilliseconds: UInt64)
     case out(Cause)
 }
 
@@ -36,14 +42,16 @@ extension Primitive {
     /// The place with this ticket. Nil stands for a participant that is gone.
     func place(_ ticket: Queue.Ticket?) -> Place {
         var place = Place(.out(nil))
-        place.holder = queue.holder?.name ?? ""
+        place.holder = queue.firstHolder?.name ?? ""
         place.participants = queue.count
         guard let ticket else { return place }
         place.session = queue[ticket]?.session ?? 0
-        place.standing =
-            ticket == Queue.holderTicket
-            ? .holding(token: fencingToken, term: term)
-            : .queued(position: queue.position(of: ticket))
+        if let slot = Queue.slot(of: ticket), let grants = self[slot: slot] {
+            place.standing = .holding(token: grants.fencingToken, term: grants.term)
+            place.slot = slot
+        } else {
+            place.standing = .queued(position: queue.position(of: ticket))
+        }
         return place
     }
 }
@@ -66,7 +74,7 @@ extension LatchMachine {
         guard ticket == nil else { return place }
         place.isOwnerOver =
             key.isOfLease ? state.leases[key.owner] == nil : !isOpen(session: key.owner, of: name)
-        let last = primitive?.ledger.closed.last {
+        let last = primitive?.firstSlot.ledger.closed.last {
             $0.session == key.owner && $0.holder.hasSameBytes(as: participant)
         }
         if let ended = last?.ended, ended.index > joinedAt, ended.cause != .handedOver {
@@ -75,9 +83,10 @@ extension LatchMachine {
         return place
     }
 
-    /// The owners of the holder and of the next participant, or of all participants in their order.
+    /// The owners of slot 0 and of the next participant, or of all participants in their order.
     package func owners(in name: PrimitiveName, all: Bool) -> [ParticipantKey] {
         guard let queue = state.primitives[name]?.value.queue else { return [] }
-        return all ? queue.map(\.key) : [queue.holder?.key, queue.next?.key].compactMap { $0 }
+        return all
+            ? queue.map(\.key) : [queue.holder?.key, queue.next?.value.key].compactMap { $0 }
     }
 }

@@ -1,16 +1,15 @@
 /// One latch, with its queue, events, ledger and sessions.
 struct Primitive: Sendable {
     private(set) var queue = Queue()
-    /// See ``LatchState/term``.
-    private(set) var term: UInt64 = 0
-    /// See ``LatchState/fencingToken``.
-    private(set) var fencingToken: UInt64 = 0
+    private(set) var firstSlot = Slot()
+    /// Nil until a participant asks for several slots or a minimum interval.
+    private(set) var extras: Boxed<Extras>?
     /// The index of the entry that last changed ``latch``; 0 before the first change.
     private(set) var changedAt: UInt64 = 0
-    private(set) var ledger = Ledger()
     /// Nil while only leases use the latch.
     private(set) var audience: Boxed<Audience>?
-    /// The log time at which the last session or participant went; nil while there is one.
+    /// The log time at which the last session or participant went; nil while there is one. The end
+    /// of a minimum interval counts instead if it is later.
     private(set) var unusedSinceMilliseconds: UInt64?
 
     /// The sessions that were opened on a latch, their open streams, and the events for those.
@@ -30,27 +29,16 @@ struct Primitive: Sendable {
 
     // MARK: Questions
 
-    /// The state with the names of all participants. Takes linear time.
+    /// The state with the names of all participants, and the grant of slot 0. Takes linear time.
     var latch: LatchState {
         LatchState(
-            term: term, holder: queue.holder?.name, participants: queue.map(\.name),
-            fencingToken: fencingToken, value: queue.holder?.value ?? "")
+            term: firstSlot.term, holder: queue.firstHolder?.name, participants: queue.map(\.name),
+            fencingToken: firstSlot.fencingToken, value: queue.holder?.value ?? "")
     }
-
-    /// The record of the holder's term; nil if there is no holder.
-    var openTerm: TermRecord? {
-        queue.holder.flatMap { ledger.record(of: $0, term: term, token: fencingToken) }
-    }
-
-    /// The terms, oldest first, with the open one.
-    var terms: [TermRecord] { ledger.closed + (openTerm.map { [$0] } ?? []) }
 
     var sessions: SortedChunks<SessionID> { audience?.value.sessions ?? SortedChunks() }
     var cursors: SortedChunks<StreamCursor> { audience?.value.cursors ?? SortedChunks() }
     var ring: EventRing { audience?.value.ring ?? EventRing() }
-
-    /// Whether the latch is held under this token.
-    func isCurrent(token: UInt64) -> Bool { queue.holder != nil && token == fencingToken }
 
     // MARK: Use
 
@@ -64,81 +52,116 @@ struct Primitive: Sendable {
     /// Notes that a session or a participant comes. Returns since when the latch was unused.
     mutating func beginUse() -> UInt64? { unusedSinceMilliseconds.take() }
 
-    /// Notes the time if the last session or participant has just gone, and returns whether it has.
-    /// The streams are gone too, so only the newest event is still needed.
-    mutating func endUseIfEmpty(at logTimeMilliseconds: UInt64) -> Bool {
-        guard queue.holder == nil, sessions.isEmpty, unusedSinceMilliseconds == nil else {
-            return false
-        }
-        unusedSinceMilliseconds = logTimeMilliseconds
+    /// Notes the time if the last session or participant has just gone, and returns that time. The
+    /// streams are gone too, so only the newest event is still needed.
+    mutating func endUseIfEmpty(at logTimeMilliseconds: UInt64) -> UInt64? {
+        guard queue.isEmpty, sessions.isEmpty, unusedSinceMilliseconds == nil else { return nil }
+        unusedSinceMilliseconds = max(
+            logTimeMilliseconds, extras?.value.intervalEndMilliseconds ?? 0)
         audience?.value.ring.dropAllButNewest()
-        return true
+        return unusedSinceMilliseconds
+    }
+
+    mutating func changeExtras(_ change: (inout Extras) -> Void) {
+        var box = extras.take() ?? Boxed(Extras())
+        change(&box.value)
+        extras = box
+    }
+
+    /// Keeps the latch until `interval` has passed since its newest term began.
+    mutating func keep(for interval: UInt64) {
+        guard interval > 0, let end = newestBeginningMilliseconds?.addingSaturated(interval) else {
+            return
+        }
+        changeExtras { $0.intervalEndMilliseconds = max($0.intervalEndMilliseconds, end) }
     }
 
     // MARK: Changes
 
-    /// Adds a participant at the end. It holds the latch at once if there is no holder. A
+    /// Adds a participant. It gets the lowest free slot, or else waits behind the others. A
     /// participant with the same name and session keeps its place (AL1).
-    mutating func join(_ participant: Participant, at moment: Moment, limit: Int) -> Effect {
+    mutating func join(
+        _ participant: Participant, slots: Int = 1, at moment: Moment, limit: Int
+    ) -> Effect {
         guard queue.ticket(of: participant.key, named: participant.name) == nil else {
             return .unchanged
         }
+        if let rejection = objection(toSlots: slots) { return .refused(rejection) }
         guard queue.count < limit else {
             return .refused(
                 .limit(
                     "participants: the latch has \(limit), which is the "
                         + "limit; wait until one leaves, or use several latches"))
         }
-        let isFree = queue.holder == nil
-        guard !isFree || mayGrant(at: moment) else { return .refused(.grantLimit) }
-        queue.append(participant)
-        if isFree { grant(.joined, at: moment) }
+        guard let slot = queue.freeSlot(among: slots) else {
+            queue.append(participant)
+            return .changed
+        }
+        guard mayGrant(slot, at: moment) else { return .refused(.grantLimit) }
+        if slots != slotCount { changeExtras { $0.slotCount = slots } }
+        grant(slot, to: participant, .joined, at: moment)
         return .changed
     }
 
     /// Removes a participant. If it held the latch, its term ends with `end`.
     mutating func remove(_ ticket: Queue.Ticket, _ end: TermEnd, at moment: Moment) -> Effect {
-        guard ticket == Queue.holderTicket else {
+        guard let slot = Queue.slot(of: ticket) else {
             queue.remove(ticket)
             return .changed
         }
-        guard queue.count == 1 || mayGrant(at: moment) else { return .refused(.grantLimit) }
-        passOn(end, at: moment)
+        guard mayGrant(slot, at: moment) || queue.next == nil else { return .refused(.grantLimit) }
+        passOn(slot, end, at: moment)
         return .changed
     }
 
-    /// Removes all participants of the owners `gone`. Returns whether there were any. The latch
-    /// passes on only once, with one new term (AS12).
+    /// Removes all participants of the owners `gone`. Returns whether there were any. Each slot
+    /// passes on only once, with one new term (AS12), and the lowest comes first.
     mutating func removeParticipants(
-        of gone: some Sequence<ParticipantKey>, _ end: TermEnd, at moment: Moment
+        of gone: some Sequence<(key: ParticipantKey, end: TermEnd)>, at moment: Moment
     ) -> Bool {
         let before = queue.count
         let holder = queue.holder.take()
-        var holderLeft = false
-        for key in gone {
-            while let ticket = queue.ticket(of: key) { queue.remove(ticket) }
-            if key == holder?.key { holderLeft = true }
+        var freed: [(slot: Int, end: TermEnd)] = []
+        for (key, end) in gone {
+            if key == holder?.key { freed.append((0, end)) }
+            while let ticket = queue.ticket(of: key) {
+                // Only acquisitions hold other slots, and each has just one participant.
+                if let slot = Queue.slot(of: ticket) {
+                    freed.append((slot, end))
+                    break
+                }
+                queue.remove(ticket)
+            }
         }
         queue.holder = holder
-        if holderLeft { passOn(end, at: moment) }
+        freed.sort { $0.slot < $1.slot }
+        for (slot, end) in freed { passOn(slot, end, at: moment) }
         return queue.count < before
     }
 
-    /// Hands the latch to a participant that waits. The holder becomes the last in line.
-    mutating func handOver(to ticket: Queue.Ticket, _ end: TermEnd, at moment: Moment) -> Effect {
-        guard mayGrant(at: moment) else { return .refused(.grantLimit) }
-        if var holder = queue.holder {
+    /// Hands a slot to a participant that waits. Its holder becomes the last in line.
+    mutating func handOver(
+        _ slot: Int, to ticket: Queue.Ticket, _ end: TermEnd, at moment: Moment
+    ) -> Effect {
+        guard mayGrant(slot, at: moment) else { return .refused(.grantLimit) }
+        guard tooSoon(for: queue[ticket]?.intervalMilliseconds ?? 0, at: moment) == nil else {
+            return .refused(.limit("interval: the participant's minimum interval has not passed"))
+        }
+        if var holder = queue.holder(of: slot) {
             holder.value = ""
             queue.append(holder)
         }
-        passOn(end, to: ticket, at: moment)
+        passOn(slot, end, to: ticket, at: moment)
         return .changed
     }
 
-    /// Sets the value that the holder publishes.
-    mutating func publish(_ value: String) -> Effect {
-        guard queue.holder?.value.hasSameBytes(as: value) == false else { return .unchanged }
-        queue.holder?.value = value
+    /// Sets the value that the holder of a slot publishes.
+    mutating func publish(_ value: String, in slot: Int) -> Effect {
+        guard queue.holder(of: slot)?.value.hasSameBytes(as: value) == false,
+            var holder = queue.remove(Queue.Ticket(slot))
+        else { return .unchanged }
+        holder.value = value
+        queue.seat(holder, in: slot)
         return .changed
     }
 
@@ -163,29 +186,57 @@ struct Primitive: Sendable {
 
     // MARK: Grants
 
-    /// Whether this entry can still grant the latch. A token is the entry's index, so an entry
-    /// grants a latch once. A second grant is needed only if the entry also applies early commands,
+    /// Whether this entry can still grant the slot. A token is the entry's index, so an entry
+    /// grants a slot once. A second grant is needed only if the entry also applies early commands,
     /// or ends a lease and a withdrawn grant of the same latch.
-    private func mayGrant(at moment: Moment) -> Bool { moment.token > fencingToken }
-
-    /// Removes the holder and ends its term. Begins that of the chosen participant, or of the next.
-    private mutating func passOn(
-        _ end: TermEnd, to chosen: Queue.Ticket? = nil, at moment: Moment
-    ) {
-        if let holder = queue.remove(Queue.holderTicket) {
-            ledger.end(of: holder, term: term, token: fencingToken, end, at: moment)
-        }
-        queue.advance(to: chosen)
-        grant(end.cause, at: moment)
+    private func mayGrant(_ slot: Int, at moment: Moment) -> Bool {
+        moment.token > self[slot: slot]?.fencingToken ?? .max
     }
 
-    /// Begins the term of the new holder. If there is none, the term number stays.
-    private mutating func grant(_ cause: Cause, at moment: Moment) {
-        guard queue.holder != nil else { return }
-        precondition(mayGrant(at: moment), "I14: a fencing token only ever grows")
-        term &+= 1
-        fencingToken = moment.token
-        ledger.begin(cause, at: moment)
+    /// Removes the holder of a slot and ends its term. Begins that of the chosen participant, or of
+    /// the first one whose minimum interval has passed. Without one, the term number stays.
+    private mutating func passOn(
+        _ slot: Int, _ end: TermEnd, to chosen: Queue.Ticket? = nil, at moment: Moment
+    ) {
+        if let holder = queue.remove(Queue.Ticket(slot)) {
+            change(slot) {
+                $0.ledger.end(
+                    of: holder, in: slot, term: $0.term, token: $0.fencingToken, end, at: moment)
+            }
+        }
+        var ticket = chosen ?? queue.next?.key
+        while let waiter = ticket.flatMap({ queue.remove($0) }) {
+            guard let since = tooSoon(for: waiter.intervalMilliseconds, at: moment) else {
+                return grant(slot, to: waiter, end.cause, at: moment)
+            }
+            keep(for: waiter.intervalMilliseconds)
+            changeExtras { $0.skipped.append(Skip(key: waiter.key, sinceMilliseconds: since)) }
+            ticket = queue.next?.key
+        }
+    }
+
+    /// Begins the term of a new holder in a free slot.
+    private mutating func grant(
+        _ slot: Int, to holder: Participant, _ cause: Cause, at moment: Moment
+    ) {
+        precondition(mayGrant(slot, at: moment), "I14: a fencing token only ever grows")
+        queue.seat(holder, in: slot)
+        let kept = min(moment.keptTerms, Limits.termsPerSlot(among: slotCount))
+        change(slot) {
+            $0.term &+= 1
+            $0.fencingToken = moment.token
+            $0.ledger.begin(cause, at: moment, keeping: kept)
+        }
+        if slot > 0 { changeExtras { $0.newestBeginningMilliseconds = moment.logTimeMilliseconds } }
+        keep(for: holder.intervalMilliseconds)
+    }
+
+    private mutating func change(_ slot: Int, _ body: (inout Slot) -> Void) {
+        guard slot > 0 else { return body(&firstSlot) }
+        changeExtras { extras in
+            extras.slots.update(slot, body)
+            if extras.changedSlots.last != slot { extras.changedSlots.append(slot) }
+        }
     }
 }
 

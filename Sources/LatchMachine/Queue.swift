@@ -31,22 +31,31 @@ struct Participant: Sendable {
     let name: String
     /// The text that is published while it holds the latch.
     var value = ""
+    /// See ``Acquisition/intervalMilliseconds``.
+    var intervalMilliseconds: UInt64 = 0
 }
 
-/// The participants of one latch: the holder, and the others in the order of their arrival.
+/// The participants of one latch: the holders by slot, then the waiters in the order of their
+/// arrival.
 ///
-/// A change takes logarithmic time, and a copy constant time. A latch without waiters needs no
+/// A change takes logarithmic time, and a copy constant time. A latch with one participant needs no
 /// memory beside this value.
 struct Queue: Sendable {
-    /// A participant's place, which stays the same while it waits. Later arrivals have higher ones.
-    /// Tickets are in no snapshot and no digest.
+    /// A participant's place. A holder has the number of its slot. A waiter has a number above all
+    /// slots, and later arrivals have higher ones. Those are in no snapshot and no digest.
     typealias Ticket = UInt64
     static let holderTicket: Ticket = 0
+    private static let firstWaiterTicket = Ticket(Limits.slotsPerLatch)
 
-    private struct Waiters {
+    /// The slot that is held under this ticket; nil for a waiter.
+    static func slot(of ticket: Ticket) -> Int? { ticket < firstWaiterTicket ? Int(ticket) : nil }
+
+    /// All participants but the holder of slot 0.
+    private struct Others {
         var byTicket = SortedTable<Ticket, Participant>()
         var byKey = SortedChunks<Listing>()
-        var lastTicket = Queue.holderTicket
+        var lastTicket = Queue.firstWaiterTicket - 1
+        var holders = 0
     }
 
     private struct Listing: Comparable {
@@ -58,30 +67,67 @@ struct Queue: Sendable {
         }
     }
 
-    /// Nil if there is no participant, and between a holder's removal and ``advance(to:)``.
+    /// The holder of slot 0, which is the only slot of an ordinary latch.
     var holder: Participant?
-    /// Nil if nobody waits.
-    private var waiters: Boxed<Waiters>?
+    /// Nil if there are none.
+    private var others: Boxed<Others>?
 
-    var count: Int { (holder == nil ? 0 : 1) + (waiters?.value.byTicket.count ?? 0) }
-    var next: Participant? { waiters?.value.byTicket.first?.value }
+    var isEmpty: Bool { holder == nil && others == nil }
+    var count: Int { (holder == nil ? 0 : 1) + (others?.value.byTicket.count ?? 0) }
+    var holderCount: Int { (holder == nil ? 0 : 1) + (others?.value.holders ?? 0) }
 
-    /// All participants, the holder first. Takes linear time.
+    /// The holder of the lowest slot that is held.
+    var firstHolder: Participant? { holder ?? others?.value.byTicket.first?.value }
+
+    /// The participant that has waited longest.
+    var next: (key: Ticket, value: Participant)? {
+        var waiters = others?.value.byTicket.from(Self.firstWaiterTicket)
+        return waiters?.next()
+    }
+
+    /// All holders, by slot. Takes time in proportion to their number.
+    var holders: [(slot: Int, participant: Participant)] {
+        let first = holder.map { [(slot: 0, participant: $0)] } ?? []
+        guard let others = others?.value else { return first }
+        return first + others.byTicket.prefix(others.holders).map { (Int($0.key), $0.value) }
+    }
+
+    /// The lowest free slot of a latch with `count` slots.
+    func freeSlot(among count: Int) -> Int? {
+        guard holderCount < count else { return nil }
+        guard holder != nil else { return 0 }
+        guard let others = others?.value else { return 1 }
+        // Up to the first gap, the table has as many tickets as there are slots after slot 0.
+        var (low, high) = (1, others.holders + 1)
+        while low < high {
+            let middle = (low + high) / 2
+            let isDense = others.byTicket.rank(of: Ticket(middle + 1)) == middle
+            if isDense { low = middle + 1 } else { high = middle }
+        }
+        return low
+    }
+
+    /// All participants, the holders first. Takes linear time.
     func map<Part>(_ part: (Participant) -> Part) -> [Part] {
         var parts: [Part] = []
         parts.reserveCapacity(count)
         if let holder { parts.append(part(holder)) }
-        if let waiters { for row in waiters.value.byTicket { parts.append(part(row.value)) } }
+        if let others { for row in others.value.byTicket { parts.append(part(row.value)) } }
         return parts
     }
 
     subscript(ticket: Ticket) -> Participant? {
-        ticket == Self.holderTicket ? holder : waiters?.value.byTicket[ticket]
+        ticket == Self.holderTicket ? holder : others?.value.byTicket[ticket]
     }
 
-    /// The number of participants before this one.
+    func holder(of slot: Int) -> Participant? {
+        (0..<Limits.slotsPerLatch).contains(slot) ? self[Ticket(slot)] : nil
+    }
+
+    /// The position of a waiter; 1 if it is next.
     func position(of ticket: Ticket) -> Int {
-        ticket == Self.holderTicket ? 0 : 1 + (waiters?.value.byTicket.rank(of: ticket) ?? 0)
+        guard let others = others?.value else { return 0 }
+        return 1 + others.byTicket.rank(of: ticket) - others.holders
     }
 
     /// The first participant of `key`. Only those of this name count if one is given.
@@ -90,7 +136,7 @@ struct Queue: Sendable {
             name.map { self[ticket]?.name.hasSameBytes(as: $0) == true } ?? true
         }
         if holder?.key == key, isNamed(Self.holderTicket) { return Self.holderTicket }
-        var listings = waiters?.value.byKey.from(Listing(key: key, ticket: 0))
+        var listings = others?.value.byKey.from(Listing(key: key, ticket: 0))
         while let listing = listings?.next(), listing.key == key {
             if isNamed(listing.ticket) { return listing.ticket }
         }
@@ -99,32 +145,37 @@ struct Queue: Sendable {
 
     /// The first participant that waits and satisfies `matches`. Takes linear time.
     func firstWaiter(where matches: (Participant) -> Bool) -> Ticket? {
-        waiters?.value.byTicket.first { matches($0.value) }?.key
+        others?.value.byTicket.first { $0.key >= Self.firstWaiterTicket && matches($0.value) }?.key
     }
 
-    /// Adds a participant behind all others. It holds if there is no other.
+    /// Adds a waiter behind all others.
     mutating func append(_ participant: Participant) {
-        guard count > 0 else { return holder = participant }
-        if waiters == nil { waiters = Boxed(Waiters()) }
-        let ticket = (waiters?.value.lastTicket ?? 0) + 1
-        waiters?.value.lastTicket = ticket
-        waiters?.value.byTicket.insert(participant, for: ticket)
-        waiters?.value.byKey.insert(Listing(key: participant.key, ticket: ticket))
+        let ticket = (others?.value.lastTicket ?? Self.firstWaiterTicket - 1) + 1
+        insert(participant, ticket)
+        others?.value.lastTicket = ticket
     }
 
-    /// Removes a participant. Nobody takes the place of a holder before ``advance(to:)``.
+    /// Makes a participant the holder of a free slot.
+    mutating func seat(_ participant: Participant, in slot: Int) {
+        guard slot > 0 else { return holder = participant }
+        insert(participant, Ticket(slot))
+        others?.value.holders += 1
+    }
+
+    private mutating func insert(_ participant: Participant, _ ticket: Ticket) {
+        if others == nil { others = Boxed(Others()) }
+        others?.value.byTicket.insert(participant, for: ticket)
+        others?.value.byKey.insert(Listing(key: participant.key, ticket: ticket))
+    }
+
+    /// Removes a participant. Nobody takes the slot of a holder before ``seat(_:in:)``.
     @discardableResult
     mutating func remove(_ ticket: Ticket) -> Participant? {
         guard ticket != Self.holderTicket else { return holder.take() }
-        guard let participant = waiters?.value.byTicket.remove(ticket) else { return nil }
-        waiters?.value.byKey.remove(Listing(key: participant.key, ticket: ticket))
-        if waiters?.value.byTicket.isEmpty == true { waiters = nil }
+        guard let participant = others?.value.byTicket.remove(ticket) else { return nil }
+        others?.value.byKey.remove(Listing(key: participant.key, ticket: ticket))
+        if Self.slot(of: ticket) != nil { others?.value.holders -= 1 }
+        if others?.value.byTicket.isEmpty == true { others = nil }
         return participant
-    }
-
-    /// Makes a participant that waits the holder: the given one, or else the first.
-    mutating func advance(to chosen: Ticket? = nil) {
-        guard let ticket = chosen ?? waiters?.value.byTicket.first?.key else { return }
-        holder = remove(ticket)
     }
 }

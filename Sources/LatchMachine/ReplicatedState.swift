@@ -8,12 +8,16 @@ struct ReplicatedState: Sendable {
     var lastApplied: UInt64 = 0
     var time = LogTime()
     var digest = RollingDigest()
-    /// The highest level of any applied command. It decides the layout of the snapshot, so a
-    /// snapshot is never newer than the log that it stands for.
-    var level: UInt8 = 1
+    /// The highest ``Command/layout`` of any applied command. So a snapshot is never newer than the
+    /// log that it stands for.
+    var layout = SnapshotLayout.versions.lowerBound
     /// The sessions of latches and of leases.
     var sessions: TreeDictionary<SessionID, Session> = [:]
     var primitives = SortedTable<PrimitiveName, Boxed<Primitive>>()
+    /// The holders of all latches, and their slots from 1 on that have a ledger. Both follow from
+    /// `primitives`.
+    var holders = 0
+    var extraSlots = 0
     /// Every latch without a session or participant, the longest unused first. It follows from
     /// `primitives`.
     var unused = SortedChunks<UnusedLatch>()
@@ -27,6 +31,12 @@ struct ReplicatedState: Sendable {
     var highestForgottenTerm: UInt64 = 0
     var deletions = DeletionLog()
     var access = AccessRules()
+
+    /// The highest level of any applied command.
+    var level: UInt8 { layout == SnapshotLayout.versions.lowerBound ? 1 : 2 }
+
+    /// The ledgers of all latches: one for each slot.
+    var ledgerCount: Int { primitives.count + extraSlots }
 
     /// The highest index in a snapshot. At a million entries a second, a log reaches it after four
     /// years. So an index always fits into the 48 bits that an entry number has for it.
@@ -54,7 +64,13 @@ struct ReplicatedState: Sendable {
     mutating func change<Result>(
         _ name: PrimitiveName, _ body: (inout Primitive) -> Result
     ) -> Result? {
-        primitives.update(name) { body(&$0.value) }
+        var gained = 0
+        defer { holders += gained }
+        return primitives.update(name) { box in
+            let before = box.value.queue.holderCount
+            defer { gained = box.value.queue.holderCount - before }
+            return body(&box.value)
+        }
     }
 
     /// The session, if it is alive and belongs to this latch (AS13).

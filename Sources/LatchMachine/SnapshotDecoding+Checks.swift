@@ -91,24 +91,42 @@ extension [VoidRange] {
     }
 }
 
-extension Ledger {
-    /// Checks that the ledger's `records` follow each other without a gap and lead to `latch`. If
-    /// the latch is held, the last term is open and belongs to the current grant.
+extension Primitive {
+    /// Checks that the holders fit the slots, that nobody waits for a free slot, and the intervals.
+    func checkSlots(upTo state: ReplicatedState) throws(DecodingFailure) {
+        guard let extras = extras?.value else { return }
+        let isFull = queue.holderCount == slotCount
+        guard queue.holders.allSatisfy({ $0.slot < min(slotCount, ledgerCount) }),
+            isFull || queue.next == nil,
+            slotCount == 1 || queue.map(\.key).allSatisfy(\.isOfLease)
+        else { throw .invalid(field: "slots", reason: "they do not fit the participants") }
+        let longest = Limits.maximumIntervalMilliseconds
+        guard extras.intervalEndMilliseconds <= state.time.deadline(timeout: longest),
+            queue.map(\.intervalMilliseconds).allSatisfy({ $0 <= longest })
+        else { throw .invalid(field: "interval", reason: "it is too long") }
+    }
+}
+
+extension Slot {
+    /// Checks that the ledger's `records` follow each other without a gap and lead to this slot. If
+    /// it is held, the last term is open and belongs to the current grant.
     func check(
-        _ records: [TermRecord], against latch: LatchState, heldBy holderSession: SessionID?,
-        upTo state: ReplicatedState
+        _ records: [TermRecord], heldBy holder: Participant?, upTo state: ReplicatedState
     ) throws(DecodingFailure) {
-        guard idleSinceMilliseconds <= state.time.nowMilliseconds else {
+        guard ledger.idleSinceMilliseconds <= state.time.nowMilliseconds else {
             throw .invalid(field: "idle since", reason: "it is in the future")
         }
+        guard fencingToken <= state.entryNumber(at: state.lastApplied) else {
+            throw .invalid(field: "token", reason: "it is ahead of the log")
+        }
         guard let last = records.last else {
-            guard latch.holder == nil else {
+            guard holder == nil else {
                 throw .invalid(field: "term records", reason: "the holder's is missing")
             }
             return
         }
-        guard last.term == latch.term, last.fencingToken == latch.fencingToken,
-            (last.ended == nil) == (latch.holder != nil), last.isHeld(in: latch, by: holderSession)
+        guard last.term == term, last.fencingToken == fencingToken,
+            (last.ended == nil) == (holder != nil), holder.map(last.isHeld(by:)) ?? true
         else { throw .invalid(field: "term records", reason: "the last is not the latch's term") }
         for position in records.indices { try check(records, at: position, upTo: state) }
     }
@@ -138,10 +156,10 @@ extension Ledger {
 }
 
 extension TermRecord {
-    /// Whether this record belongs to the latch's holder. True if there is no holder.
-    fileprivate func isHeld(in latch: LatchState, by holderSession: SessionID?) -> Bool {
-        guard let current = latch.holder else { return true }
-        return holder.hasSameBytes(as: current) && session == holderSession && endedBy.isEmpty
+    /// Whether this record is the open term of the participant.
+    fileprivate func isHeld(by current: Participant) -> Bool {
+        holder.hasSameBytes(as: current.name) && session == current.session && endedBy.isEmpty
+            && exitStatus == nil
     }
 }
 

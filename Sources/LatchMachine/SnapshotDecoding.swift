@@ -31,8 +31,8 @@ private struct SnapshotDecoder {
     /// The acquisitions in the queues, which their leases do not list again.
     var acquisitions: [(key: ParticipantKey, latch: PrimitiveName)] = []
 
-    /// Whether the layout is 7.
-    private var hasLeases: Bool { state.level > 1 }
+    private var hasLeases: Bool { state.layout >= 7 }
+    private var hasSlots: Bool { state.layout >= 8 }
 
     mutating func readState(from reader: inout ByteReader) throws(DecodingFailure) {
         let magic = try reader.readRaw(count: SnapshotLayout.magic.count, "snapshot magic")
@@ -40,10 +40,10 @@ private struct SnapshotDecoder {
             throw .invalid(field: "snapshot magic", reason: "these bytes are no snapshot")
         }
         let version = try reader.read(UInt16.self, "snapshot version")
-        guard let layout = SnapshotLayout.versions.firstIndex(of: version) else {
+        guard SnapshotLayout.versions.contains(version) else {
             throw .invalid(field: "snapshot version", reason: "\(version) is not known here")
         }
-        state.level = UInt8(layout + 1)
+        state.layout = version
         reader.isCompact = hasLeases
         state.incarnation = try reader.read(UInt16.self, "incarnation")
         state.lastApplied = try reader.read(UInt64.self, "last applied")
@@ -74,6 +74,10 @@ private struct SnapshotDecoder {
         if hasLeases {
             deadlines += try state.readLeases(from: &reader, with: &acquisitions, limits)
         }
+        guard state.ledgerCount <= limits.primitives else {
+            throw .tooLong(
+                field: "slots", length: UInt64(state.ledgerCount), limit: limits.primitives)
+        }
         guard state.sessions.count <= limits.sessions else {
             throw .tooLong(
                 field: "sessions", length: UInt64(state.sessions.count), limit: limits.sessions)
@@ -87,8 +91,12 @@ private struct SnapshotDecoder {
     ) throws(DecodingFailure) -> PrimitiveName {
         let name = try PrimitiveName(from: &reader)
         var texts: [String] = []
+        let hasExtras = hasSlots ? try reader.readBool("has extras") : false
         let latch = try reader.readLatch(&texts, limit: limits.longestQueue(at: state.level))
-        let queue = try readQueue(of: latch, name, &texts, from: &reader)
+        var extras: Extras?
+        var held = latch.holder == nil ? [] : [0]
+        if hasExtras { (extras, held) = try reader.readExtras() }
+        let queue = try readQueue(of: latch, name, held, hasExtras, &texts, from: &reader)
         let changedAt = hasLeases ? try reader.read(UInt64.self, "last change") : nil
         let newestNumber = try reader.read(UInt64.self, "newest event")
         let events = try reader.readArray(
@@ -107,11 +115,15 @@ private struct SnapshotDecoder {
         guard lastChange == ring.newest?.index ?? lastChange, lastChange <= state.lastApplied,
             lastChange > 0 || latch == LatchState(term: latch.term)
         else { throw .invalid(field: "last change", reason: "it is not that of the latch") }
-        let (ledger, records) = try reader.readLedger(&texts)
-        try ledger.check(records, against: latch, heldBy: queue.holder?.session, upTo: state)
+        var slot = Slot(term: latch.term, fencingToken: latch.fencingToken)
+        try readLedger(of: 0, &slot, queue, &texts, from: &reader)
+        if var read = extras {
+            try readSlots(into: &read, queue, &texts, from: &reader)
+            extras = read
+        }
         var primitive = Primitive(
-            queue: queue, term: latch.term, fencingToken: latch.fencingToken,
-            changedAt: lastChange, ledger: ledger)
+            queue: queue, firstSlot: slot, extras: extras.map(Boxed.init), changedAt: lastChange)
+        try primitive.checkSlots(upTo: state)
         if newestNumber > 0 { primitive.changeAudience { $0.ring = ring } }
         let unusedSince = try reader.read(UInt64.self, "unused since")
         try readSessions(of: name, &primitive, &texts, from: &reader)
@@ -119,8 +131,9 @@ private struct SnapshotDecoder {
         {
             throw .invalid(field: "participant session", reason: "session \(key.owner) is not open")
         }
-        let isUnused = primitive.endUseIfEmpty(at: unusedSince)
-        guard unusedSince <= (isUnused ? state.time.nowMilliseconds : 0),
+        let since = primitive.endUseIfEmpty(at: min(unusedSince, state.time.nowMilliseconds))
+        let isUnused = since != nil
+        guard unusedSince == since ?? 0,
             !isUnused || events.count < 2
         else { throw .invalid(field: "unused since", reason: "the latch does not look like it") }
         if isUnused { unused.append(UnusedLatch(sinceMilliseconds: unusedSince, name: name)) }
@@ -128,32 +141,74 @@ private struct SnapshotDecoder {
             throw .invalid(field: "events", reason: "a stream needs the newest")
         }
         state.primitives.insert(Boxed(primitive), for: name)
+        state.holders += queue.holderCount
+        state.extraSlots += primitive.ledgerCount - 1
         return name
     }
 
-    private mutating func readQueue(
-        of latch: LatchState, _ name: PrimitiveName, _ texts: inout [String],
+    /// Reads and checks the ledger of a slot.
+    private func readLedger(
+        of number: Int, _ slot: inout Slot, _ queue: Queue, _ texts: inout [String],
         from reader: inout ByteReader
+    ) throws(DecodingFailure) {
+        let records: [TermRecord]
+        (slot.ledger, records) = try reader.readLedger(of: number, hasSlots, &texts)
+        try slot.check(records, heldBy: queue.holder(of: number), upTo: state)
+    }
+
+    /// Reads the slots from 1 on.
+    private func readSlots(
+        into extras: inout Extras, _ queue: Queue, _ texts: inout [String],
+        from reader: inout ByteReader
+    ) throws(DecodingFailure) {
+        let count = try reader.readCount(
+            "slots", minimumBytesEach: 36, limit: Limits.slotsPerLatch - 1)
+        for number in 1..<count + 1 {
+            var slot = Slot(
+                term: try reader.read(UInt64.self, "term"),
+                fencingToken: try reader.read(UInt64.self, "token"))
+            try readLedger(of: number, &slot, queue, &texts, from: &reader)
+            extras.slots.insert(slot, for: number)
+            if let began = slot.ledger.newestBeginningMilliseconds {
+                extras.newestBeginningMilliseconds = max(
+                    began, extras.newestBeginningMilliseconds ?? 0)
+            }
+        }
+    }
+
+    /// - Parameter held: The slots of the first participants, ascending.
+    private mutating func readQueue(
+        of latch: LatchState, _ name: PrimitiveName, _ held: [Int], _ hasExtras: Bool,
+        _ texts: inout [String], from reader: inout ByteReader
     ) throws(DecodingFailure) -> Queue {
-        guard latch.holder != nil || latch.value.isEmpty else {
+        guard held.first == 0 || latch.value.isEmpty else {
             throw .invalid(field: "value", reason: "the latch has no holder")
         }
+        guard held.count <= latch.participants.count else {
+            throw .invalid(field: "held slots", reason: "there are fewer participants")
+        }
         var queue = Queue()
-        for participant in latch.participants {
+        for (position, participant) in latch.participants.enumerated() {
+            let slot = position < held.count ? held[position] : nil
             let session = try reader.read(UInt64.self, "participant session")
             let requestID = hasLeases ? try reader.read(UInt64.self, "acquisition") : 0
             var key = ParticipantKey(session: session)
-            var value = queue.count == 0 ? latch.value : ""
+            var value = slot == 0 ? latch.value : ""
+            var interval: UInt64 = 0
             if requestID != 0 {
                 key = ParticipantKey(
                     lease: try reader.read(UInt64.self, "lease"), requestID: requestID)
-                if queue.count > 0 { value = try reader.readText(&texts) }
+                if slot != 0 { value = try reader.readText(&texts) }
+                if hasExtras { interval = try reader.read(UInt64.self, "interval") }
                 guard session > key.owner, state.hasGivenOut(session) else {
                     throw .invalid(field: "acquisition", reason: "\(session) is out of its time")
                 }
                 acquisitions.append((key, name))
             }
-            queue.append(Participant(key: key, session: session, name: participant, value: value))
+            let read = Participant(
+                key: key, session: session, name: participant, value: value,
+                intervalMilliseconds: interval)
+            if let slot { queue.seat(read, in: slot) } else { queue.append(read) }
         }
         return queue
     }
@@ -186,151 +241,5 @@ private struct SnapshotDecoder {
             deadlines.append(
                 Expiry(session: id, deadlineMilliseconds: session.deadlineMilliseconds))
         }
-    }
-}
-
-/// These functions get the texts of one latch so far, see ``NameNumbers``.
-extension ByteReader {
-    fileprivate mutating func readText(
-        _ texts: inout [String]
-    ) throws(DecodingFailure) -> String {
-        let number = try readCount("name number", minimumBytesEach: 0)
-        guard number <= texts.count else {
-            throw .invalid(field: "name number", reason: "\(number) was not introduced")
-        }
-        if number == texts.count { texts.append(try readName("name")) }
-        return texts[number]
-    }
-
-    fileprivate mutating func readLatch(
-        _ texts: inout [String], limit: Int = .max
-    ) throws(DecodingFailure) -> LatchState {
-        var latch = LatchState(
-            term: try read(UInt64.self, "term"), fencingToken: try read(UInt64.self, "token"))
-        latch.participants = try readArray("participants", minimumBytesEach: 4, limit: limit) {
-            reader throws(DecodingFailure) in try reader.readText(&texts)
-        }
-        latch.holder = latch.participants.first
-        latch.value = try readText(&texts)
-        return latch
-    }
-
-    fileprivate mutating func readLedger(
-        _ texts: inout [String]
-    ) throws(DecodingFailure) -> (Ledger, [TermRecord]) {
-        let idleSince = try read(UInt64.self, "idle since")
-        let believedUntil = try read(UInt64.self, "believed until")
-        let records = try readArray("term records", minimumBytesEach: 90, limit: Ledger.kept) {
-            reader throws(DecodingFailure) in
-            TermRecord(
-                holder: try reader.readText(&texts), term: try reader.read(UInt64.self, "term"),
-                fencingToken: try reader.read(UInt64.self, "token"),
-                session: try reader.read(UInt64.self, "session"), began: try reader.readEdge(),
-                ended: try reader.readBool("has ended") ? try reader.readEdge() : nil,
-                endedBy: try reader.readName("ended by"),
-                gapMilliseconds: try reader.read(UInt64.self, "gap"),
-                overlapBoundMilliseconds: try reader.read(UInt64.self, "overlap bound"),
-                chain: try reader.read(UInt64.self, "chain"))
-        }
-        return (
-            Ledger(records: records, idleSince: idleSince, believedUntil: believedUntil), records
-        )
-    }
-
-    mutating func readCause() throws(DecodingFailure) -> Cause {
-        let raw = try read(UInt8.self, "cause")
-        guard let cause = Cause(rawValue: raw) else {
-            throw .invalid(field: "cause", reason: "\(raw) is not known")
-        }
-        return cause
-    }
-
-    mutating func readRanges(_ field: StaticString) throws(DecodingFailure) -> [VoidRange] {
-        try readArray(field, minimumBytesEach: 16) { reader throws(DecodingFailure) in
-            VoidRange(
-                first: try reader.read(UInt64.self, field),
-                last: try reader.read(UInt64.self, field))
-        }
-    }
-
-    private mutating func readEdge() throws(DecodingFailure) -> TermEdge {
-        TermEdge(
-            cause: try readCause(), index: try read(UInt64.self, "edge index"),
-            raftTerm: try read(UInt64.self, "Raft term"),
-            logTimeMilliseconds: try read(UInt64.self, "edge log time"),
-            wallTimeMilliseconds: try read(UInt64.self, "edge wall time"))
-    }
-
-    fileprivate mutating func readSession(
-        of name: PrimitiveName, newestEvent: UInt64, hasBriefCommands: Bool, _ texts: inout [String]
-    ) throws(DecodingFailure) -> Session {
-        var session = Session(
-            primitive: name, owner: try readText(&texts),
-            timeoutMilliseconds: try read(UInt64.self, "timeout"),
-            deadlineMilliseconds: try read(UInt64.self, "deadline"))
-        session.lastRequestID = try read(UInt64.self, "last request id")
-        session.acknowledgedRequestID = try read(UInt64.self, "acknowledged request id")
-        session.answers = try readArray("answers", minimumBytesEach: 23) {
-            reader throws(DecodingFailure) in
-            StoredAnswer(
-                requestID: try reader.read(UInt64.self, "answered request id"),
-                command: try reader.readCommand(&texts),
-                result: try reader.readResult(mayBeBrief: hasBriefCommands, &texts))
-        }
-        session.early = try readArray("early commands", minimumBytesEach: 21) {
-            reader throws(DecodingFailure) in
-            EarlyCommand(
-                requestID: try reader.read(UInt64.self, "early request id"),
-                command: try reader.readCommand(&texts),
-                isBrief: hasBriefCommands ? try reader.readBool("is brief") : false)
-        }
-        session.streams = try readArray("streams", minimumBytesEach: 33) {
-            reader throws(DecodingFailure) in try reader.readStream(newestEvent: newestEvent)
-        }
-        session.voids = try readRanges("voids")
-        return session
-    }
-
-    private mutating func readCommand(
-        _ texts: inout [String]
-    ) throws(DecodingFailure) -> SessionCommand {
-        try SessionCommand(
-            code: try read(UInt8.self, "session command"), number: try read(UInt64.self, "number"),
-            text: try readText(&texts))
-    }
-
-    private mutating func readResult(
-        mayBeBrief: Bool, _ texts: inout [String]
-    ) throws(DecodingFailure) -> CommandResult {
-        let raw = try read(UInt8.self, "kind of answer")
-        switch SnapshotLayout.Result(rawValue: raw) {
-        case .latched:
-            let index = try read(UInt64.self, "index")
-            return .latched(try readLatch(&texts), index: index)
-        case .applied where mayBeBrief: return .applied(index: try read(UInt64.self, "index"))
-        case .applied, nil: throw .invalid(field: "kind of answer", reason: "\(raw) is not known")
-        case .refused: break
-        }
-        let code = try read(UInt8.self, "rejection")
-        let text = try readText(&texts)
-        guard let rejection = Rejection(code: code, text: text) else {
-            throw .invalid(field: "rejection", reason: "\(code) is never stored")
-        }
-        return .refused(rejection)
-    }
-
-    private mutating func readStream(
-        newestEvent: UInt64
-    ) throws(DecodingFailure) -> EventStream {
-        var stream = EventStream(
-            id: try read(UInt64.self, "stream"), openIndex: try read(UInt64.self, "open index"),
-            baseEvent: try read(UInt64.self, "base event"), hasInitial: try readBool("initial"))
-        stream.acknowledgedResponseID = try read(UInt64.self, "acknowledged response id")
-        guard stream.baseEvent <= newestEvent, !stream.hasInitial || stream.baseEvent > 0,
-            stream.acknowledgedResponseID <= stream.lastResponseID(newestEvent: newestEvent)
-        else {
-            throw .invalid(field: "stream", reason: "it is ahead of its latch")
-        }
-        return stream
     }
 }

@@ -15,7 +15,7 @@ package struct SnapshotImage: Sendable {
     package func encoded() -> [UInt8] {
         var writer = ByteWriter(reservingCapacity: 128 + 256 * state.primitives.count)
         writer.writeRaw(SnapshotLayout.magic)
-        writer.write(SnapshotLayout.versions[Int(state.level) - 1])
+        writer.write(state.layout)
         writer.isCompact = hasLeases
         writer.write(state.incarnation)
         writer.write(state.lastApplied)
@@ -38,23 +38,33 @@ package struct SnapshotImage: Sendable {
         return writer.bytes
     }
 
-    /// Whether the layout is 7.
-    private var hasLeases: Bool { state.level > 1 }
+    private var hasLeases: Bool { state.layout >= 7 }
+    private var hasSlots: Bool { state.layout >= 8 }
 
     private func write(
         _ primitive: Primitive, _ name: PrimitiveName, _ names: inout NameNumbers,
         to writer: inout ByteWriter
     ) {
         writer.write(name)
+        if hasSlots { writer.write(primitive.extras != nil) }
         writer.write(primitive.latch, &names)
+        if let extras = primitive.extras?.value {
+            writer.write(UInt16(extras.slotCount))
+            writer.write(extras.intervalEndMilliseconds)
+            writer.write(UInt32(primitive.queue.holderCount))
+            for (slot, _) in primitive.queue.holders { writer.write(UInt16(slot)) }
+        }
         for (position, participant) in primitive.queue.map({ $0 }).enumerated() {
             writer.write(participant.session)
             guard hasLeases else { continue }
             writer.write(participant.key.requestID)
             guard participant.key.isOfLease else { continue }
             writer.write(participant.key.owner)
-            // The holder's value is in the state of the latch.
-            if position > 0 { writer.write(participant.value, &names) }
+            // The value of slot 0 is in the state of the latch.
+            if position > 0 || primitive.queue.holder == nil {
+                writer.write(participant.value, &names)
+            }
+            if primitive.extras != nil { writer.write(participant.intervalMilliseconds) }
         }
         if hasLeases { writer.write(primitive.changedAt) }
         writer.write(primitive.ring.newestNumber)
@@ -63,7 +73,15 @@ package struct SnapshotImage: Sendable {
             writer.write(event.index)
             writer.write(event.state, &names)
         }
-        writer.write(primitive.ledger, primitive.terms, &names)
+        writer.write(primitive.firstSlot.ledger, primitive.terms(of: 0), hasSlots, &names)
+        if let slots = primitive.extras?.value.slots {
+            writer.write(UInt32(slots.count))
+            for (number, slot) in slots {
+                writer.write(slot.term)
+                writer.write(slot.fencingToken)
+                writer.write(slot.ledger, primitive.terms(of: number), hasSlots, &names)
+            }
+        }
         writer.write(primitive.unusedSinceMilliseconds ?? 0)
         writer.write(UInt32(primitive.sessions.count))
         for id in primitive.sessions {
@@ -120,7 +138,7 @@ extension ByteWriter {
     }
 
     fileprivate mutating func write(
-        _ ledger: Ledger, _ records: [TermRecord], _ names: inout NameNumbers
+        _ ledger: Ledger, _ records: [TermRecord], _ hasStatuses: Bool, _ names: inout NameNumbers
     ) {
         write(ledger.idleSinceMilliseconds)
         write(ledger.believedUntilMilliseconds)
@@ -129,6 +147,9 @@ extension ByteWriter {
             write(record.holder, &names)
             write(record)
             write(record.chain)
+            guard hasStatuses else { continue }
+            write(record.exitStatus != nil)
+            if let exitStatus = record.exitStatus { write(exitStatus) }
         }
     }
 

@@ -6,11 +6,12 @@
 ///
 /// In layout 6, integers are big-endian. Layout 7 writes them compactly (``ByteWriter/isCompact``),
 /// and adds leases, the owners and values of participants, and brief commands and answers.
+/// Layout 8 adds slots, minimum intervals and exit statuses.
 enum SnapshotLayout {
     static let magic: [UInt8] = Array("LATCHSNP".utf8)
 
-    /// The layout for each level of the state, from level 1 on.
-    static let versions: [UInt16] = [6, 7]
+    /// Layout 6 belongs to level 1, and the others to level 2. ``Command/layout`` chooses one.
+    static let versions: ClosedRange<UInt16> = 6...8
 
     /// The first byte of a stored answer. Layout 6 has only the first two.
     enum Result: UInt8 {
@@ -19,7 +20,7 @@ enum SnapshotLayout {
 }
 
 extension Rejection {
-    /// The reason as it is stored. Only a limit has a text.
+    /// The reason as it is stored. Most have no text.
     var parts: (code: UInt8, text: String) {
         switch self {
         case .unknownSession: (0, "")
@@ -33,6 +34,7 @@ extension Rejection {
         case .noSuchPrimitive: (8, "")
         case .invalid: (9, "")
         case .rulesMoved: (10, "")
+        case .slotsMismatch(let text): (11, text)
         }
     }
 
@@ -40,7 +42,7 @@ extension Rejection {
     init?(code: UInt8, text: String) {
         let kept: [Rejection] = [
             .unknownSession, .alreadyAcknowledged, .gap, .requestMismatch, .limit(text),
-            .tokenMoved, .noSuchParticipant, .invalid,
+            .tokenMoved, .noSuchParticipant, .invalid, .slotsMismatch(text),
         ]
         guard let rejection = kept.first(where: { $0.parts == (code, text) }) else { return nil }
         self = rejection

@@ -12,6 +12,7 @@ struct SortedChunks<Element: Comparable & Sendable>: Sendable, Sequence {
     var count: Int { table.count }
     var isEmpty: Bool { table.isEmpty }
     var first: Element? { table.first?.key }
+    var last: Element? { table.last?.key }
 
     /// Inserts an element. Returns false if an equal one was there already.
     @discardableResult

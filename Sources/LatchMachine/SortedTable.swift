@@ -19,6 +19,7 @@ struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendable, Seque
 
     var isEmpty: Bool { count == 0 }
     var first: Element? { chunks.first?.first }
+    var last: Element? { chunks.last?.last }
 
     subscript(key: Key) -> Value? {
         let place = position(of: key)

@@ -21,6 +21,10 @@ package struct TermRecord: Hashable, Sendable {
     package let overlapBoundMilliseconds: UInt64
     /// A digest of this record and all before it. It reveals damage, but does not prevent forgery.
     package internal(set) var chain: UInt64 = 0
+    /// The slot that was held. Numbers, tokens, gaps and the chain count within it.
+    package let slot: Int
+    /// How the holder's job ended, if its release told that.
+    package internal(set) var exitStatus: UInt8?
 }
 
 /// The beginning or the end of a term.
@@ -55,45 +59,4 @@ package enum Cause: UInt8, Hashable, Sendable, CaseIterable {
     case deleted = 7
     /// A backup was restored, which ended all earlier sessions.
     case restored = 8
-}
-
-/// A latch with its ledger, as one machine has applied it. A view takes constant time.
-package struct LatchView: Sendable {
-    package let name: PrimitiveName
-    /// The index of the last entry applied when the view was taken.
-    package let index: UInt64
-    /// The log time at that entry.
-    package let logTimeMilliseconds: UInt64
-    let primitive: Boxed<Primitive>
-
-    /// Takes time in proportion to the queue.
-    package var state: LatchState { primitive.value.latch }
-    /// The session of each participant, in the order of `state.participants`.
-    package var participantSessions: [SessionID] { primitive.value.queue.map(\.session) }
-    /// The terms, oldest first, without a gap. The last one is open if the latch is held.
-    package var ledger: [TermRecord] { primitive.value.terms }
-    /// The last record of ``ledger``, in constant time.
-    package var newestTerm: TermRecord? {
-        primitive.value.openTerm ?? primitive.value.ledger.closed.last
-    }
-
-    /// Whether participants wait, and the holder's term began at this log time or later.
-    package func hasQueueThatMoved(since milliseconds: UInt64) -> Bool {
-        primitive.value.queue.count > 1
-            && newestTerm?.began.logTimeMilliseconds ?? 0 >= milliseconds
-    }
-
-    /// The token and term under which the session holds the latch; nil if it does not.
-    package func grant(of session: SessionID) -> (token: UInt64, term: UInt64)? {
-        guard primitive.value.queue.holder?.session == session else { return nil }
-        return (primitive.value.fencingToken, primitive.value.term)
-    }
-
-    /// The end of the session's last term, if the ledger has it.
-    package func lastEnd(of session: SessionID) -> TermEdge? {
-        primitive.value.ledger.closed.last { $0.session == session }?.ended
-    }
-
-    /// Whether the session was open when the view was taken. Takes O(log n).
-    package func isOpen(session: SessionID) -> Bool { primitive.value.sessions.contains(session) }
 }

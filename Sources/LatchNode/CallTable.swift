@@ -256,7 +256,7 @@ extension Command {
         case .by(_, let command): command.isUrgent
         case .leaderElected, .openSession, .closeSession, .delete, .sequenced, .closeGap, .expire,
             .handOverByOperator, .evict, .restore, .changeRules, .brief, .grantLease, .acquire,
-            .release:
+            .release, .inSlot:
             false
         }
     }

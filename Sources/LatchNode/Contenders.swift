@@ -4,9 +4,9 @@ import RaftCore
 
 /// The participants whose clients wait for news on this node.
 ///
-/// A change of a latch wakes only those that it concerns: the holder, the next in line, and those
-/// that have lost their place. The others learn their position from one pass over the queue, at
-/// most once a second. So a hand-off costs the same however long the queue is.
+/// A change of a latch wakes only those that it concerns: new holders, the next in line, and
+/// those that have lost their place. The others learn their position from one pass over the queue,
+/// at most once a second. So a hand-off costs the same however long the queue is.
 struct Contenders {
     private struct Entry {
         let sink: any PlaceSink
@@ -77,6 +77,9 @@ struct Contenders {
         if count > 0, entries[key] != nil { departed.append((key, departure)) }
     }
 
+    /// Notes that a participant has got a slot. The holder of slot 0 needs no such note.
+    mutating func noteGrant(to key: ParticipantKey) { noteDeparture(of: key, nil) }
+
     /// Notes that an entry changed this latch.
     mutating func latchChanged(_ name: PrimitiveName) {
         if count > 0, changed.last != name, lines[name] != nil { changed.append(name) }
@@ -132,6 +135,9 @@ struct Contenders {
             if key.isOfLease, case .out = place.standing {
                 if case .out(let cause) = departure { place.standing = .out(cause) }
                 if departure == .timedOut { place.standing = .busy }
+                if case .skipped(let since) = departure {
+                    place.standing = .skipped(sinceMilliseconds: since)
+                }
             }
             let isLast = interest.isLast(place)
             let isNews = isPass ? place != entry.shown : place.standing != entry.shown.standing

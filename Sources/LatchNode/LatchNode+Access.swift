@@ -216,7 +216,7 @@ extension LatchNode {
             refusal(who, .hold, request.latch) ?? refusal(who, ownerless: request.key.owner)
                 ?? use(request.key.owner, by: who)
         // An owner may always let go. A session from before the certificates has no owner.
-        case .release(let key):
+        case .release(let key, _):
             refusal(who, ownerless: key.owner) ?? use(key.owner, by: who)
         case .closeSession(.lease, let lease): refusal(who, ownerless: lease) ?? use(lease, by: who)
         case .closeSession(let name, let session), .sequenced(let name, let session, _, .leave),
@@ -228,6 +228,7 @@ extension LatchNode {
         case .delete(let names, _): operate(command, on: names, by: who)
         case .handOverByOperator(let name, _, _), .evict(let name, _, _, _):
             operate(command, on: [name], by: who)
+        case .inSlot(_, let command): judge(command, of: who)
         case .changeRules: refusal(who, .admin, nil) ?? .sign
         // Only nodes make these.
         case .renew, .leaderElected, .restore, .closeGap, .expire, .by, .withdraw:

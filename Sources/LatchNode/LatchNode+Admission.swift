@@ -113,8 +113,8 @@ extension Command {
         case .openSession, .acquire, .sequenced(_, _, _, .join), .brief(_, _, _, .join): .arrival
         case .by(_, let command): command.work
         case .sequenced, .brief, .release, .withdraw, .leaderElected, .renew, .closeSession,
-            .delete,
-            .closeGap, .expire, .handOverByOperator, .evict, .restore, .changeRules:
+            .delete, .inSlot, .closeGap, .expire, .handOverByOperator, .evict, .restore,
+            .changeRules:
             .other
         }
     }

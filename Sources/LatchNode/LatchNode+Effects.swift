@@ -105,6 +105,9 @@ extension LatchNode {
                 }
             case .changed(let name):
                 handleChange(of: name, at: index)
+            case .slotChanged(let name, let slot):
+                if let key = view(of: name)?.owner(of: slot) { contenders.noteGrant(to: key) }
+                reportTerm(of: name, in: slot, at: index)
             }
         }
     }

@@ -35,12 +35,16 @@ extension LatchNode {
         }
     }
 
-    /// Notes a changed latch for its observers. Informs `termObserver` if the entry at `index`
-    /// began or ended a term.
+    /// Notes a changed latch for its observers and participants.
     func handleChange(of name: PrimitiveName, at index: UInt64) {
         observers.latchChanged(name)
         contenders.latchChanged(name)
-        guard let termObserver, let newest = view(of: name)?.newestTerm else { return }
+        reportTerm(of: name, in: 0, at: index)
+    }
+
+    /// Informs `termObserver` if the entry at `index` began or ended a term of this slot.
+    func reportTerm(of name: PrimitiveName, in slot: Int, at index: UInt64) {
+        guard let termObserver, let newest = view(of: name)?.newestTerm(of: slot) else { return }
         if let ended = newest.ended {
             if ended.index == index { termObserver.termEnded(newest, of: name) }
         } else if newest.began.index == index {

@@ -28,7 +28,7 @@ extension LatchNode {
         NodeStatus(
             raft: raft.status, sessions: machine.sessionCount, leases: machine.leaseCount,
             acquisitions: machine.acquisitionCount, renewalsPerSecond: machine.renewalsPerSecond,
-            primitives: machine.primitiveCount,
+            holders: machine.holderCount, primitives: machine.primitiveCount,
             subscribers: subscribers.count, pendingCalls: calls.count + reads.count,
             lastApplied: machine.lastApplied,
             logTimeMilliseconds: machine.logTimeMilliseconds, digest: machine.digest,

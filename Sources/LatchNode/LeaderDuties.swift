@@ -10,8 +10,8 @@ struct LeaderDuties {
         case leaderElected, expiry, logTime
     }
 
-    /// The longest time between two stamps of log time while sessions live. A failover adds the
-    /// time since the last stamp to the life of each session.
+    /// The longest time between two stamps of log time while the machine needs them. A failover
+    /// adds the time since the last stamp to the life of each session and to each interval.
     private static let stampIntervalMilliseconds: UInt64 = 1_000
 
     var clock: LogClock
@@ -52,7 +52,7 @@ struct LeaderDuties {
                 due.append((.expiry, .expire(expired)))
             }
         }
-        if machine.sessionCount + machine.leaseCount > 0, !isProposed(.logTime),
+        if machine.needsLogTime, !isProposed(.logTime),
             now.milliseconds(since: lastStamp) >= Self.stampIntervalMilliseconds
         {
             due.append((.logTime, .renew([])))

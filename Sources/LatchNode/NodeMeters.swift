@@ -29,6 +29,8 @@ package struct NodeMeters: Sendable {
     package var sessionsOpened: UInt64 = 0
     /// Sessions that ended for any reason.
     package var sessionsEnded: UInt64 = 0
+    /// Acquisitions that were skipped for their minimum interval.
+    package var skips: UInt64 = 0
     /// The time until a step for the disk is durable (queue, write and fsync), in nanoseconds.
     package var persists = Histogram(bounds: Histogram.nanosecondBounds)
     /// The number of log entries in one step for the disk. Steps without entries do not count.
@@ -144,6 +146,9 @@ extension NodeMeters {
                 guard key.isOfLease, departure != .handedOver else { continue }
                 sessionsEnded &+= 1
                 if departure == .out(.expired) { expiries &+= 1 }
+                if case .skipped = departure { skips &+= 1 }
+            } else if case .answer(.placed(let place)) = outcome, case .skipped = place.standing {
+                skips &+= 1
             } else if case .answer(.sessionOpened) = outcome {
                 sessionsOpened &+= 1
             } else if case .acquisitionBegan = outcome {

@@ -80,7 +80,7 @@ package struct Interest: Sendable {
     /// Whether no other place follows this one. A holder under a lease hears from its lease.
     package func isLast(_ place: Place) -> Bool {
         switch place.standing {
-        case .busy, .out: true
+        case .busy, .skipped, .out: true
         case .holding: isOnce || key.isOfLease
         case .queued: isOnce
         }

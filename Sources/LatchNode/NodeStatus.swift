@@ -9,6 +9,8 @@ package struct NodeStatus: Sendable {
     /// The acquisitions of all leases. `sessions` includes them.
     package var acquisitions = 0
     package var renewalsPerSecond = 0
+    /// The holders of all latches.
+    package var holders = 0
     package var primitives: Int
     package var subscribers: Int
     package var pendingCalls: Int

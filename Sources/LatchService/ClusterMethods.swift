@@ -111,8 +111,7 @@ extension LatchService {
             let page = rows.prefix(Self.rowsOfPage(rows, atMost: size))
             return Latchd_V1_ListLatchesResponse.with {
                 $0.latches = page.map {
-                    Latchd_V1_LatchEntry(
-                        $0.name, Latchd_V1_LatchState($0.state, participantSessions: []))
+                    Latchd_V1_LatchEntry($0.name, Latchd_V1_LatchState($0, hasSessions: false))
                 }
                 $0.index = index
                 if page.count < rows.count, let last = page.last {
@@ -129,6 +128,7 @@ extension LatchService {
         var bytes = 0
         for (position, row) in rows.prefix(size).enumerated() {
             bytes += row.state.participants.reduce(100) { $0 + $1.utf8.count + 4 }
+            bytes += row.holders.reduce(0) { $0 + $1.name.utf8.count + $1.value.utf8.count + 40 }
             if bytes > 2 << 20 { return max(position, 1) }
         }
         return min(rows.count, size)

@@ -22,6 +22,7 @@ struct Failure: Error, Equatable, Sendable {
         case denied
         case rulesMoved = "rules-moved"
         case upgradeNeeded = "upgrade-needed"
+        case slotsMismatch = "slots-mismatch"
     }
 
     let reason: Reason
@@ -145,6 +146,11 @@ struct Subject {
             )
         case .rulesMoved:
             Failure(.rulesMoved, "somebody else has just changed the rules; nothing was done")
+        case .slotsMismatch(let text):
+            Failure(
+                .slotsMismatch,
+                "the participants of latch \(latch) disagree: \(text); use its number, or change "
+                    + "the number when all its participants have gone")
         case .requestMismatch:
             Failure(.invalid, "the request id was used before for another request")
         case .limit(let text): Failure(.limit, "a limit of the cluster is reached: \(text)")

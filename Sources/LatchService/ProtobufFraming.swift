@@ -50,7 +50,7 @@ extension Call {
             case .noSuchParticipant, .noSuchLatch: .notFound
             case .denied: .permissionDenied
             case .unknownSession, .alreadyAcknowledged, .gap, .tokenMoved, .otherCluster,
-                .rulesMoved, .upgradeNeeded:
+                .rulesMoved, .upgradeNeeded, .slotsMismatch:
                 .failedPrecondition
             }
         finish(GRPCStatus(code, failure.message), trailers: failure.trailers)

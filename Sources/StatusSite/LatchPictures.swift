@@ -15,6 +15,10 @@ struct LatchPage: Codable, Sendable {
         /// The participants that wait, the next holder first. At most 20.
         var waiting: [String]
         var waitingCount: Int
+        /// These three are nil unless the latch has several slots. `holders` has at most 20.
+        var slots: Int?
+        var holders: [String]?
+        var holderCount: Int?
     }
 
     var latches: [Row] = []
@@ -34,6 +38,16 @@ struct LatchDetail: Codable, Sendable {
         var ended: Edge?
         var gapMs: UInt64
         var overlapBoundMs: UInt64
+        /// Nil if the latch has never had several slots.
+        var slot: Int?
+        var exitStatus: UInt8?
+    }
+
+    struct Holder: Codable, Sendable {
+        var slot: Int
+        var name: String
+        var token: String
+        var value: String
     }
 
     struct Edge: Codable, Sendable {
@@ -48,7 +62,11 @@ struct LatchDetail: Codable, Sendable {
     var name: String
     var exists: Bool
     var value: String?
+    /// The holders, and the first waiters.
     var participants: [String] = []
+    /// These two are nil unless the latch has several slots.
+    var slots: Int?
+    var holders: [Holder]?
     /// The terms, newest first.
     var terms: [Term] = []
     /// How old the data may be. Nil if the node was never up to date.
@@ -112,7 +130,7 @@ struct LatchPictures: Sendable {
 extension LatchView {
     fileprivate func contains(_ words: String) -> Bool {
         // The bytes find a part that ends before an accent, the characters its other spelling.
-        ["\(name)", state.holder ?? ""].map { $0.lowercased() }
+        (["\(name)"] + holders.map(\.name)).map { $0.lowercased() }
             .contains { $0.utf8.contains(words.utf8) || $0.contains(words) }
     }
 }
@@ -120,11 +138,14 @@ extension LatchView {
 extension LatchPage.Row {
     init(_ latch: LatchView) {
         let state = latch.state
-        let waiting = state.participants.dropFirst()
+        let waiting = state.participants.dropFirst(latch.holders.count)
         self.init(
             namespace: latch.name.namespace, name: latch.name.name, holder: state.holder,
             term: state.term, token: "\(state.fencingToken)",
             waiting: Array(waiting.prefix(20)), waitingCount: waiting.count)
+        guard latch.slotCount > 1 else { return }
+        let names = state.participants.dropLast(waiting.count)
+        (slots, holders, holderCount) = (latch.slotCount, Array(names.prefix(20)), names.count)
     }
 }
 
@@ -134,13 +155,22 @@ extension LatchDetail {
             namespace: name.namespace, name: name.name, exists: view != nil, ageMs: age)
         guard let view else { return }
         value = view.state.value
-        participants = Array(view.state.participants.prefix(200))
-        terms = view.ledger.reversed().map { record in
+        participants = Array(view.state.participants.prefix(199 + view.slotCount))
+        if view.slotCount > 1 {
+            slots = view.slotCount
+            holders = view.holders.map {
+                Holder(slot: $0.slot, name: $0.name, token: "\($0.fencingToken)", value: $0.value)
+            }
+        }
+        let ledgers = view.ledgers
+        let hasSlots = view.slotCount > 1 || ledgers.count > 1
+        terms = ledgers.merged().reversed().map { record in
             Term(
                 term: record.term, token: "\(record.fencingToken)", holder: record.holder,
                 session: "\(record.session)", began: Edge(record.began),
                 ended: record.ended.map(Edge.init), gapMs: record.gapMilliseconds,
-                overlapBoundMs: record.overlapBoundMilliseconds)
+                overlapBoundMs: record.overlapBoundMilliseconds,
+                slot: hasSlots ? record.slot : nil, exitStatus: record.exitStatus)
         }
     }
 }

@@ -164,6 +164,10 @@ enum Metrics {
             status.tuning.maximumPendingCalls)
         page.gauge("latchd_latches", "Latches.", status.primitives)
         page.gauge("latchd_latches_limit", "Limit of latches.", node.limits.primitives)
+        page.gauge("latchd_holders", "Holders of all latches, one for each slot.", status.holders)
+        page.counter(
+            "latchd_acquisitions_skipped_total", "Acquisitions within their minimum interval.",
+            meters.skips)
         page.gauge("latchd_leases", "Leases.", status.leases)
         page.gauge("latchd_acquisitions", "Acquisitions that hold or wait.", status.acquisitions)
         page.gauge("latchd_acquisitions_limit", "Limit of acquisitions.", node.limits.acquisitions)

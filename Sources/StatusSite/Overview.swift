@@ -38,6 +38,8 @@ struct Overview: Codable, Sendable {
         var cause: String?
         var token: String?
         var gapMs: UInt64?
+        /// Nil for slot 0.
+        var slot: Int?
     }
 
     var me: UInt16
@@ -132,6 +134,7 @@ extension Overview.Event {
         participant = record.holder
         cause = edge.cause.word
         token = "\(record.fencingToken)"
+        if record.slot > 0 { slot = record.slot }
         if !change.isEnd, edge.cause != .joined { gapMs = record.gapMilliseconds }
     }
 }

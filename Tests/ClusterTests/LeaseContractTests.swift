@@ -394,6 +394,7 @@ struct LeaseContractTests {
                 ("latch.namespace", { $0.latch.namespace = long }),
                 ("participant", { $0.participant = "" }),
                 ("participant", { $0.participant = long }), ("value", { $0.value = long }),
+                ("slots", { $0.slots = 1_001 }), ("min_interval_ms", { $0.minIntervalMs = .max }),
             ]
             for (field, change) in changes {
                 var request = lease.request(1, "one")

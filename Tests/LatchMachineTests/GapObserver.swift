@@ -32,7 +32,9 @@ struct GapObserver {
                     broken += decide(key, answer, at: index)
                 }
             case .sessionEnded(let session): held[session] = nil
-            case .frame, .streamTaken, .changed, .departed, .acquisitionBegan, .leaseChanged: break
+            case .frame, .streamTaken, .changed, .departed, .acquisitionBegan, .slotChanged,
+                .leaseChanged:
+                break
             }
         }
         if case .closeGap(let session, _) = command, outcomes.contains(where: \.isEarly),

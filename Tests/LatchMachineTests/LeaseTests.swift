@@ -14,11 +14,11 @@ extension Replica {
     @discardableResult
     mutating func acquire(
         _ lease: LeaseID, _ number: UInt64, _ name: PrimitiveName = .demo, value: String = "",
-        wait: UInt64 = Acquisition.withoutLimit
+        wait: UInt64 = Acquisition.withoutLimit, slots: Int = 1, interval: UInt64 = 0
     ) -> Place.Standing? {
         let request = Acquisition(
             name, lease: lease, requestID: number, participant: "p\(number)", value: value,
-            waitMilliseconds: wait)
+            waitMilliseconds: wait, slots: slots, intervalMilliseconds: interval)
         guard case .placed(let place)? = answer(.acquire(request)) else { return nil }
         return place.standing
     }
@@ -245,11 +245,14 @@ struct LeaseTests {
 
     @Test(
         "random commands keep the invariants, and a restored machine does the same",
-        arguments: 0..<12 as Range<UInt64>)
+        arguments: 0..<24 as Range<UInt64>)
     func random(seed: UInt64) {
         var generator = SplitMix(seed: seed)
         var limits = Limits()
         (limits.contendersPerLatch, limits.participantsPerLatch, limits.primitives) = (6, 4, 2)
+        // Half of the seeds use slots and minimum intervals too.
+        let isPlain = seed < 12
+        if !isPlain { limits.primitives = 5 }
         (limits.sessionsPerExpiry, limits.forgetAfterMilliseconds) = (2, 100)
         var replica = Replica(limits)
         var (leases, sessions) = ([replica.grant(timeout: 200)], [replica.open(timeout: 200)])
@@ -260,20 +263,26 @@ struct LeaseTests {
                 Int(draw(0..<4))]
             let lease = leases[leases.count - 1 - Int(draw(0..<UInt64(min(3, leases.count))))]
             let (session, number) = (sessions[sessions.count - 1], step / 8 + draw(1..<6))
-            let token = replica.state(name)?.fencingToken ?? 0
+            let slot = isPlain ? 0 : Int(draw(0..<3))
+            let token = replica.machine.view(name)?.newestTerm(of: slot)?.fencingToken ?? 0
             switch draw(0..<24) {
             case 0, 1: leases.append(replica.grant(timeout: draw(10..<400)))
             case 2: sessions.append(replica.open(timeout: draw(10..<400)))
             case 3..<10:
                 replica.acquire(
                     lease, number, name, value: "v\(step % 2)",
-                    wait: [0, 30, .max][Int(draw(0..<3))])
+                    wait: [0, 30, .max][Int(draw(0..<3))],
+                    slots: isPlain ? 1 : [3, 3, 3, 3, 2, 1][Int(draw(0..<6))],
+                    interval: isPlain ? 0 : [0, 0, 20, 150][Int(draw(0..<4))])
             case 10, 11: replica.release(lease, number)
             case 12: replica.apply(.renew([Renewal(lease: lease)]))
             case 13: replica.apply(.withdraw(lease, requestIDs: [number, number + 1]))
             case 14:
                 replica.apply(.evict(name, participant: "p\(number)", session: 0, fencingToken: 0))
-            case 15: replica.apply(.handOverByOperator(name, fencingToken: token, to: "p\(number)"))
+            case 15:
+                let command = Command.handOverByOperator(
+                    name, fencingToken: token, to: "p\(number)")
+                replica.apply(command.addressed(toSlot: slot))
             case 16:
                 replica.apply(
                     Command.handOver(name, lease, requestID: 0, fencingToken: token, to: "s")

@@ -70,9 +70,8 @@ struct LedgerTests {
         var records = view.ledger
         change(&records)
         do throws(DecodingFailure) {
-            try Ledger().check(
-                records, against: view.state, heldBy: view.participantSessions.first,
-                upTo: machine.state)
+            let latch = view.primitive.value
+            try latch.firstSlot.check(records, heldBy: latch.queue.holder, upTo: machine.state)
             return nil
         } catch {
             return error.description

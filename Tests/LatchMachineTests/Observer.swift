@@ -45,7 +45,8 @@ struct Observer {
                 calls.append((Call(session: session, requestID: requestID), [], answer))
                 mark(answer, repeated: false)
                 receiveReplay(answer, at: index)
-            case .streamTaken, .changed, .departed, .acquisitionBegan, .leaseChanged: break
+            case .streamTaken, .changed, .departed, .acquisitionBegan, .slotChanged, .leaseChanged:
+                break
             case .answer(let answer):
                 receiveReplay(answer, at: index)
                 if let numbered = command.numbered {
@@ -121,7 +122,7 @@ struct Observer {
             case .openSession: reached.insert("replaced")
             case .leaderElected, .restore, .renew, .closeSession, .delete, .sequenced, .closeGap,
                 .handOverByOperator, .evict, .changeRules, .by, .brief, .grantLease, .acquire,
-                .release, .withdraw:
+                .release, .withdraw, .inSlot:
                 broken.append("\(index): \(name) is forgotten by \(command)")
             }
         }
@@ -219,7 +220,7 @@ struct Observer {
         case .closeSession: break
         case .restore: reached.insert("restored")
         case .leaderElected, .openSession, .renew, .sequenced, .closeGap, .handOverByOperator,
-            .evict, .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw:
+            .evict, .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw, .inSlot:
             broken.append("\(index): session \(session) ended by \(command)")
         }
     }
@@ -243,7 +244,7 @@ struct Observer {
                 lives[renewal.session]?.refreshed = now
             }
         case .closeSession, .delete, .sequenced, .closeGap, .expire, .handOverByOperator, .evict,
-            .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw:
+            .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw, .inSlot:
             break
         }
     }
@@ -264,7 +265,7 @@ struct Observer {
             case .noSuchParticipant: reached.insert("no such participant")
             case .noSuchPrimitive: reached.insert("no such primitive")
             case .invalid: reached.insert("invalid")
-            case .rulesMoved: break
+            case .rulesMoved, .slotsMismatch: break
             }
         case .done, .sessionOpened, .renewed, .closed, .deleted, .streamOpened, .applied,
             .leaseGranted, .placed:

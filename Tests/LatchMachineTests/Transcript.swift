@@ -14,6 +14,7 @@ enum Transcript {
         case .departed(let key, let departure):
             "departed \(key.owner)/\(key.requestID) \(departure)"
         case .acquisitionBegan: "acquisition"
+        case .slotChanged(let name, let slot): "changed \(name) slot \(slot)"
         case .leaseChanged(let lease): "lease \(lease) changed"
         }
     }
@@ -50,6 +51,7 @@ enum Transcript {
         case .noSuchPrimitive: "no such primitive"
         case .invalid: "invalid"
         case .rulesMoved: "rules moved"
+        case .slotsMismatch(let text): "slots (\(text))"
         }
     }
 

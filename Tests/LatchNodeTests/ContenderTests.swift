@@ -53,11 +53,12 @@ extension NodeStage {
 
     func submitAcquire(
         _ name: PrimitiveName, _ lease: LeaseID, _ number: UInt64,
-        wait: UInt64 = Acquisition.withoutLimit
+        wait: UInt64 = Acquisition.withoutLimit, slots: Int = 1, interval: UInt64 = 0
     ) -> PlaceRecorder {
         let request = Acquisition(
-            name, lease: lease, requestID: number, participant: "p\(number)", waitMilliseconds: wait
-        )
+            name, lease: lease, requestID: number, participant: "p\(number)",
+            waitMilliseconds: wait,
+            slots: slots, intervalMilliseconds: interval)
         let sink = PlaceRecorder(
             loop, Interest(name, request.key, participant: "p\(number)", reportsPosition: false))
         node.submit(.join(.acquire(request), sink))
@@ -66,9 +67,9 @@ extension NodeStage {
 
     func acquire(
         _ name: PrimitiveName, _ lease: LeaseID, _ number: UInt64,
-        wait limit: UInt64 = Acquisition.withoutLimit
+        wait limit: UInt64 = Acquisition.withoutLimit, slots: Int = 1, interval: UInt64 = 0
     ) -> PlaceRecorder {
-        let sink = submitAcquire(name, lease, number, wait: limit)
+        let sink = submitAcquire(name, lease, number, wait: limit, slots: slots, interval: interval)
         wait { sink.isAnswered }
         return sink
     }
@@ -131,6 +132,57 @@ struct ContenderTests {
         #expect(sinks.reduce(0) { $0 + $1.standings.count } == Int(count) + 5)
         // Holders need no stream.
         #expect(stage.node.contenders.count == Int(count) - 6)
+    }
+
+    @Test("with 1,000 slots a hand-off is one entry and one message, and a lease's end fills many")
+    func slots() throws {
+        let stage = try NodeStage.atNewestLevel()
+        let leases = [stage.grantLease(), stage.grantLease()]
+        let sinks = (1...1_100 as ClosedRange<UInt64>).map {
+            stage.acquire(.demo, leases[$0 % 20 == 0 && $0 <= 1_000 ? 1 : 0], $0, slots: 1_000)
+        }
+        func messages() -> Int { sinks.reduce(0) { $0 + $1.standings.count } }
+        let index = stage.node.machine.lastApplied
+        stage.apply(.release(ParticipantKey(lease: leases[0], requestID: 777)))
+        #expect(sinks[1_000].holds && messages() == 1_101)
+        stage.apply(.revokeLease(leases[1]))
+        #expect(sinks.filter(\.holds).count == 1_051 && messages() == 1_151)
+        #expect(stage.node.machine.lastApplied == index + 2)
+        #expect(stage.node.currentStatus.holders == 1_000)
+    }
+
+    @Test("a waiter learns that it was skipped at its turn")
+    func skippedWaiter() throws {
+        let stage = try NodeStage.atNewestLevel()
+        let lease = stage.grantLease()
+        _ = stage.acquire(.demo, lease, 1)
+        stage.loop.advanceTime(by: .seconds(6))
+        let waiters = [2, 3].map { stage.acquire(.demo, lease, $0, interval: 5_000) }
+        for number in [1, 2] as [UInt64] {
+            stage.apply(.release(ParticipantKey(lease: lease, requestID: number)))
+        }
+        #expect(waiters[0].holds)
+        guard case .skipped(let since)? = waiters[1].standings.last else {
+            Issue.record("\(waiters[1].standings)")
+            return
+        }
+        #expect(since < 1_000 && stage.node.contenders.count == 0 && stage.node.meters.skips == 1)
+    }
+
+    @Test("an idle leader records log time while an interval runs, and then writes nothing")
+    func idleInterval() throws {
+        let stage = try NodeStage.atNewestLevel()
+        let lease = stage.grantLease()
+        _ = stage.acquire(.demo, lease, 1, interval: 20_000)
+        let began = stage.node.machine.logTimeMilliseconds
+        stage.apply(.revokeLease(lease))
+        stage.loop.advanceTime(by: .seconds(10))
+        #expect((8_900...10_100).contains(stage.node.machine.logTimeMilliseconds - began))
+        stage.loop.advanceTime(by: .seconds(12))
+        let index = stage.node.machine.lastApplied
+        stage.loop.advanceTime(by: .seconds(10))
+        #expect(stage.node.machine.logTimeMilliseconds >= began + 20_000)
+        #expect(stage.node.machine.lastApplied == index)
     }
 
     @Test("an acquisition of a busy latch shares the write of the next release, or waits 5 ms")

@@ -33,6 +33,38 @@ struct ObserveProgressTests {
         #expect(progress.advance(to: views.view).terms.isEmpty)
     }
 
+    @Test("With slots Observe reports each beginning and end once, in whatever order terms end")
+    mutating func slots() throws {
+        views.apply(.grantLease(timeoutMilliseconds: 60_000))
+        let (lease, name) = (views.machine.lastApplied, views.name)
+        func acquire(_ number: UInt64) -> Command {
+            .acquire(
+                Acquisition(
+                    name, lease: lease, requestID: number, participant: "p\(number)", slots: 3))
+        }
+        func news(_ progress: inout ObserveProgress, _ view: LatchView?) -> [String] {
+            let (terms, isReset) = progress.advance(to: view)
+            #expect(!isReset)
+            return terms.map { "\($0.holder) in \($0.slot)" + ($0.hasEnded ? " ended" : "") }
+        }
+        views.apply(acquire(1))
+        var progress = ObserveProgress(afterToken: 0, afterIndex: 0)
+        #expect(news(&progress, views.view) == [])
+        for number in 2...4 as ClosedRange<UInt64> { views.apply(acquire(number)) }
+        #expect(news(&progress, views.view) == ["p2 in 1", "p3 in 2"])
+        let seen = try #require(views.view)
+        views.apply(.release(ParticipantKey(lease: lease, requestID: 2)))
+        #expect(news(&progress, views.view) == ["p2 in 1 ended", "p4 in 1"])
+        views.apply(.release(ParticipantKey(lease: lease, requestID: 1)))
+        #expect(news(&progress, views.view) == ["p1 in 0 ended"])
+        #expect(news(&progress, views.view) == [])
+        for index in [0, seen.index] {
+            var resumed = ObserveProgress(
+                afterToken: try #require(seen.ledger.last).fencingToken, afterIndex: index)
+            #expect(news(&resumed, views.view) == ["p1 in 0 ended", "p2 in 1 ended", "p4 in 1"])
+        }
+    }
+
     @Test("With a token Observe reports every later term, even to a slow reader")
     mutating func resume() throws {
         pass(5)

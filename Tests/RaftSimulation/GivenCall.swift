@@ -297,7 +297,8 @@ extension Command {
         case .acquire(let request): [(.hold, request.latch)]
         case .delete(let names, _): names.map { (.operate, $0) }
         case .handOverByOperator(let name, _, _), .evict(let name, _, _, _): [(.operate, name)]
-        case .changeRules, .renew, .leaderElected, .restore, .closeGap, .expire, .by, .withdraw:
+        case .changeRules, .renew, .leaderElected, .restore, .closeGap, .expire, .by, .withdraw,
+            .inSlot:
             [(.admin, nil)]
         }
     }
@@ -307,7 +308,7 @@ extension Command {
         switch self {
         case .openSession, .grantLease, .delete, .handOverByOperator, .evict, .changeRules: true
         case .closeSession, .sequenced, .brief, .acquire, .release, .renew, .leaderElected,
-            .restore, .closeGap, .expire, .by, .withdraw:
+            .restore, .closeGap, .expire, .by, .withdraw, .inSlot:
             false
         }
     }

@@ -80,7 +80,7 @@ final class JoinSink: PlaceSink, @unchecked Sendable {
     /// A holder under a lease hears from its lease.
     private func isLast(_ standing: Place.Standing) -> Bool {
         switch standing {
-        case .busy, .out: true
+        case .busy, .skipped, .out: true
         case .holding: interest.key.isOfLease
         case .queued: false
         }

@@ -26,7 +26,7 @@ struct LatchObserver: Sendable {
                 switch rejection {
                 case .tokenMoved, .noSuchParticipant, .limit, .invalid: self = .denied(rejection)
                 case .unknownSession, .alreadyAcknowledged, .gap, .requestMismatch,
-                    .tooManyEarly, .noSuchPrimitive, .rulesMoved:
+                    .tooManyEarly, .noSuchPrimitive, .rulesMoved, .slotsMismatch:
                     return nil
                 }
             case .done, .sessionOpened, .renewed, .closed, .deleted, .streamOpened, .early,
@@ -96,7 +96,7 @@ struct LatchObserver: Sendable {
         case .closeGap(let session, let requestID) where isOpen(session):
             decidedUpTo[session] = max(decidedUpTo[session] ?? 0, requestID)
         case .sequenced(_, _, _, .openStream), .leaderElected, .openSession, .renew, .closeGap,
-            .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw:
+            .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw, .inSlot:
             break
         case .sequenced(let name, _, _, _), .closeSession(let name, _),
             .handOverByOperator(let name, _, _), .evict(let name, _, _, _):
@@ -153,7 +153,7 @@ struct LatchObserver: Sendable {
                 frame.responseID <= last + 1, "I17 event streams",
                 "\(key) jumps from frame \(last) to \(frame.responseID)")
             lastFrame[key] = max(last, frame.responseID)
-        case .streamTaken, .changed, .departed, .acquisitionBegan, .leaseChanged:
+        case .streamTaken, .changed, .departed, .acquisitionBegan, .slotChanged, .leaseChanged:
             break
         case .sessionEnded(let session):
             try noteEnd(of: session, by: record.command, now: now)
@@ -180,7 +180,7 @@ struct LatchObserver: Sendable {
         case (.leaderElected, _), (.restore, _), (.openSession, _), (.closeSession, _),
             (.delete, _), (.closeGap, _), (.expire, _), (.renew, _), (.handOverByOperator, _),
             (.evict, _), (.changeRules, _), (.by, _), (.brief, _), (.grantLease, _), (.acquire, _),
-            (.release, _), (.withdraw, _):
+            (.release, _), (.withdraw, _), (.inSlot, _):
             break
         }
     }

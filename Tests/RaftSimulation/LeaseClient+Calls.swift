@@ -247,7 +247,7 @@ extension AcquireAnswer {
             case .queued(let position):
                 .queued(session: place.session, position: UInt64(position), holder: place.holder)
             case .busy: .busy(holder: isFirst ? place.holder : nil)
-            case .out: .out
+            case .skipped, .out: .out
             }
     }
 }

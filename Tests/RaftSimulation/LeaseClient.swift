@@ -201,7 +201,7 @@ final class LeaseClient {
         // Only a repetition that was sent after the withdrawal shows that the right is back.
         if isFirst, let since = wish.withdrawnAt, sentAt > since { self[key]?.withdrawnAt = nil }
         switch place.standing {
-        case .busy, .out:
+        case .busy, .skipped, .out:
             finish(key)
         case .queued:
             self[key]?.retryAt = simulation.now + draw(100...1_500)

@@ -145,7 +145,7 @@ struct LedgerChecks: Sendable {
         case .evict, .handOverByOperator: true
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
             .closeGap, .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release,
-            .withdraw:
+            .withdraw, .inSlot:
             false
         }
     }
@@ -176,7 +176,7 @@ struct LedgerChecks: Sendable {
         case .restore: .restored
         case .delete: .deleted
         case .leaderElected, .openSession, .renew, .sequenced, .closeGap, .changeRules, .by, .brief,
-            .grantLease, .acquire, .withdraw:
+            .grantLease, .acquire, .withdraw, .inSlot:
             .resigned
         }
     }

@@ -52,7 +52,7 @@ extension QueueModel {
                 answer == expected ?? .refused(.unknownSession), "I39 leases",
                 "\(request) at \(entry.index) gives \(answer), not "
                     + String(describing: expected ?? .refused(.unknownSession)))
-        case (.release(let key), .closed):
+        case (.release(let key, _), .closed):
             guard isAlive(key.owner), !applied.isOfStranger else { return }
             if useUp(key) { marks.append(.releasedBeforeAcquire) }
             guard let stay = stays[key] else { return }

@@ -130,7 +130,7 @@ struct QueueModel {
             for (name, fate) in zip(names, fates) where fate == .deleted {
                 try remove(from: name, .out(.deleted), isByOperator: true) { _ in true }
             }
-        case .grantLease, .acquire, .release, .withdraw, .closeSession(.lease, _):
+        case .grantLease, .acquire, .release, .withdraw, .inSlot, .closeSession(.lease, _):
             try applyToLease(command, answer, applied)
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .closeGap, .expire,
             .changeRules, .by, .brief:

@@ -419,7 +419,8 @@ final class SimulatedClient {
             noteAnswered(command.request?.stream)
         case .refused(.alreadyAcknowledged), .refused(.gap), .refused(.requestMismatch),
             .refused(.limit), .refused(.tokenMoved), .refused(.noSuchParticipant),
-            .refused(.noSuchPrimitive), .refused(.invalid), .refused(.rulesMoved):
+            .refused(.noSuchPrimitive), .refused(.invalid), .refused(.rulesMoved),
+            .refused(.slotsMismatch):
             noteAnswered(command.request?.stream)
         case .refused(.unknownSession):
             simulation.mark(.unknownSession)
@@ -441,7 +442,7 @@ extension Rejection {
         switch self {
         case .tokenMoved, .noSuchParticipant, .noSuchPrimitive: true
         case .unknownSession, .alreadyAcknowledged, .gap, .requestMismatch, .limit, .tooManyEarly,
-            .invalid, .rulesMoved:
+            .invalid, .rulesMoved, .slotsMismatch:
             false
         }
     }

@@ -149,7 +149,7 @@ extension Simulation {
         case .sequenced, .handOverByOperator, .evict: noteMove(record.command, outcomes.last)
         case .changeRules: if case .answer(.done)? = outcomes.last { mark(.changedRules) }
         case .renew, .expire, .openSession, .closeSession, .restore, .by, .brief, .grantLease,
-            .acquire, .release, .withdraw:
+            .acquire, .release, .withdraw, .inSlot:
             break
         }
         if truth.ledgers.isFull { mark(.ledgerFull) }
@@ -168,7 +168,7 @@ extension Simulation {
         case .evict: mark(.evicted)
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
             .closeGap, .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release,
-            .withdraw:
+            .withdraw, .inSlot:
             break
         }
     }
@@ -190,7 +190,7 @@ extension Simulation {
         case .sessionEnded:
             if case .expire = command { mark(.expiredSession) }
             if case .closeSession = command { mark(.closedHolder) }
-        case .streamTaken, .changed, .departed, .acquisitionBegan, .leaseChanged:
+        case .streamTaken, .changed, .departed, .acquisitionBegan, .slotChanged, .leaseChanged:
             break
         }
     }
@@ -211,7 +211,7 @@ extension Simulation {
             if Set(state.participants).count < state.participants.count { mark(.joinedTwice) }
         case .done, .sessionOpened, .renewed, .closed, .deleted, .streamOpened,
             .refused(.unknownSession), .refused(.requestMismatch), .refused(.invalid),
-            .refused(.rulesMoved), .applied, .leaseGranted, .placed:
+            .refused(.rulesMoved), .refused(.slotsMismatch), .applied, .leaseGranted, .placed:
             break
         }
     }

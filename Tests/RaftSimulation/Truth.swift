@@ -146,9 +146,9 @@ struct Truth {
             session = id
         case .renew(let renewals): session = renewals.first?.session ?? 0
         case .acquire(let request): session = request.key.owner
-        case .release(let key): session = key.owner
+        case .release(let key, _): session = key.owner
         case .leaderElected, .restore, .openSession, .delete, .closeGap, .expire,
-            .handOverByOperator, .evict, .changeRules, .by, .grantLease, .withdraw:
+            .handOverByOperator, .evict, .changeRules, .by, .grantLease, .withdraw, .inSlot:
             return false
         }
         guard let owner = owners[session], owner != caller else { return false }
@@ -176,7 +176,7 @@ struct Truth {
             if frames[key] == nil { try checkOpening(of: key, replay, at: index) }
             for frame in replay { try note(frame, of: key) }
         case .answer, .earlyAnswer, .streamTaken, .sessionEnded, .changed, .departed,
-            .acquisitionBegan, .leaseChanged:
+            .acquisitionBegan, .slotChanged, .leaseChanged:
             break
         }
     }
@@ -262,7 +262,7 @@ struct Truth {
                 .earlyAnswer(let session, let requestID, .applied):
                 command.request == StreamKey(session: session, stream: requestID)
             case .answer, .earlyAnswer, .sessionEnded, .frame, .streamTaken, .changed, .departed,
-                .acquisitionBegan, .leaseChanged:
+                .acquisitionBegan, .slotChanged, .leaseChanged:
                 false
             }
         }
@@ -287,7 +287,7 @@ struct Truth {
             case .sessionEnded(let session):
                 answer == .refused(.unknownSession) && command.request?.session == session
             case .answer, .earlyAnswer, .frame, .streamTaken, .changed, .departed,
-                .acquisitionBegan, .leaseChanged:
+                .acquisitionBegan, .slotChanged, .leaseChanged:
                 false
             }
         }
@@ -412,7 +412,9 @@ extension Outcome {
     fileprivate var isTold: Bool {
         switch self {
         case .answer, .earlyAnswer, .sessionEnded: true
-        case .frame, .streamTaken, .changed, .departed, .acquisitionBegan, .leaseChanged: false
+        case .frame, .streamTaken, .changed, .departed, .acquisitionBegan, .slotChanged,
+            .leaseChanged:
+            false
         }
     }
 }

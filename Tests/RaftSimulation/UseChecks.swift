@@ -110,7 +110,7 @@ struct UseChecks: Sendable {
             replacedCount += 1
         case .leaderElected, .restore, .renew, .closeSession, .delete, .sequenced, .closeGap,
             .handOverByOperator, .evict, .changeRules, .by, .brief, .grantLease, .release,
-            .withdraw:
+            .withdraw, .inSlot:
             isRight = false
         }
         try require(

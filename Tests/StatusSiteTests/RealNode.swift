@@ -30,7 +30,7 @@ final class RealNode: Sendable {
     ///   - isTrial: Whether their sites serve strangers too.
     static func start(
         _ count: Int, with authority: Authority? = nil, as own: LiveCredentials? = nil,
-        isOpen: Bool = false, isTrial: Bool = false
+        isOpen: Bool = false, isTrial: Bool = false, isAtNewestLevel: Bool = false
     ) async throws -> [RealNode] {
         let ports = FreePorts.take(count)
         let authority = try authority ?? Authority(cluster: "site")
@@ -40,15 +40,16 @@ final class RealNode: Sendable {
             nodes.append(
                 try await RealNode(
                     position, ports, site: address.flatMap { Endpoint($0) } ?? .loopback(port: 0),
-                    own ?? credentials(.node(UInt16(position + 1)), by: authority), isTrial: isTrial
-                ))
+                    own ?? credentials(.node(UInt16(position + 1)), by: authority),
+                    isTrial: isTrial,
+                    isAtNewestLevel: isAtNewestLevel))
         }
         return nodes
     }
 
     private init(
         _ position: Int, _ ports: [Int], site endpoint: Endpoint, _ credentials: LiveCredentials,
-        isTrial: Bool
+        isTrial: Bool, isAtNewestLevel: Bool
     ) async throws {
         let id = ServerID(UInt16(position + 1))
         let members = ports.enumerated().map { index, port in
@@ -68,8 +69,10 @@ final class RealNode: Sendable {
         group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
         var logger = Logger(label: "node")
         logger.logLevel = .error
+        var nodeSettings = NodeSettings(server: id, members: members)
+        if isAtNewestLevel { nodeSettings.introduction = Member(id: id, disk: 7) }
         node = try LatchNode(
-            settings: NodeSettings(server: id, members: members), storage: opened.storage,
+            settings: nodeSettings, storage: opened.storage,
             recovered: opened.recovered,
             transport: PeerTransport.Configuration(
                 clusterID: 1, clusterName: "site", serverID: id,

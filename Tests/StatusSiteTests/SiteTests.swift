@@ -227,6 +227,38 @@ struct SiteTests {
         await node.stop()
     }
 
+    @Test("the page and the metrics have the holders of all slots")
+    func slots() async throws {
+        let node = try await RealNode.start(1, isAtNewestLevel: true)[0]
+        try await node.becomes(200)
+        _ = await node.apply(.delete([]))
+        let granted = await node.apply(.grantLease(timeoutMilliseconds: 60_000))
+        guard case .answer(.leaseGranted(let lease), _) = granted else {
+            Issue.record("no lease: \(granted)")
+            return
+        }
+        let name = PrimitiveName(namespace: "", name: "pool")
+        for number in 1...4 as ClosedRange<UInt64> {
+            let request = Acquisition(
+                name, lease: lease, requestID: number, participant: "p\(number)", slots: 2)
+            _ = await node.apply(.acquire(request))
+        }
+        _ = await node.apply(.release(ParticipantKey(lease: lease, requestID: 2), exitStatus: 7))
+        let page = try JSONDecoder().decode(
+            LatchPage.self, from: Data(try await node.get("/api/latches?q=p3").body.utf8))
+        #expect(page.latches.map(\.holders) == [["p1", "p3"]])
+        #expect(page.latches.map(\.waiting) == [["p4"]])
+        let detail = try JSONDecoder().decode(
+            LatchDetail.self,
+            from: Data(try await node.get("/api/latch?namespace=&name=pool").body.utf8))
+        #expect(detail.terms.map(\.slot) == [1, 1, 0])
+        #expect(detail.terms.map(\.exitStatus) == [nil, 7, nil])
+        let metrics = try await node.get("/metrics").body
+        #expect(metrics.contains("\nlatchd_holders 2\n"))
+        #expect(metrics.contains("latchd_terms_total{cause=\"joined\"} 2\n"))
+        await node.stop()
+    }
+
     @Test("the page's files name no other site, and its script makes no markup from text")
     func pageFiles() {
         let files = [

@@ -53,8 +53,11 @@ extension LatchMachine {
             request.key = ParticipantKey(
                 lease: hidden(request.key.owner), requestID: request.key.requestID)
             return .acquire(request)
-        case .release(let key):
-            return .release(ParticipantKey(lease: hidden(key.owner), requestID: key.requestID))
+        case .release(let key, let exitStatus):
+            let key = ParticipantKey(lease: hidden(key.owner), requestID: key.requestID)
+            return .release(key, exitStatus: exitStatus)
+        case .inSlot(let slot, let command):
+            return .inSlot(slot, hidingSessions(in: command, from: caller))
         case .renew(let renewals):
             return .renew(
                 renewals.map {

@@ -48,12 +48,13 @@ extension LatchService {
         let (name, session) = try Self.handOverParty(request)
         let token = try LatchRequest.token(request.fencingToken)
         let to = try LatchRequest.participant(request.to, field: "to")
+        let slot = try LatchRequest.slot(request.slot, isOfSession: request.hasSession)
         let command: Command =
             session != 0
             ? .handOver(name, session, requestID: request.requestID, fencingToken: token, to: to)
             : .handOverByOperator(name, fencingToken: token, to: to)
         change(
-            call, command,
+            call, command.briefly.addressed(toSlot: slot),
             Subject(
                 name: name, session: session, isLease: request.leaseID != 0, participant: to,
                 token: token),
@@ -78,6 +79,7 @@ extension LatchService {
         let (name, session) = isLease ? try request.withoutSession() : try request.checkedSession()
         let token = try LatchRequest.token(request.fencingToken)
         try LatchRequest.check(request.value, "value")
+        let slot = try LatchRequest.slot(request.slot, isOfSession: !isLease)
         let subject = Subject(name: name, session: session, isLease: isLease, token: token)
         let sink = call.sink(about: subject) { result in
             guard case .answer(let answer, _) = result, let index = answer.appliedAt else {
@@ -87,7 +89,7 @@ extension LatchService {
         }
         let command = Command.publish(
             name, session, requestID: request.requestID, fencingToken: token, value: request.value)
-        node.submit(.command(command.briefly, sink), from: call.caller)
+        node.submit(.command(command.briefly.addressed(toSlot: slot), sink), from: call.caller)
     }
 
     @Sendable func evict(_ call: Call, _ request: Latchd_V1_EvictRequest) throws(Failure) {

@@ -72,6 +72,22 @@ enum LatchRequest {
         return token
     }
 
+    /// Checks a number that has an upper limit.
+    static func check(
+        _ number: some UnsignedInteger, _ field: String, upTo most: some BinaryInteger
+    ) throws(Failure) {
+        guard number <= most else { throw .invalid("\(field) is \(number); the limit is \(most)") }
+    }
+
+    /// Checks the slot of a grant. Only an acquisition can hold another one than 0.
+    static func slot(_ slot: UInt32, isOfSession: Bool = false) throws(Failure) -> Int {
+        try check(slot, "slot", upTo: Limits.slotsPerLatch - 1)
+        guard slot == 0 || !isOfSession else {
+            throw .invalid("slot is \(slot), but a session can hold only slot 0")
+        }
+        return Int(slot)
+    }
+
     /// Throws if a text exceeds the size limit for names.
     static func check(_ text: String, _ field: String) throws(Failure) {
         guard text.utf8.count <= Limits.nameBytes else {

@@ -32,11 +32,13 @@ extension LatchService {
 
     @Sendable func release(_ call: Call, _ request: Latchd_V1_ReleaseRequest) throws(Failure) {
         let key = try LatchRequest.acquisition(lease: request.leaseID, requestID: request.requestID)
+        try LatchRequest.check(request.exitStatus, "exit_status", upTo: UInt8.max)
+        let status = request.hasExitStatus ? UInt8(request.exitStatus) : nil
         let sink = call.sink { result in
             guard case .answer(.closed, let index) = result else { return nil }
             return Latchd_V1_ReleaseResponse.with { $0.index = index }
         }
-        node.submit(.command(.release(key), sink), from: call.caller)
+        node.submit(.command(.release(key, exitStatus: status), sink), from: call.caller)
     }
 
     @Sendable func watchLease(_ call: Call, _ request: Latchd_V1_WatchLeaseRequest) throws(Failure)

@@ -30,11 +30,12 @@ extension LatchService {
         _ call: Call, _ request: Latchd_V1_CheckTokenRequest
     ) throws(Failure) {
         let name = try LatchRequest.name(request.latch, isPresent: request.hasLatch)
+        let slot = try LatchRequest.slot(request.slot)
         let sink = call.sink(about: Subject(name: name)) { result in
             guard case .view(let view, let index) = result else { return nil }
             return Latchd_V1_CheckTokenResponse.with {
-                $0.verdict = view?.verdict(on: request.fencingToken) ?? .unknown
-                $0.currentToken = view?.newestTerm?.fencingToken ?? 0
+                $0.verdict = view?.verdict(on: request.fencingToken, in: slot) ?? .unknown
+                $0.currentToken = view?.newestTerm(of: slot)?.fencingToken ?? 0
                 $0.index = index
             }
         }
@@ -43,15 +44,20 @@ extension LatchService {
 }
 
 extension LatchView {
-    /// Returns whether the ledger has lost terms between this token and its first record.
+    /// Returns whether a ledger has lost terms between this token and its first record.
     func lacksTerms(after token: UInt64) -> Bool {
-        guard let first = ledger.first else { return false }
-        return first.isFar(from: token) && first.term > 1
+        ledgers.contains { ledger in
+            guard let first = ledger.first, first.slot == 0 || !first.beginsLedger else {
+                return false
+            }
+            return first.isFar(from: token) && first.term > 1
+        }
     }
 
     /// Returns whether a token is current, outdated or unknown.
-    func verdict(on token: UInt64) -> Latchd_V1_TokenVerdict {
-        guard let newest = newestTerm, token != 0, token <= newest.fencingToken else {
+    func verdict(on token: UInt64, in slot: Int = 0) -> Latchd_V1_TokenVerdict {
+        let ledger = ledger(of: slot)
+        guard let newest = ledger.last, token != 0, token <= newest.fencingToken else {
             return .unknown
         }
         if token == newest.fencingToken { return newest.ended == nil ? .current : .outdated }

@@ -7,6 +7,9 @@ struct ObserveProgress: Hashable {
     private(set) var newestToken: UInt64
     /// The same token while the observer does not know the end of that term, otherwise 0.
     private var openToken: UInt64
+    /// The index of the newest end that the observer knows. It matters only for several slots,
+    /// where terms end in any order.
+    private var knownEndIndex: UInt64
     /// Whether the observer has received nothing yet.
     private var isFresh = true
     /// The log index that the observer had reached before this stream. It may already know the end
@@ -17,39 +20,42 @@ struct ObserveProgress: Hashable {
         newestToken = afterToken
         openToken = afterToken
         sinceIndex = afterIndex
+        knownEndIndex = max(afterIndex, LatchView.index(ofToken: afterToken))
     }
 
     /// Returns the terms that began or ended since the last call. `isReset`: some are missing.
     mutating func advance(to view: LatchView?) -> (terms: [Latchd_V1_Term], isReset: Bool) {
-        let ledger = view?.ledger ?? []
+        let ledgers = view?.ledgers ?? []
+        let ledger = ledgers.merged()
         let isFirst = isFresh
         isFresh = false
         if isFirst, newestToken == 0, sinceIndex == 0 {
             // A new observer gets only later changes, not the past.
-            note(ledger.last)
+            note(ledger)
             return ([], false)
         }
         // An observer that names only an index knows everything up to that index.
         let knownIndex = isFirst && newestToken == 0 ? sinceIndex : 0
-        let isReset =
-            ledger.first.map { first in
-                first.isFar(from: newestToken) && first.began.index > knownIndex
-                    && !(newestToken == 0 && first.beginsLedger)
-            } ?? false
+        let isReset = ledgers.compactMap(\.first).contains { first in
+            first.isFar(from: newestToken) && first.began.index > knownIndex
+                && !((newestToken == 0 || first.slot > 0) && first.beginsLedger)
+        }
         let news = ledger.filter { record in
             if knownIndex > 0, record.began.index <= knownIndex {
                 return record.ended.map { $0.index > knownIndex } ?? false
             }
             if record.fencingToken > newestToken { return true }
+            if ledgers.count > 1 { return record.ended?.index ?? 0 > knownEndIndex }
             guard record.fencingToken == openToken, let ended = record.ended else { return false }
             return !isFirst || ended.index > sinceIndex
         }
-        note(ledger.last)
+        note(ledger)
         return (news.map(Latchd_V1_Term.init), isReset)
     }
 
-    private mutating func note(_ last: TermRecord?) {
-        guard let last, last.fencingToken >= newestToken else { return }
+    private mutating func note(_ ledger: [TermRecord]) {
+        knownEndIndex = ledger.reduce(knownEndIndex) { max($0, $1.ended?.index ?? 0) }
+        guard let last = ledger.last, last.fencingToken >= newestToken else { return }
         newestToken = last.fencingToken
         openToken = last.ended == nil ? last.fencingToken : 0
     }

@@ -22,10 +22,14 @@ extension LatchService {
         let name = try LatchRequest.name(request.latch, isPresent: request.hasLatch)
         let participant = try LatchRequest.participant(request.participant)
         try LatchRequest.check(request.value, "value")
+        try LatchRequest.check(request.slots, "slots", upTo: Limits.slotsPerLatch)
+        try LatchRequest.check(
+            request.minIntervalMs, "min_interval_ms", upTo: Limits.maximumIntervalMilliseconds)
         let acquisition = Acquisition(
             name, lease: key.owner, requestID: key.requestID, participant: participant,
             value: request.value,
-            waitMilliseconds: request.hasWaitMs ? request.waitMs : Acquisition.withoutLimit)
+            waitMilliseconds: request.hasWaitMs ? request.waitMs : Acquisition.withoutLimit,
+            slots: max(1, Int(request.slots)), intervalMilliseconds: request.minIntervalMs)
         let interest = Interest(
             name, key, participant: participant, reportsPosition: request.reportPosition)
         let stream = PlaceStream(call, node: node, interest)

@@ -6,19 +6,28 @@ import SwiftProtobuf
 // Conversions from the types of the state machine to the messages of `latchd.v1`.
 
 extension Latchd_V1_LatchState {
-    /// - Parameter participantSessions: Empty if they are unknown.
-    init(_ state: LatchState, participantSessions: [SessionID]) {
+    /// - Parameter hasSessions: Whether to list the sessions of all participants.
+    init(_ view: LatchView, hasSessions: Bool = true) {
         self.init()
+        let state = view.state
         term = state.term
         if let holder = state.holder { self.holder = holder }
         participants = state.participants
         fencingToken = state.fencingToken
         value = state.value
-        sessionIds = participantSessions
-    }
-
-    init(_ view: LatchView) {
-        self.init(view.state, participantSessions: view.participantSessions)
+        if hasSessions { sessionIds = view.participantSessions }
+        guard view.slotCount > 1 else { return }
+        slots = UInt32(view.slotCount)
+        holders = view.holders.map { holder in
+            .with {
+                $0.slot = UInt32(holder.slot)
+                $0.name = holder.name
+                $0.sessionID = holder.session
+                $0.fencingToken = holder.fencingToken
+                $0.term = holder.term
+                $0.value = holder.value
+            }
+        }
     }
 }
 
@@ -35,6 +44,8 @@ extension Latchd_V1_Term {
         gapMs = record.gapMilliseconds
         overlapBoundMs = record.overlapBoundMilliseconds
         chain = record.chain
+        slot = UInt32(record.slot)
+        if let status = record.exitStatus { exitStatus = UInt32(status) }
     }
 }
 
@@ -151,7 +162,7 @@ extension Latchd_V1_JoinResponse {
         case .queued(let position):
             (state, self.position, holder) = (.queued, UInt32(clamping: position), place.holder)
         case .out(let cause?): (state, self.cause) = (.out, Latchd_V1_Cause(cause))
-        case .out(nil), .busy: state = .out
+        case .out(nil), .busy, .skipped: state = .out
         }
     }
 }
@@ -161,12 +172,14 @@ extension Latchd_V1_AcquireResponse {
         self.init()
         self.index = index
         sessionID = place.session
+        slot = UInt32(place.slot)
         switch place.standing {
         case .holding(let token, let term):
             (state, fencingToken, self.term) = (.holding, token, term)
         case .queued(let position):
             (state, self.position, holder) = (.queued, UInt32(clamping: position), place.holder)
         case .busy: (state, holder) = (.busy, place.holder)
+        case .skipped(let since): (state, sinceLastTermMs) = (.skipped, since)
         case .out(let cause?): (state, self.cause) = (.out, Latchd_V1_Cause(cause))
         case .out(nil): state = .out
         }

@@ -176,7 +176,7 @@ function showEvents(events) {
     const text = element("span");
     if (event.kind === "latch") {
       text.append(element("span", "name", label(event)), " ", element("span", "", event.participant), " ");
-      let rest = event.text;
+      let rest = (event.slot ? "(slot " + event.slot + ") " : "") + event.text;
       if (event.gapMs) rest += ", " + duration(event.gapMs) + " earlier";
       text.append(element("span", event.cause === "expired" ? "warn" : "dim", rest));
     } else {
@@ -201,9 +201,10 @@ function showLatches(page) {
     row.type = "button";
     row.latch = label(latch);
     const waiting = latch.waitingCount ? latch.waitingCount + ": " + latch.waiting.join(", ") : "nobody waits";
-    row.append(element("span", "name", label(latch)),
-      element("span", latch.holder == null ? "dim" : "", latch.holder == null ? "nobody" : latch.holder),
-      element("span", "dim", waiting), element("span", "token", latch.holder == null ? "–" : latch.token));
+    const isFree = latch.holder == null;
+    const held = isFree ? "nobody" : latch.slots ? latch.holderCount + " of " + latch.slots + ": " + latch.holders.join(", ") : latch.holder;
+    row.append(element("span", "name", label(latch)), element("span", isFree ? "dim" : "", held),
+      element("span", "dim", waiting), element("span", "token", isFree ? "–" : latch.slots ? "one for each slot" : latch.token));
     row.addEventListener("click", () => open({ namespace: latch.namespace, name: latch.name }));
     return row;
   });
@@ -220,23 +221,29 @@ function showDetail({ ageMs, ...latch }) {
   write("detail-title", label(latch));
   const parts = [];
   if (!latch.exists) parts.push(element("p", "nothing", "this latch does not exist (any more)"));
-  if (latch.value) parts.push(element("p", "nothing", "says: " + latch.value));
-  if (latch.participants.length > 1) {
-    parts.push(element("p", "nothing", "in line: " + latch.participants.slice(1).join(", ")));
-  }
+  const note = (text) => parts.push(element("p", "nothing", text));
+  if (latch.slots) note(latch.holders.length + " of " + latch.slots + " slots are held");
+  else if (latch.value) note("says: " + latch.value);
+  for (const holder of latch.holders || []) if (holder.value) note("slot " + holder.slot + " says: " + holder.value);
+  const waiting = latch.participants.slice(latch.slots ? latch.holders.length : 1);
+  if (waiting.length) note("in line: " + waiting.join(", "));
   if (latch.terms.length) {
     const head = element("div", "row wrap head");
     head.append(...["holder", "held", "how it ended", "token"].map((text) => element("span", "", text)));
     parts.push(head);
   }
-  for (const term of latch.terms) {
+  // With several slots, an open term can be older than closed ones. The holders stand first.
+  const holding = latch.terms.filter((term) => !term.ended).sort((one, other) => one.slot - other.slot);
+  for (const term of [...holding, ...latch.terms.filter((term) => term.ended)]) {
     const row = element("div", "row wrap");
     const spent = term.ended ? clock(term.began.time) + " to " + clock(term.ended.time) : "since " + clock(term.began.time);
     let why = term.ended ? "ended: " + term.ended.cause.replace("_", " ") : "holds";
+    if (term.slot !== undefined) why = "slot " + term.slot + ", " + why;
+    if (term.exitStatus !== undefined) why += ", exit status " + term.exitStatus;
     if (term.gapMs) why += ", gap before " + duration(term.gapMs);
     if (term.overlapBoundMs) why += ", overlap up to " + duration(term.overlapBoundMs);
     row.append(element("span", "name", term.holder), element("span", "", spent),
-      element("span", term.ended && term.ended.cause === "expired" ? "warn" : "dim", why),
+      element("span", term.exitStatus || term.ended?.cause === "expired" ? "warn" : "dim", why),
       element("span", "token", term.token));
     parts.push(row);
   }

@@ -113,7 +113,8 @@ enum ClusterAnswer {
             .answer(.deleted(names.map { _ in view == nil ? .missing : .spared }), index: index)
         case .sequenced, .handOverByOperator, .evict:
             .answer(.latched(Self.view.state, index: 5), index: index)
-        case .leaderElected, .restore, .renew, .closeGap, .expire, .changeRules, .by, .withdraw:
+        case .leaderElected, .restore, .renew, .closeGap, .expire, .changeRules, .by, .withdraw,
+            .inSlot:
             .answer(.done, index: index)
         }
     }

@@ -322,7 +322,9 @@ enum ServiceCall: UInt8, CaseIterable {
         case .checkToken:
             guard let request = try message(Latchd_V1_CheckTokenRequest.self, bytes) else { return }
             read.isMessage = true
-            read.token = request.fencingToken
+            // The latch of the answers has no other slot than 0.
+            read.token = request.slot == 0 ? request.fencingToken : 0
+            guard request.slot < 1_000 else { return }
             read.question = Self.name(request.latch, request.hasLatch).map { .view($0) }
         case .listLatches:
             guard let request = try message(Latchd_V1_ListLatchesRequest.self, bytes)

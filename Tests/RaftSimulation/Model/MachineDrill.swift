@@ -267,7 +267,7 @@ extension Outcome {
         case .frame(let key, let frame): .frame(key, frame.numbers)
         case .departed(let key, _): key.isOfLease ? .departed(key, .timedOut) : nil
         case .streamTaken, .sessionEnded, .leaseChanged: self
-        case .changed, .acquisitionBegan: nil
+        case .changed, .acquisitionBegan, .slotChanged: nil
         }
     }
 }

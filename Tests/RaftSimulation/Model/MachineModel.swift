@@ -114,7 +114,8 @@ struct MachineModel: Sendable {
         case .changeRules(let revision, let added, let removed):
             return rules.change(revision, adding: added, removing: removed, by: caller)
         case .acquire(let request): return acquire(request)
-        case .release(let key): return release(key)
+        case .release(let key, _): return release(key)
+        case .inSlot: return .refused(.tokenMoved)
         case .withdraw(let lease, let requestIDs):
             for id in requestIDs { withdraw(ParticipantKey(lease: lease, requestID: id)) }
         }

@@ -1,0 +1,86 @@
+/// A latch with its ledgers, as one machine has applied it. A view takes constant time.
+package struct LatchView: Sendable {
+    package let name: PrimitiveName
+    /// The index of the last entry applied when the view was taken.
+    package let index: UInt64
+    /// The log time at that entry.
+    package let logTimeMilliseconds: UInt64
+    let primitive: Boxed<Primitive>
+
+    /// The queue, with the grant of the lowest slot that is held. Takes linear time.
+    package var state: LatchState {
+        var state = primitive.value.latch
+        if primitive.value.queue.holder == nil, let first = holders.first {
+            (state.term, state.fencingToken) = (first.term, first.fencingToken)
+            state.value = first.value
+        }
+        return state
+    }
+
+    /// The session of each participant, in the order of `state.participants`.
+    package var participantSessions: [SessionID] { primitive.value.queue.map(\.session) }
+    /// The number of participants that may hold the latch at once.
+    package var slotCount: Int { primitive.value.slotCount }
+
+    /// The holders, by slot. They are the first participants.
+    package var holders: [Holder] {
+        primitive.value.queue.holders.compactMap { primitive.value.holder(of: $0.slot) }
+    }
+
+    /// The ledger of each slot that has one: the terms, oldest first, without a gap. The last one
+    /// is open if the slot is held.
+    package var ledgers: [[TermRecord]] {
+        (0..<primitive.value.ledgerCount).map(ledger(of:))
+    }
+
+    package func ledger(of slot: Int) -> [TermRecord] { primitive.value.terms(of: slot) }
+
+    /// The terms of all slots, in the order of their beginning.
+    package var ledger: [TermRecord] { ledgers.merged() }
+
+    /// The last record of a slot's ledger, in constant time.
+    package func newestTerm(of slot: Int) -> TermRecord? {
+        primitive.value.openTerm(of: slot) ?? primitive.value[slot: slot]?.ledger.closed.last
+    }
+
+    /// The same for slot 0.
+    package var newestTerm: TermRecord? { newestTerm(of: 0) }
+
+    /// The owner of a slot's holder; nil if the slot is free.
+    package func owner(of slot: Int) -> ParticipantKey? {
+        primitive.value.queue.holder(of: slot)?.key
+    }
+
+    /// Whether participants wait, and the newest term began at this log time or later.
+    package func hasQueueThatMoved(since milliseconds: UInt64) -> Bool {
+        primitive.value.queue.count > slotCount
+            && primitive.value.newestBeginningMilliseconds ?? 0 >= milliseconds
+    }
+
+    /// The token and term under which the session holds the latch; nil if it does not.
+    package func grant(of session: SessionID) -> (token: UInt64, term: UInt64)? {
+        guard primitive.value.queue.holder?.session == session else { return nil }
+        return (primitive.value.firstSlot.fencingToken, primitive.value.firstSlot.term)
+    }
+
+    /// The end of the session's last term, if the ledger has it.
+    package func lastEnd(of session: SessionID) -> TermEdge? {
+        primitive.value.firstSlot.ledger.closed.last { $0.session == session }?.ended
+    }
+
+    /// Whether the session was open when the view was taken. Takes O(log n).
+    package func isOpen(session: SessionID) -> Bool { primitive.value.sessions.contains(session) }
+
+    /// The index of the entry that gave out a token.
+    package static func index(ofToken token: UInt64) -> UInt64 {
+        ReplicatedState.index(ofEntryNumber: token)
+    }
+}
+
+extension [[TermRecord]] {
+    /// The terms of these ledgers in the order of their beginning, and then of their slots.
+    package func merged() -> [TermRecord] {
+        guard count > 1 else { return first ?? [] }
+        return joined().sorted { ($0.fencingToken, $0.slot) < ($1.fencingToken, $1.slot) }
+    }
+}

@@ -1,0 +1,105 @@
+/// The grants of one slot. An ordinary latch has only slot 0, and a semaphore has several.
+///
+/// Each slot counts for itself. So one entry can grant many slots, and the token of a new holder
+/// does not fence off the living holders of other slots.
+struct Slot: Sendable {
+    /// See ``LatchState/term``.
+    var term: UInt64 = 0
+    /// See ``LatchState/fencingToken``.
+    var fencingToken: UInt64 = 0
+    var ledger = Ledger()
+}
+
+/// The part of a latch that only slots and minimum intervals need.
+struct Extras: Sendable {
+    /// The number of participants that may hold the latch at once.
+    var slotCount = 1
+    /// The slots from 1 on, without a gap, as far as they were needed. They keep their ledgers when
+    /// `slotCount` falls.
+    var slots = SortedTable<Int, Slot>()
+    /// The log time at which the newest term of these slots began. It follows from their ledgers.
+    var newestBeginningMilliseconds: UInt64?
+    /// The log time at which the last minimum interval ends. The latch is not forgotten before.
+    var intervalEndMilliseconds: UInt64 = 0
+
+    /// The news of the entry that is being applied: the slots from 1 on whose term began or ended,
+    /// and the waiters whose turn came too soon.
+    var changedSlots: [Int] = []
+    var skipped: [Skip] = []
+}
+
+/// A waiter that lost its place, because a term began within its minimum interval.
+struct Skip: Sendable {
+    let key: ParticipantKey
+    /// The log time since that term began.
+    let sinceMilliseconds: UInt64
+}
+
+/// The holder of one slot.
+package struct Holder: Hashable, Sendable {
+    package let slot: Int
+    package let name: String
+    package let session: SessionID
+    package let fencingToken: UInt64
+    package let term: UInt64
+    /// The text that it has published.
+    package let value: String
+}
+
+extension Primitive {
+    var slotCount: Int { extras?.value.slotCount ?? 1 }
+
+    /// The number of slots that have a ledger.
+    var ledgerCount: Int { 1 + (extras?.value.slots.count ?? 0) }
+
+    /// Nil if the slot has no ledger.
+    subscript(slot number: Int) -> Slot? { number == 0 ? firstSlot : extras?.value.slots[number] }
+
+    func holder(of slot: Int) -> Holder? {
+        guard let grants = self[slot: slot], let participant = queue.holder(of: slot) else {
+            return nil
+        }
+        return Holder(
+            slot: slot, name: participant.name, session: participant.session,
+            fencingToken: grants.fencingToken, term: grants.term, value: participant.value)
+    }
+
+    /// The record of the holder's term; nil if the slot is free.
+    func openTerm(of slot: Int) -> TermRecord? {
+        guard let grants = self[slot: slot], let participant = queue.holder(of: slot) else {
+            return nil
+        }
+        return grants.ledger.record(
+            of: participant, in: slot, term: grants.term, token: grants.fencingToken)
+    }
+
+    /// The terms of a slot, oldest first, with the open one.
+    func terms(of slot: Int) -> [TermRecord] {
+        (self[slot: slot]?.ledger.closed ?? []) + (openTerm(of: slot).map { [$0] } ?? [])
+    }
+
+    /// Whether the slot is held under this token.
+    func isCurrent(token: UInt64, in slot: Int) -> Bool {
+        self[slot: slot]?.fencingToken == token && queue.holder(of: slot) != nil
+    }
+
+    /// The log time at which the newest term of any slot began; nil before the first.
+    var newestBeginningMilliseconds: UInt64? {
+        let first = firstSlot.ledger.newestBeginningMilliseconds
+        return extras?.value.newestBeginningMilliseconds.map { max($0, first ?? 0) } ?? first
+    }
+
+    /// The log time since the newest term began, if that is less than `interval`.
+    func tooSoon(for interval: UInt64, at moment: Moment) -> UInt64? {
+        guard interval > 0, let began = newestBeginningMilliseconds else { return nil }
+        let since = moment.logTimeMilliseconds.subtractingToZero(began)
+        return since < interval ? since : nil
+    }
+
+    /// The refusal of a participant that asks for another number of slots than the others have.
+    func objection(toSlots asked: Int) -> Rejection? {
+        guard asked != slotCount, !queue.isEmpty else { return nil }
+        let present = slotCount == 1 ? "1 slot" : "\(slotCount) slots"
+        return .slotsMismatch("it has \(present), and the request asks for \(asked)")
+    }
+}
