@@ -20,7 +20,7 @@ MINUTES ?= 10
 RELEASED ?=
 
 .PHONY: package examples site help setup build release test verify lint fix demo bench sim soak mutants chaos fuzz proto up down containers service clean
-.PHONY: upgrade
+.PHONY: upgrade clients
 
 help: ## Print this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -84,6 +84,9 @@ upgrade: setup ## From the release f88f290 to this tree and back, under load; RE
 	@.ci/build --product latchctl
 	Tests/Upgrade/upgrade.py --old $(or $(RELEASED),.build-f88f290/debug) --new .build/debug
 
+clients: build ## The libraries for Swift, Go and Python in every scenario, with real nodes
+	Tests/Clients/run .build/debug
+
 package: release ## Build a Debian package: .build/package
 	@.ci/setup package
 	Packaging/build-deb .build/release
@@ -98,6 +101,7 @@ site: release ## The page in a browser and the alerts in Prometheus, while nodes
 	Tests/StatusSite/alerts.py --bin .build/release
 
 proto: setup ## Generate the Swift code of the .proto files
+	Clients/python/generate
 	Sources/LatchAPI/Protos/generate
 
 up: ## Start three nodes in containers, or upgrade them one after the other

@@ -11,32 +11,27 @@ has overwritten it.
 
 import argparse
 import os
-import pathlib
 import signal
 import subprocess
 import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "python"))
-
-from stores import store  # noqa: E402
+from stores import store
 
 TTL = 1.0
 
 
 def work(options):
     """One of the two programs."""
-    from latch import Latch
+    import latchd
 
-    for grant in Latch(options.endpoints, options.latch, options.role, TTL).grants():
-        if not grant.is_certain():
-            continue
+    with latchd.Client(options.endpoints) as client, client.latch(options.latch, ttl=TTL) as grant:
+        grant.check()
         print(f"  {options.role}: holds the latch with token {grant.token}", flush=True)
         if options.role == "old":
             os.kill(os.getpid(), signal.SIGSTOP)  # `new` gets the latch meanwhile.
         done = store(options.store).write(options.role, grant.token, not options.unfenced)
         print(f"  {options.role}: its write {'took effect' if done else 'was refused'}", flush=True)
-        return
 
 
 def race(options):

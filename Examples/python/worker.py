@@ -9,14 +9,13 @@ Writes a line for each step: its fencing token and its name.
 import argparse
 import signal
 import sys
-import time
 
-from latch import Latch
+import latchd
 
 
 def main():
     parser = argparse.ArgumentParser()
-    parser.add_argument("--endpoints", default="127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403")
+    parser.add_argument("--endpoints", help="default: $LATCHCTL_ENDPOINTS, else the three nodes of Config")
     parser.add_argument("--tls", help="the directory with your certificate, if the cluster wants one")
     parser.add_argument("--name", help="who takes part; default: host name and process id")
     parser.add_argument("--latch", default="python-worker")
@@ -25,12 +24,15 @@ def main():
     # An exit leaves the latch, so the next worker need not wait for the TTL.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
 
-    latch = Latch(options.endpoints, options.latch, options.name, options.ttl, tls=options.tls)
-    for grant in latch.grants():
-        while grant.is_certain():
-            print(f"{grant.token} {options.name} works", flush=True)
-            time.sleep(0.1)
-        print(f"{grant.token} {options.name} stops: not certain any more", flush=True)
+    with (
+        latchd.Client(options.endpoints, tls=options.tls) as client,
+        client.elect(options.latch, participant=options.name, ttl=options.ttl) as election,
+    ):
+        for grant in election:
+            while grant.valid:
+                print(f"{grant.token} {options.name} works", flush=True)
+                grant.lost.wait(0.1)
+            print(f"{grant.token} {options.name} stops: not certain any more", flush=True)
 
 
 if __name__ == "__main__":
@@ -38,3 +40,5 @@ if __name__ == "__main__":
         main()
     except KeyboardInterrupt:
         pass
+    except latchd.LatchError as error:
+        sys.exit(f"worker: {error}")

@@ -1,0 +1,125 @@
+"""What the clients and grants for threads and for asyncio have in common."""
+
+import os
+import time
+from pathlib import Path
+
+from . import _runtime
+from ._core import Core
+from ._errors import Closed
+from ._lease import Participant
+from ._nodes import Settings
+from ._runtime import Job, now
+from ._settings import certificate_in, endpoints_of, seconds, text
+from .v1 import latch_pb2 as wire
+
+
+class BaseClient:
+    def __init__(
+        self,
+        endpoints: str | list[str] | tuple[str, ...] | None = None,
+        *,
+        tls: str | os.PathLike[str] | None = None,
+        namespace: str = "default",
+        cluster: str | None = None,
+        call_timeout: float = 10,
+    ) -> None:
+        """Makes a client. It connects at its first call.
+
+        endpoints: `host:port` of some or all nodes. Default: `$LATCHCTL_ENDPOINTS`, else ports 7401 to 7403 of this
+            machine. The client learns the other members.
+        tls: the folder with `ca.crt`, `tls.crt` and `tls.key`. Default: `$LATCHCTL_TLS`. Empty: plaintext.
+        namespace: the namespace of all latches of this client.
+        cluster: the expected name of the cluster. Default: the name of the first one that answers.
+        call_timeout: how long a call tries to get an answer from any node, before it raises `Unavailable`.
+        """
+        tls = os.environ.get("LATCHCTL_TLS") if tls is None else tls
+        # A daemon may change its working directory later.
+        folder = Path(tls).absolute() if tls else None
+        self._settings = Settings(
+            endpoints_of(endpoints),
+            folder,
+            certificate_in(folder) if folder else None,
+            None if cluster is None else text("cluster", cluster),
+            seconds("call_timeout", call_timeout, 0.01),
+        )
+        self._namespace = text("namespace", namespace, may_be_empty=True)
+        self._own_core: Core | None = None
+        self._is_closed = False
+
+    @property
+    def _core(self) -> Core:
+        """A forked child gets its own."""
+        core = self._own_core
+        if core and not core.runtime.is_inherited and not self._is_closed:
+            return core
+        with _runtime.lock:
+            if self._is_closed:
+                raise Closed("the client is closed")
+            if not self._own_core or self._own_core.runtime.is_inherited:
+                self._own_core = Core(_runtime.current(), self._settings)
+            return self._own_core
+
+    def _latch(self, name: str) -> wire.LatchName:
+        return wire.LatchName(namespace=self._namespace, name=text("name of the latch", name))
+
+    def _closing(self) -> Job[None] | None:
+        with _runtime.lock:
+            self._is_closed = True
+        core = self._own_core
+        return core.runtime.finale(lambda: core.runtime.spawn(core.close())) if core else None
+
+
+class BaseGrant:
+    def __init__(self, core: Core, member: Participant) -> None:
+        self._core, self._member = core, member
+
+    @property
+    def token(self) -> int:
+        """The fencing token. Send it with every write, and let the store refuse smaller ones of the same slot."""
+        return self._member.token
+
+    @property
+    def slot(self) -> int:
+        """The held slot, from 0 to `slots` - 1."""
+        return self._member.slot
+
+    @property
+    def deadline(self) -> float:
+        """The moment of `time.monotonic()` until which the latch is certainly held. Each renewal moves it.
+
+        An operator's eviction can come earlier. After a loss the deadline stays as it was, so ask `valid`.
+        """
+        return time.monotonic() + (self._member.deadline - now())
+
+    @property
+    def remaining(self) -> float:
+        """The seconds until the deadline. 0 if the grant is over."""
+        left = self._member.deadline - now()
+        return 0.0 if self._member.fault() else left
+
+    @property
+    def valid(self) -> bool:
+        """Whether the latch is held now, by the clock and without the network. Once false, it stays false."""
+        return self._member.fault() is None
+
+    def check(self) -> None:
+        """Raises `GrantLost` unless the grant is valid."""
+        self._member.check()
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} of {self._member.wish.latch.name!r}, token {self.token}, valid {self.valid}>"
+
+    def _publishing(self, value: str) -> Job[None]:
+        member, value = self._member, text("value", value, may_be_empty=True)
+        member.check()
+        return self._core.job(lambda: member.lease.publish(member, value))
+
+    def _releasing(self) -> Job[None] | None:
+        return self._core.runtime.finale(lambda: self._core.release(self._member))
+
+
+def give_back(member: Participant | None) -> None:
+    """Releases a grant that came for a caller who had given up."""
+    if member:
+        member.lease.release(member)

@@ -1,0 +1,58 @@
+"""The errors of the package."""
+
+
+class LatchError(Exception):
+    """The base of all errors. The text is the server's message, if a server gave one."""
+
+    def __init__(self, message: str, reason: str = "") -> None:
+        super().__init__(message)
+        #: A word for programs, such as the server's `latchd-reason`. It may be empty.
+        self.reason = reason
+
+
+class Busy(LatchError, TimeoutError):
+    """Others held the latch for all of the `timeout`."""
+
+
+class Skipped(LatchError):
+    """A term of the latch began less than `min_interval` ago."""
+
+
+class GrantLost(LatchError):
+    """The grant is over.
+
+    `reason` is `deadline`, `evicted`, `handed-over`, `deleted`, `denied` (the right was withdrawn), `ended` (the
+    cluster has ended the lease), `mixed` (two clusters answer), `released`, `closed` or `forked`.
+    """
+
+
+class Unavailable(LatchError):
+    """No node could decide in time, or a limit of the cluster is reached. A later call may succeed."""
+
+
+class Refused(LatchError):
+    """The cluster refuses the call, and would refuse a repetition too."""
+
+
+class Denied(Refused):
+    """The caller lacks a right, or a certificate that fits."""
+
+
+class Invalid(Refused, ValueError):
+    """An argument can never work."""
+
+
+class MixedClusters(Refused):
+    """The endpoints belong to different clusters, each of which could grant the latch. Nothing was done.
+
+    `reason` is `passing` if at most one of them has a leader, so that the mixture may end by itself.
+    """
+
+
+class Closed(LatchError):
+    """The client is closed."""
+
+
+def printable(text: str) -> str:
+    """Escapes control characters, so that a name cannot steer a terminal or forge a line of a log."""
+    return "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)

@@ -1,0 +1,556 @@
+from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from typing import ClassVar as _ClassVar, Iterable as _Iterable, Mapping as _Mapping, Optional as _Optional, Union as _Union
+
+ACQUIRE_STATE_BUSY: AcquireState
+ACQUIRE_STATE_HOLDING: AcquireState
+ACQUIRE_STATE_OUT: AcquireState
+ACQUIRE_STATE_QUEUED: AcquireState
+ACQUIRE_STATE_SKIPPED: AcquireState
+ACQUIRE_STATE_UNSPECIFIED: AcquireState
+CAUSE_CLOSED: Cause
+CAUSE_DELETED: Cause
+CAUSE_EVICTED: Cause
+CAUSE_EXPIRED: Cause
+CAUSE_HANDED_OVER: Cause
+CAUSE_JOINED: Cause
+CAUSE_RESIGNED: Cause
+CAUSE_RESTORED: Cause
+CAUSE_UNSPECIFIED: Cause
+DELETION_DELETED: Deletion
+DELETION_NO_SUCH_LATCH: Deletion
+DELETION_SPARED: Deletion
+DELETION_UNSPECIFIED: Deletion
+DESCRIPTOR: _descriptor.FileDescriptor
+JOIN_STATE_HOLDING: JoinState
+JOIN_STATE_OUT: JoinState
+JOIN_STATE_QUEUED: JoinState
+JOIN_STATE_UNSPECIFIED: JoinState
+SESSION_STATE_ALIVE: SessionState
+SESSION_STATE_JEOPARDY: SessionState
+SESSION_STATE_LOST: SessionState
+SESSION_STATE_UNSPECIFIED: SessionState
+TOKEN_VERDICT_CURRENT: TokenVerdict
+TOKEN_VERDICT_OUTDATED: TokenVerdict
+TOKEN_VERDICT_UNKNOWN: TokenVerdict
+TOKEN_VERDICT_UNSPECIFIED: TokenVerdict
+
+class AcquireRequest(_message.Message):
+    __slots__ = ["latch", "lease_id", "min_interval_ms", "participant", "report_position", "request_id", "slots", "value", "wait_ms"]
+    LATCH_FIELD_NUMBER: _ClassVar[int]
+    LEASE_ID_FIELD_NUMBER: _ClassVar[int]
+    MIN_INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
+    PARTICIPANT_FIELD_NUMBER: _ClassVar[int]
+    REPORT_POSITION_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    SLOTS_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    latch: LatchName
+    lease_id: int
+    min_interval_ms: int
+    participant: str
+    report_position: bool
+    request_id: int
+    slots: int
+    value: str
+    wait_ms: int
+    def __init__(self, lease_id: _Optional[int] = ..., request_id: _Optional[int] = ..., latch: _Optional[_Union[LatchName, _Mapping]] = ..., participant: _Optional[str] = ..., value: _Optional[str] = ..., wait_ms: _Optional[int] = ..., report_position: bool = ..., slots: _Optional[int] = ..., min_interval_ms: _Optional[int] = ...) -> None: ...
+
+class AcquireResponse(_message.Message):
+    __slots__ = ["cause", "fencing_token", "heartbeat", "holder", "index", "position", "session_id", "since_last_term_ms", "slot", "state", "term"]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
+    HOLDER_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    POSITION_FIELD_NUMBER: _ClassVar[int]
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    SINCE_LAST_TERM_MS_FIELD_NUMBER: _ClassVar[int]
+    SLOT_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    TERM_FIELD_NUMBER: _ClassVar[int]
+    cause: Cause
+    fencing_token: int
+    heartbeat: bool
+    holder: str
+    index: int
+    position: int
+    session_id: int
+    since_last_term_ms: int
+    slot: int
+    state: AcquireState
+    term: int
+    def __init__(self, state: _Optional[_Union[AcquireState, str]] = ..., fencing_token: _Optional[int] = ..., term: _Optional[int] = ..., session_id: _Optional[int] = ..., position: _Optional[int] = ..., holder: _Optional[str] = ..., index: _Optional[int] = ..., cause: _Optional[_Union[Cause, str]] = ..., heartbeat: bool = ..., slot: _Optional[int] = ..., since_last_term_ms: _Optional[int] = ...) -> None: ...
+
+class CheckTokenRequest(_message.Message):
+    __slots__ = ["fencing_token", "latch", "slot"]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    LATCH_FIELD_NUMBER: _ClassVar[int]
+    SLOT_FIELD_NUMBER: _ClassVar[int]
+    fencing_token: int
+    latch: LatchName
+    slot: int
+    def __init__(self, latch: _Optional[_Union[LatchName, _Mapping]] = ..., fencing_token: _Optional[int] = ..., slot: _Optional[int] = ...) -> None: ...
+
+class CheckTokenResponse(_message.Message):
+    __slots__ = ["current_token", "index", "verdict"]
+    CURRENT_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    VERDICT_FIELD_NUMBER: _ClassVar[int]
+    current_token: int
+    index: int
+    verdict: TokenVerdict
+    def __init__(self, verdict: _Optional[_Union[TokenVerdict, str]] = ..., current_token: _Optional[int] = ..., index: _Optional[int] = ...) -> None: ...
+
+class CloseSessionRequest(_message.Message):
+    __slots__ = ["session"]
+    SESSION_FIELD_NUMBER: _ClassVar[int]
+    session: Session
+    def __init__(self, session: _Optional[_Union[Session, _Mapping]] = ...) -> None: ...
+
+class CloseSessionResponse(_message.Message):
+    __slots__ = []
+    def __init__(self) -> None: ...
+
+class DeleteRequest(_message.Message):
+    __slots__ = ["even_if_held", "latches"]
+    EVEN_IF_HELD_FIELD_NUMBER: _ClassVar[int]
+    LATCHES_FIELD_NUMBER: _ClassVar[int]
+    even_if_held: bool
+    latches: _containers.RepeatedCompositeFieldContainer[LatchName]
+    def __init__(self, latches: _Optional[_Iterable[_Union[LatchName, _Mapping]]] = ..., even_if_held: bool = ...) -> None: ...
+
+class DeleteResponse(_message.Message):
+    __slots__ = ["deletions"]
+    DELETIONS_FIELD_NUMBER: _ClassVar[int]
+    deletions: _containers.RepeatedScalarFieldContainer[Deletion]
+    def __init__(self, deletions: _Optional[_Iterable[_Union[Deletion, str]]] = ...) -> None: ...
+
+class EvictRequest(_message.Message):
+    __slots__ = ["fencing_token", "latch", "participant", "session_id"]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    LATCH_FIELD_NUMBER: _ClassVar[int]
+    PARTICIPANT_FIELD_NUMBER: _ClassVar[int]
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    fencing_token: int
+    latch: LatchName
+    participant: str
+    session_id: int
+    def __init__(self, latch: _Optional[_Union[LatchName, _Mapping]] = ..., participant: _Optional[str] = ..., session_id: _Optional[int] = ..., fencing_token: _Optional[int] = ...) -> None: ...
+
+class EvictResponse(_message.Message):
+    __slots__ = ["index", "state"]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    state: LatchState
+    def __init__(self, state: _Optional[_Union[LatchState, _Mapping]] = ..., index: _Optional[int] = ...) -> None: ...
+
+class GrantLeaseRequest(_message.Message):
+    __slots__ = ["ttl_ms"]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    ttl_ms: int
+    def __init__(self, ttl_ms: _Optional[int] = ...) -> None: ...
+
+class GrantLeaseResponse(_message.Message):
+    __slots__ = ["lease_id", "valid_for_ms"]
+    LEASE_ID_FIELD_NUMBER: _ClassVar[int]
+    VALID_FOR_MS_FIELD_NUMBER: _ClassVar[int]
+    lease_id: int
+    valid_for_ms: int
+    def __init__(self, lease_id: _Optional[int] = ..., valid_for_ms: _Optional[int] = ...) -> None: ...
+
+class HandOverRequest(_message.Message):
+    __slots__ = ["fencing_token", "latch", "lease_id", "request_id", "session", "slot", "to"]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    LATCH_FIELD_NUMBER: _ClassVar[int]
+    LEASE_ID_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    SESSION_FIELD_NUMBER: _ClassVar[int]
+    SLOT_FIELD_NUMBER: _ClassVar[int]
+    TO_FIELD_NUMBER: _ClassVar[int]
+    fencing_token: int
+    latch: LatchName
+    lease_id: int
+    request_id: int
+    session: Session
+    slot: int
+    to: str
+    def __init__(self, latch: _Optional[_Union[LatchName, _Mapping]] = ..., session: _Optional[_Union[Session, _Mapping]] = ..., fencing_token: _Optional[int] = ..., to: _Optional[str] = ..., request_id: _Optional[int] = ..., lease_id: _Optional[int] = ..., slot: _Optional[int] = ...) -> None: ...
+
+class HandOverResponse(_message.Message):
+    __slots__ = ["index", "state"]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    state: LatchState
+    def __init__(self, state: _Optional[_Union[LatchState, _Mapping]] = ..., index: _Optional[int] = ...) -> None: ...
+
+class HistoryRequest(_message.Message):
+    __slots__ = ["after_token", "latch"]
+    AFTER_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    LATCH_FIELD_NUMBER: _ClassVar[int]
+    after_token: int
+    latch: LatchName
+    def __init__(self, latch: _Optional[_Union[LatchName, _Mapping]] = ..., after_token: _Optional[int] = ...) -> None: ...
+
+class HistoryResponse(_message.Message):
+    __slots__ = ["deleted_by", "index", "log_time_ms", "terms", "truncated"]
+    DELETED_BY_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    LOG_TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    TERMS_FIELD_NUMBER: _ClassVar[int]
+    TRUNCATED_FIELD_NUMBER: _ClassVar[int]
+    deleted_by: str
+    index: int
+    log_time_ms: int
+    terms: _containers.RepeatedCompositeFieldContainer[Term]
+    truncated: bool
+    def __init__(self, terms: _Optional[_Iterable[_Union[Term, _Mapping]]] = ..., truncated: bool = ..., index: _Optional[int] = ..., log_time_ms: _Optional[int] = ..., deleted_by: _Optional[str] = ...) -> None: ...
+
+class Holder(_message.Message):
+    __slots__ = ["fencing_token", "name", "session_id", "slot", "term", "value"]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    SLOT_FIELD_NUMBER: _ClassVar[int]
+    TERM_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    fencing_token: int
+    name: str
+    session_id: int
+    slot: int
+    term: int
+    value: str
+    def __init__(self, slot: _Optional[int] = ..., name: _Optional[str] = ..., session_id: _Optional[int] = ..., fencing_token: _Optional[int] = ..., term: _Optional[int] = ..., value: _Optional[str] = ...) -> None: ...
+
+class JoinRequest(_message.Message):
+    __slots__ = ["no_wait", "participant", "request_id", "session"]
+    NO_WAIT_FIELD_NUMBER: _ClassVar[int]
+    PARTICIPANT_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    SESSION_FIELD_NUMBER: _ClassVar[int]
+    no_wait: bool
+    participant: str
+    request_id: int
+    session: Session
+    def __init__(self, session: _Optional[_Union[Session, _Mapping]] = ..., participant: _Optional[str] = ..., request_id: _Optional[int] = ..., no_wait: bool = ...) -> None: ...
+
+class JoinResponse(_message.Message):
+    __slots__ = ["cause", "fencing_token", "heartbeat", "holder", "index", "participants", "position", "state", "term"]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
+    HOLDER_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    PARTICIPANTS_FIELD_NUMBER: _ClassVar[int]
+    POSITION_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    TERM_FIELD_NUMBER: _ClassVar[int]
+    cause: Cause
+    fencing_token: int
+    heartbeat: bool
+    holder: str
+    index: int
+    participants: int
+    position: int
+    state: JoinState
+    term: int
+    def __init__(self, state: _Optional[_Union[JoinState, str]] = ..., position: _Optional[int] = ..., participants: _Optional[int] = ..., fencing_token: _Optional[int] = ..., term: _Optional[int] = ..., index: _Optional[int] = ..., cause: _Optional[_Union[Cause, str]] = ..., heartbeat: bool = ..., holder: _Optional[str] = ...) -> None: ...
+
+class KeepAliveRequest(_message.Message):
+    __slots__ = ["leases", "sequence", "sessions"]
+    LEASES_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    SESSIONS_FIELD_NUMBER: _ClassVar[int]
+    leases: _containers.RepeatedCompositeFieldContainer[LeaseRenewal]
+    sequence: int
+    sessions: _containers.RepeatedCompositeFieldContainer[Session]
+    def __init__(self, sequence: _Optional[int] = ..., sessions: _Optional[_Iterable[_Union[Session, _Mapping]]] = ..., leases: _Optional[_Iterable[_Union[LeaseRenewal, _Mapping]]] = ...) -> None: ...
+
+class KeepAliveResponse(_message.Message):
+    __slots__ = ["leases", "sequence", "sessions"]
+    LEASES_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    SESSIONS_FIELD_NUMBER: _ClassVar[int]
+    leases: _containers.RepeatedCompositeFieldContainer[LeaseState]
+    sequence: int
+    sessions: _containers.RepeatedCompositeFieldContainer[SessionLife]
+    def __init__(self, sequence: _Optional[int] = ..., sessions: _Optional[_Iterable[_Union[SessionLife, _Mapping]]] = ..., leases: _Optional[_Iterable[_Union[LeaseState, _Mapping]]] = ...) -> None: ...
+
+class LatchName(_message.Message):
+    __slots__ = ["name", "namespace"]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    namespace: str
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
+
+class LatchState(_message.Message):
+    __slots__ = ["fencing_token", "holder", "holders", "participants", "session_ids", "slots", "term", "value"]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    HOLDERS_FIELD_NUMBER: _ClassVar[int]
+    HOLDER_FIELD_NUMBER: _ClassVar[int]
+    PARTICIPANTS_FIELD_NUMBER: _ClassVar[int]
+    SESSION_IDS_FIELD_NUMBER: _ClassVar[int]
+    SLOTS_FIELD_NUMBER: _ClassVar[int]
+    TERM_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    fencing_token: int
+    holder: str
+    holders: _containers.RepeatedCompositeFieldContainer[Holder]
+    participants: _containers.RepeatedScalarFieldContainer[str]
+    session_ids: _containers.RepeatedScalarFieldContainer[int]
+    slots: int
+    term: int
+    value: str
+    def __init__(self, term: _Optional[int] = ..., holder: _Optional[str] = ..., participants: _Optional[_Iterable[str]] = ..., fencing_token: _Optional[int] = ..., value: _Optional[str] = ..., session_ids: _Optional[_Iterable[int]] = ..., slots: _Optional[int] = ..., holders: _Optional[_Iterable[_Union[Holder, _Mapping]]] = ...) -> None: ...
+
+class LeaseRenewal(_message.Message):
+    __slots__ = ["known_losses", "lease_id"]
+    KNOWN_LOSSES_FIELD_NUMBER: _ClassVar[int]
+    LEASE_ID_FIELD_NUMBER: _ClassVar[int]
+    known_losses: int
+    lease_id: int
+    def __init__(self, lease_id: _Optional[int] = ..., known_losses: _Optional[int] = ...) -> None: ...
+
+class LeaseState(_message.Message):
+    __slots__ = ["index", "lease_id", "loss_count", "losses", "reset", "state", "valid_for_ms"]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    LEASE_ID_FIELD_NUMBER: _ClassVar[int]
+    LOSSES_FIELD_NUMBER: _ClassVar[int]
+    LOSS_COUNT_FIELD_NUMBER: _ClassVar[int]
+    RESET_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    VALID_FOR_MS_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    lease_id: int
+    loss_count: int
+    losses: _containers.RepeatedCompositeFieldContainer[Loss]
+    reset: bool
+    state: SessionState
+    valid_for_ms: int
+    def __init__(self, lease_id: _Optional[int] = ..., state: _Optional[_Union[SessionState, str]] = ..., valid_for_ms: _Optional[int] = ..., loss_count: _Optional[int] = ..., losses: _Optional[_Iterable[_Union[Loss, _Mapping]]] = ..., reset: bool = ..., index: _Optional[int] = ...) -> None: ...
+
+class LeaveRequest(_message.Message):
+    __slots__ = ["omit_state", "participant", "request_id", "session"]
+    OMIT_STATE_FIELD_NUMBER: _ClassVar[int]
+    PARTICIPANT_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    SESSION_FIELD_NUMBER: _ClassVar[int]
+    omit_state: bool
+    participant: str
+    request_id: int
+    session: Session
+    def __init__(self, session: _Optional[_Union[Session, _Mapping]] = ..., participant: _Optional[str] = ..., request_id: _Optional[int] = ..., omit_state: bool = ...) -> None: ...
+
+class LeaveResponse(_message.Message):
+    __slots__ = ["index", "state"]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    state: LatchState
+    def __init__(self, state: _Optional[_Union[LatchState, _Mapping]] = ..., index: _Optional[int] = ...) -> None: ...
+
+class Loss(_message.Message):
+    __slots__ = ["cause", "fencing_token", "index", "request_id"]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    cause: Cause
+    fencing_token: int
+    index: int
+    request_id: int
+    def __init__(self, request_id: _Optional[int] = ..., fencing_token: _Optional[int] = ..., cause: _Optional[_Union[Cause, str]] = ..., index: _Optional[int] = ...) -> None: ...
+
+class ObserveRequest(_message.Message):
+    __slots__ = ["after_index", "after_token", "heartbeat_ms", "latch"]
+    AFTER_INDEX_FIELD_NUMBER: _ClassVar[int]
+    AFTER_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    HEARTBEAT_MS_FIELD_NUMBER: _ClassVar[int]
+    LATCH_FIELD_NUMBER: _ClassVar[int]
+    after_index: int
+    after_token: int
+    heartbeat_ms: int
+    latch: LatchName
+    def __init__(self, latch: _Optional[_Union[LatchName, _Mapping]] = ..., after_token: _Optional[int] = ..., after_index: _Optional[int] = ..., heartbeat_ms: _Optional[int] = ...) -> None: ...
+
+class ObserveResponse(_message.Message):
+    __slots__ = ["heartbeat", "index", "reset", "state", "terms"]
+    HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    RESET_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    TERMS_FIELD_NUMBER: _ClassVar[int]
+    heartbeat: bool
+    index: int
+    reset: bool
+    state: LatchState
+    terms: _containers.RepeatedCompositeFieldContainer[Term]
+    def __init__(self, state: _Optional[_Union[LatchState, _Mapping]] = ..., index: _Optional[int] = ..., terms: _Optional[_Iterable[_Union[Term, _Mapping]]] = ..., reset: bool = ..., heartbeat: bool = ...) -> None: ...
+
+class OpenSessionRequest(_message.Message):
+    __slots__ = ["latch", "ttl_ms"]
+    LATCH_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    latch: LatchName
+    ttl_ms: int
+    def __init__(self, latch: _Optional[_Union[LatchName, _Mapping]] = ..., ttl_ms: _Optional[int] = ...) -> None: ...
+
+class OpenSessionResponse(_message.Message):
+    __slots__ = ["life", "session"]
+    LIFE_FIELD_NUMBER: _ClassVar[int]
+    SESSION_FIELD_NUMBER: _ClassVar[int]
+    life: SessionLife
+    session: Session
+    def __init__(self, session: _Optional[_Union[Session, _Mapping]] = ..., life: _Optional[_Union[SessionLife, _Mapping]] = ...) -> None: ...
+
+class PublishRequest(_message.Message):
+    __slots__ = ["fencing_token", "latch", "lease_id", "request_id", "session", "slot", "value"]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    LATCH_FIELD_NUMBER: _ClassVar[int]
+    LEASE_ID_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    SESSION_FIELD_NUMBER: _ClassVar[int]
+    SLOT_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    fencing_token: int
+    latch: LatchName
+    lease_id: int
+    request_id: int
+    session: Session
+    slot: int
+    value: str
+    def __init__(self, session: _Optional[_Union[Session, _Mapping]] = ..., fencing_token: _Optional[int] = ..., value: _Optional[str] = ..., request_id: _Optional[int] = ..., lease_id: _Optional[int] = ..., latch: _Optional[_Union[LatchName, _Mapping]] = ..., slot: _Optional[int] = ...) -> None: ...
+
+class PublishResponse(_message.Message):
+    __slots__ = ["index"]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    def __init__(self, index: _Optional[int] = ...) -> None: ...
+
+class ReleaseRequest(_message.Message):
+    __slots__ = ["exit_status", "lease_id", "request_id"]
+    EXIT_STATUS_FIELD_NUMBER: _ClassVar[int]
+    LEASE_ID_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    exit_status: int
+    lease_id: int
+    request_id: int
+    def __init__(self, lease_id: _Optional[int] = ..., request_id: _Optional[int] = ..., exit_status: _Optional[int] = ...) -> None: ...
+
+class ReleaseResponse(_message.Message):
+    __slots__ = ["index"]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    def __init__(self, index: _Optional[int] = ...) -> None: ...
+
+class RevokeLeaseRequest(_message.Message):
+    __slots__ = ["lease_id"]
+    LEASE_ID_FIELD_NUMBER: _ClassVar[int]
+    lease_id: int
+    def __init__(self, lease_id: _Optional[int] = ...) -> None: ...
+
+class RevokeLeaseResponse(_message.Message):
+    __slots__ = []
+    def __init__(self) -> None: ...
+
+class Session(_message.Message):
+    __slots__ = ["id", "latch"]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    LATCH_FIELD_NUMBER: _ClassVar[int]
+    id: int
+    latch: LatchName
+    def __init__(self, latch: _Optional[_Union[LatchName, _Mapping]] = ..., id: _Optional[int] = ...) -> None: ...
+
+class SessionLife(_message.Message):
+    __slots__ = ["cause", "denied", "fencing_token", "index", "session_id", "state", "term", "valid_for_ms"]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    DENIED_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    TERM_FIELD_NUMBER: _ClassVar[int]
+    VALID_FOR_MS_FIELD_NUMBER: _ClassVar[int]
+    cause: Cause
+    denied: bool
+    fencing_token: int
+    index: int
+    session_id: int
+    state: SessionState
+    term: int
+    valid_for_ms: int
+    def __init__(self, session_id: _Optional[int] = ..., state: _Optional[_Union[SessionState, str]] = ..., valid_for_ms: _Optional[int] = ..., fencing_token: _Optional[int] = ..., term: _Optional[int] = ..., index: _Optional[int] = ..., cause: _Optional[_Union[Cause, str]] = ..., denied: bool = ...) -> None: ...
+
+class Term(_message.Message):
+    __slots__ = ["began", "chain", "ended", "ended_by", "exit_status", "fencing_token", "gap_ms", "holder", "overlap_bound_ms", "session_id", "slot", "term"]
+    BEGAN_FIELD_NUMBER: _ClassVar[int]
+    CHAIN_FIELD_NUMBER: _ClassVar[int]
+    ENDED_BY_FIELD_NUMBER: _ClassVar[int]
+    ENDED_FIELD_NUMBER: _ClassVar[int]
+    EXIT_STATUS_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    GAP_MS_FIELD_NUMBER: _ClassVar[int]
+    HOLDER_FIELD_NUMBER: _ClassVar[int]
+    OVERLAP_BOUND_MS_FIELD_NUMBER: _ClassVar[int]
+    SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    SLOT_FIELD_NUMBER: _ClassVar[int]
+    TERM_FIELD_NUMBER: _ClassVar[int]
+    began: TermEdge
+    chain: int
+    ended: TermEdge
+    ended_by: str
+    exit_status: int
+    fencing_token: int
+    gap_ms: int
+    holder: str
+    overlap_bound_ms: int
+    session_id: int
+    slot: int
+    term: int
+    def __init__(self, term: _Optional[int] = ..., fencing_token: _Optional[int] = ..., holder: _Optional[str] = ..., session_id: _Optional[int] = ..., began: _Optional[_Union[TermEdge, _Mapping]] = ..., ended: _Optional[_Union[TermEdge, _Mapping]] = ..., gap_ms: _Optional[int] = ..., overlap_bound_ms: _Optional[int] = ..., chain: _Optional[int] = ..., ended_by: _Optional[str] = ..., slot: _Optional[int] = ..., exit_status: _Optional[int] = ...) -> None: ...
+
+class TermEdge(_message.Message):
+    __slots__ = ["cause", "index", "log_time_ms", "raft_term", "wall_time_ms"]
+    CAUSE_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    LOG_TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    RAFT_TERM_FIELD_NUMBER: _ClassVar[int]
+    WALL_TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    cause: Cause
+    index: int
+    log_time_ms: int
+    raft_term: int
+    wall_time_ms: int
+    def __init__(self, cause: _Optional[_Union[Cause, str]] = ..., index: _Optional[int] = ..., raft_term: _Optional[int] = ..., log_time_ms: _Optional[int] = ..., wall_time_ms: _Optional[int] = ...) -> None: ...
+
+class WatchLeaseRequest(_message.Message):
+    __slots__ = ["known_losses", "lease_id"]
+    KNOWN_LOSSES_FIELD_NUMBER: _ClassVar[int]
+    LEASE_ID_FIELD_NUMBER: _ClassVar[int]
+    known_losses: int
+    lease_id: int
+    def __init__(self, lease_id: _Optional[int] = ..., known_losses: _Optional[int] = ...) -> None: ...
+
+class SessionState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = []
+
+class AcquireState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = []
+
+class JoinState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = []
+
+class Deletion(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = []
+
+class Cause(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = []
+
+class TokenVerdict(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = []

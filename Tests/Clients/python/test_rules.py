@@ -1,0 +1,275 @@
+"""The Python package against a scripted node, for orders of events that real nodes give only by chance."""
+import collections
+import pickle
+import queue
+import threading
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+
+import grpc
+import latchd
+from latchd.v1 import cluster_pb2, cluster_pb2_grpc, latch_pb2, latch_pb2_grpc
+
+wire = latch_pb2
+PATIENCE = 20
+
+
+def until(what, condition):
+    end = time.monotonic() + PATIENCE
+    while not condition():
+        assert time.monotonic() < end, f"{what} did not come"
+        time.sleep(0.01)
+
+
+def refuse(context, code, reason, message="no"):
+    context.set_trailing_metadata([("latchd-reason", reason), ("latchd-message", message)])
+    context.abort(code, "")
+
+
+def holding(token, index=None):
+    return wire.AcquireResponse(state=wire.ACQUIRE_STATE_HOLDING, fencing_token=token, index=index or token)
+
+
+class Node(latch_pb2_grpc.LatchServiceServicer, cluster_pb2_grpc.ClusterServicer):
+    """Grants everything, and reports losses only with renewals. A test replaces the functions `on_…`."""
+
+    def __init__(self, name="test"):
+        self.name, self.life, self.has_leases = name, 1, True
+        self.seen = collections.defaultdict(list)
+        self.news = {}
+        self.on_acquire = lambda request, context: [holding(request.request_id)]
+        self.on_release = self.on_beat = self.on_grant = lambda context: None
+        self.server = grpc.server(ThreadPoolExecutor(32))
+        latch_pb2_grpc.add_LatchServiceServicer_to_server(self, self.server)
+        cluster_pb2_grpc.add_ClusterServicer_to_server(self, self.server)
+        self.address = f"127.0.0.1:{self.server.add_insecure_port('127.0.0.1:0')}"
+        self.server.start()
+
+    def stay(self, context):
+        ended = threading.Event()
+        if context.add_callback(ended.set):
+            ended.wait(PATIENCE)
+        return iter(())
+
+    def Status(self, request, context):
+        identity = {"life": self.life, "disks": {1: 0xA0 + self.life}}
+        return cluster_pb2.StatusResponse(cluster=self.name, node={"id": 1, "ready": True}, identity=identity)
+
+    def GrantLease(self, request, context):
+        if not self.has_leases:
+            refuse(context, grpc.StatusCode.FAILED_PRECONDITION, "upgrade-needed")
+        self.seen["grant"].append(dict(context.invocation_metadata()))
+        self.valid = request.ttl_ms
+        self.on_grant(context)
+        return wire.GrantLeaseResponse(lease_id=7, valid_for_ms=self.valid)
+
+    def RevokeLease(self, request, context):
+        self.seen["revoke"].append(request)
+        return wire.RevokeLeaseResponse()
+
+    def WatchLease(self, request, context):
+        return self.stay(context)
+
+    def KeepAlive(self, requests, context):
+        for request in requests:
+            self.seen["beat"].append(request)
+            news = self.news
+            self.on_beat(context)
+            state = {"state": wire.SESSION_STATE_ALIVE, "valid_for_ms": self.valid, **news}
+            yield wire.KeepAliveResponse(**{"leases" if request.leases else "sessions": [state]})
+
+    def Acquire(self, request, context):
+        self.seen["acquire"].append(request)
+        yield from self.on_acquire(request, context)
+
+    def Release(self, request, context):
+        self.seen["release"].append(request.request_id)
+        self.on_release(context)
+        return wire.ReleaseResponse()
+
+    def OpenSession(self, request, context):
+        self.valid = request.ttl_ms
+        return wire.OpenSessionResponse(session={"id": 9}, life={"valid_for_ms": self.valid})
+
+    def Join(self, request, context):
+        yield wire.JoinResponse(state=wire.JOIN_STATE_HOLDING, fencing_token=5, index=5)
+        self.stay(context)
+
+    def CloseSession(self, request, context):
+        return wire.CloseSessionResponse()
+
+
+class Rules(unittest.TestCase):
+    def setUp(self):
+        self.node = self.start()
+        self.client = self.enterContext(latchd.Client(self.node.address, tls=""))
+
+    def start(self, name="test"):
+        node = Node(name)
+        self.addCleanup(node.server.stop, 0)
+        return node
+
+    def assert_lost(self, grant, reason):
+        self.assertTrue(grant.lost.wait(PATIENCE))
+        with self.assertRaises(latchd.GrantLost) as caught:
+            grant.check()
+        self.assertEqual((caught.exception.reason, grant.valid, grant.remaining), (reason, False, 0))
+
+    def hold_back_beats(self):
+        """Returns the queue that lets one answer through for each item."""
+        gate = queue.SimpleQueue()
+        self.node.on_beat = lambda _: gate.get(timeout=PATIENCE)
+        self.addCleanup(lambda: [gate.put(None) for _ in range(100)])
+        return gate
+
+    def test_the_deadline_counts_from_sending(self):
+        arrivals = []
+
+        def slowly(_):
+            arrivals.append(time.monotonic())
+            time.sleep(0.3)
+
+        self.node.on_grant = slowly
+        self.assertLess(self.client.latch("a", ttl=60).deadline, arrivals[0] + 60)
+        grant = self.client.latch("b", ttl=2)
+        first, self.node.on_beat = grant.deadline, slowly
+        until("a renewal", lambda: grant.deadline > first + 0.1)
+        self.assertLess(grant.deadline, arrivals[2] + 2)
+
+    def test_a_late_renewal_does_not_undo_a_loss(self):
+        gate = self.hold_back_beats()
+        grant = self.client.latch("a", ttl=0.6)
+        self.assert_lost(grant, "deadline")
+        self.node.on_beat = lambda _: None
+        gate.put(None)
+        until("the release", lambda: self.node.seen["release"] == [1])
+        self.assertFalse(grant.valid)
+
+    def test_a_loss_comes_before_the_renewal_and_ends_only_its_grant(self):
+        lost, kept = self.client.latch("a", ttl=1.5), self.client.latch("b", ttl=1.5)
+        gate, deadline = self.hold_back_beats(), lost.deadline
+        self.node.news = {"loss_count": 1, "losses": [{"request_id": 1, "cause": wire.CAUSE_EVICTED}]}
+        gate.put(None)
+        self.assert_lost(lost, "evicted")
+        until("the renewal", lambda: kept.deadline > deadline + 0.1)
+        self.assertAlmostEqual(lost.deadline, deadline, delta=0.1)
+        until("the next beat", lambda: self.node.seen["beat"][-1].leases[0].known_losses == 1)
+
+    def test_a_loss_that_overtakes_its_grant_counts(self):
+        def answer(request, _):
+            if request.request_id == 1:
+                self.node.news = {"loss_count": 1, "losses": [{"request_id": 1, "cause": wire.CAUSE_DELETED}]}
+                until("the loss", lambda: any(beat.leases[0].known_losses for beat in self.node.seen["beat"]))
+            return [holding(request.request_id)]
+
+        self.node.on_acquire = answer
+        self.assertEqual(self.client.latch("a", ttl=0.9).token, 2)
+
+    def test_after_missing_losses_only_a_confirmed_grant_goes_on(self):
+        grants = [self.client.latch(name, ttl=1.5) for name in "abc"]
+        deadline = grants[0].deadline
+        answers = {1: [holding(1, index=51)], 2: [wire.AcquireResponse(state=wire.ACQUIRE_STATE_OUT)], 3: []}
+        self.node.on_acquire = lambda request, _: answers[request.request_id]
+        self.node.news = {"loss_count": 300, "reset": True, "index": 50}
+        self.assert_lost(grants[1], "ended")
+        self.assert_lost(grants[2], "deadline")
+        self.assertAlmostEqual(grants[2].deadline, deadline, delta=0.1)
+        self.assertTrue(grants[0].valid)
+
+    def test_a_session_believes_the_token_in_its_renewal(self):
+        self.node.has_leases = False
+        self.node.news = {"index": 4}
+        grant = self.client.latch("a", ttl=1.5)
+        first = grant.deadline
+        until("a renewal that is older than the grant", lambda: grant.deadline > first + 0.1)
+        self.assertTrue(grant.valid)
+        self.node.news = {"index": 6, "cause": wire.CAUSE_EVICTED}
+        self.assert_lost(grant, "evicted")
+
+    def test_repetitions_keep_the_request_id_until_they_are_answered(self):
+        def fail_twice(kind):
+            def answer(*arguments):
+                if len(self.node.seen[kind]) <= 2:
+                    refuse(arguments[-1], grpc.StatusCode.UNAVAILABLE, "outcome-unknown")
+                return [holding(3)]
+            return answer
+
+        self.node.on_acquire, self.node.on_release = fail_twice("acquire"), fail_twice("release")
+        self.client.latch("a").release()
+        self.assertEqual([one.request_id for one in self.node.seen["acquire"]], [1, 1, 1])
+        self.assertEqual(self.node.seen["release"], [1, 1, 1])
+
+    def test_a_final_refusal_is_asked_once_and_keeps_its_message(self):
+        for code, reason, kind in [
+                ("PERMISSION_DENIED", "denied", latchd.Denied), ("INVALID_ARGUMENT", "invalid", latchd.Invalid),
+                ("FAILED_PRECONDITION", "slots-mismatch", latchd.Refused)]:
+            self.node.on_acquire = lambda _, context, code=code, reason=reason: refuse(
+                context, grpc.StatusCode[code], reason, "caf%C3%A9 %1B[2J")
+            for take in (self.client.latch, lambda name: next(self.client.elect(name))):
+                self.node.seen.clear()
+                with self.assertRaises(kind) as caught:
+                    take("a")
+                error = pickle.loads(pickle.dumps(caught.exception))
+                self.assertEqual((type(error), str(error), error.reason), (kind, "café \\x1b[2J", reason))
+                self.assertEqual(len(self.node.seen["acquire"]), 1)
+
+    def test_a_wait_that_ends_in_an_outage_is_not_busy(self):
+        def answer(_, context):
+            if len(self.node.seen["acquire"]) == 1:
+                yield wire.AcquireResponse(state=wire.ACQUIRE_STATE_QUEUED)
+            refuse(context, grpc.StatusCode.UNAVAILABLE, "no-leader")
+
+        self.node.on_acquire = answer
+        with self.assertRaises(latchd.Unavailable) as caught:
+            self.client.latch("a", timeout=0.5)
+        self.assertEqual(caught.exception.reason, "no-leader")
+        until("the release", lambda: self.node.seen["release"] == [1])
+
+    def test_close_frees_no_latch_whose_work_may_still_run(self):
+        self.client.latch("a").release()
+        grant = self.client.latch("b")
+        self.client.close()
+        self.assert_lost(grant, "closed")
+        self.assertEqual((self.node.seen["release"], self.node.seen["revoke"]), ([1], []))
+        self.assertRaises(latchd.Closed, self.client.latch, "a")
+
+    def test_an_idle_lease_is_revoked(self):
+        self.client.latch("a", ttl=0.3).release()
+        until("the revocation", lambda: self.node.seen["revoke"])
+
+    def test_calls_name_the_cluster_and_its_disks(self):
+        self.client.latch("a")
+        self.assertLessEqual(
+            {"latchd-cluster": "test", "latchd-known-disks": "a1"}.items(), self.node.seen["grant"][0].items())
+
+    def test_two_clusters_get_no_call(self):
+        other, namesake = self.start("other"), self.start()
+        namesake.life = 2
+        for options in ({"endpoints": [self.node.address, other.address]}, {"cluster": "other"},
+                        {"endpoints": [self.node.address, namesake.address]}):
+            with latchd.Client(**{"endpoints": self.node.address, "tls": "", **options}) as client:
+                self.assertRaises(latchd.MixedClusters, client.latch, "a")
+        self.assertFalse(self.node.seen or other.seen or namesake.seen)
+
+    def test_bad_arguments_fail_at_once_and_name_the_cause(self):
+        for word, options in [
+                ("empty", {"name": ""}), ("1024", {"name": "é" * 513}), ("Unicode", {"name": "\ud800"}),
+                ("bytes", {"name": b"a"}), ("ttl", {"ttl": 0}), ("ttl", {"ttl": "10s"}), ("slots", {"slots": 0}),
+                ("timeout", {"timeout": -1}), ("timeout", {"timeout": float("nan")}),
+                ("min_interval", {"min_interval": 1e9}), ("participant", {"participant": ""})]:
+            with self.assertRaisesRegex(latchd.Invalid, word):
+                self.client.latch(**{"name": "a", **options})
+        for word, options in [("host:port", {"endpoints": "node1"}), ("host:port", {"endpoints": "a:70000"}),
+                              ("empty", {"endpoints": []}), ("ca.crt", {"tls": "/no/such/folder"})]:
+            with self.assertRaisesRegex(latchd.Invalid, word):
+                latchd.Client(**options)
+        self.assertFalse(self.node.seen)
+
+    def test_endpoints_are_read_as_latchctl_reads_them(self):
+        with latchd.Client(f' "http://{self.node.address}/"; {self.node.address}\r', tls="") as client:
+            self.assertEqual(client.latch("a").token, 1)
+
+
+if __name__ == "__main__":
+    unittest.main()

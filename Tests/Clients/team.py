@@ -1,0 +1,145 @@
+"""One runner of each library. All get the same commands, so they share each fault. README.md has the protocol."""
+import collections
+import os
+import queue
+import signal
+import subprocess
+import sys
+import threading
+import time
+
+from nodes import PATIENCE, expect, until
+
+
+class Runner:
+    def __init__(self, name, command, environment):
+        self.name = name
+        self.process = subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8", env=environment)
+        self.lock = threading.Lock()
+        self.queues = collections.defaultdict(queue.SimpleQueue)
+        # The moment of the newest event of each id.
+        self.heard_at = {}
+        threading.Thread(target=self.read, daemon=True).start()
+
+    def read(self):
+        for line in self.process.stdout:
+            tag, *words = line.split()
+            self.heard_at[tag] = time.monotonic()
+            # A loss may come between a question and its answer.
+            is_answer = words[0] in ("valid", "invalid", "released", "published")
+            self.events(tag, is_answer).put(words)
+
+    def events(self, tag, is_answer=False):
+        with self.lock:
+            return self.queues[tag, is_answer]
+
+    def send(self, line):
+        self.process.stdin.write(line + "\n")
+        self.process.stdin.flush()
+
+    def next(self, tag, is_answer=False):
+        try:
+            return self.events(tag, is_answer).get(timeout=PATIENCE)
+        except queue.Empty:
+            other = [] if self.events(tag).empty() else self.events(tag).get()
+            sys.exit(f"FAILED: {self.name}: no event of {tag} within {PATIENCE} s {other or ''}")
+
+
+class Team:
+    """In a command, `@` stands for the latch of each library. Results are dictionaries by that latch."""
+
+    def __init__(self, commands, prefix, endpoints, tls):
+        environment = {key: value for key, value in os.environ.items() if not key.startswith("LATCHCTL_")}
+        environment |= {"LATCHCTL_ENDPOINTS": endpoints} | ({"LATCHCTL_TLS": tls} if tls else {})
+        self.runners = {f"{prefix}-{name}": Runner(name, command, environment) for name, command in commands.items()}
+
+    def __iter__(self):
+        return iter(self.runners)
+
+    def send(self, line):
+        for latch, runner in self.runners.items():
+            runner.send(line.replace("@", latch))
+
+    def take(self, tag, latch="@", ttl=10, wait=None, slots=1, interval=0):
+        milliseconds = -1 if wait is None else round(wait * 1000)
+        self.send(f"take {tag} {latch} {ttl * 1000} {milliseconds} {slots} {interval * 1000}")
+
+    def expect(self, tag, *start, is_answer=False):
+        """Requires that the next event begins with these words, and returns the others. `a|b` allows both."""
+        found = {}
+        for latch, runner in self.runners.items():
+            words = runner.next(tag, is_answer)
+            expect(f"{runner.name}: {tag} says `{' '.join(start)}`, not `{' '.join(words)}`",
+                   all(word in wanted.split("|") for word, wanted in zip(words, start)))
+            found[latch] = words[len(start):]
+        return found
+
+    def held(self, tag, above=None):
+        """Returns the tokens."""
+        tokens = {latch: int(words[0]) for latch, words in self.expect(tag, "held").items()}
+        for latch, earlier in (above or {}).items():
+            expect(f"{latch}: token {tokens[latch]} is above {earlier}", tokens[latch] > earlier)
+        return tokens
+
+    def lost(self, tag, reason):
+        """Returns the seconds from the deadline to the signal."""
+        late = {latch: int(words[0]) / 1000 for latch, words in self.expect(tag, "lost", reason).items()}
+        self.check(tag, "invalid")
+        return late
+
+    def fails(self, tag, kind, text=""):
+        for latch, words in self.expect(tag, "error", kind).items():
+            expect(f"{latch}: `{' '.join(words)}` contains `{text}`", text in " ".join(words))
+
+    def quiet(self, tag):
+        for runner in self.runners.values():
+            if not runner.events(tag).empty():
+                sys.exit(f"FAILED: {runner.name}: {tag} says `{' '.join(runner.next(tag))}`")
+
+    def check(self, tag, answer):
+        self.send(f"check {tag}")
+        return self.expect(tag, answer, is_answer=True)
+
+    def release(self, tag):
+        self.send(f"release {tag}")
+        self.expect(tag, "released", is_answer=True)
+
+    def publish(self, tag, value):
+        self.send(f"publish {tag} {value}")
+        self.expect(tag, "published", is_answer=True)
+
+    def renewed(self, tag, ttl):
+        """Waits until a renewal that is sent from now on has moved the deadline of each grant."""
+        goal = time.monotonic() + ttl
+
+        def is_moved():
+            asked = time.monotonic()
+            left = [int(words[0]) / 1000 for words in self.check(tag, "valid").values()]
+            expect(f"no deadline is more than the TTL away: {left}", max(left) <= ttl)
+            return asked + min(left) > goal
+
+        until(f"a renewal of {tag}", PATIENCE, is_moved)
+        self.quiet(tag)
+
+    def sees(self, tag, holder, tokens, value="-"):
+        """Reads the states of an observer up to this one."""
+        for latch, runner in self.runners.items():
+            while (words := runner.next(tag)) != ["state", holder, str(tokens[latch]), value]:
+                expect(f"{runner.name}: {tag} goes on, but says `{' '.join(words)}`", words[0] == "state")
+
+    def signal(self, number):
+        for runner in self.runners.values():
+            runner.process.send_signal(number)
+
+    def finish(self):
+        for runner in self.runners.values():
+            runner.process.stdin.close()
+        for runner in self.runners.values():
+            until(f"the end of {runner.name}", PATIENCE, lambda runner=runner: runner.process.poll() is not None)
+            expect(f"{runner.name} exits with 0, not {runner.process.returncode}", runner.process.returncode == 0)
+
+    def kill(self):
+        self.signal(signal.SIGKILL)
+        for runner in self.runners.values():
+            runner.process.wait()
