@@ -24,6 +24,7 @@ import calls
 import cycles
 import latency
 import leases
+import pylibrary
 import recovery
 from clusters import HERE, Failure
 from run import SYSTEMS, Run, progress
@@ -32,6 +33,7 @@ PARTS: dict[str, Callable[[Run], None]] = {
     "cycles": cycles.measure, "renewal": leases.renewal, "idle": leases.idle, "overload": leases.overload,
     "held": leases.held, "backup": leases.backup, "reads": calls.reads, "failover": calls.failover,
     "latency": latency.measure, "restarts": recovery.restarts, "reconnect": recovery.reconnect,
+    "python": pylibrary.measure,
 }
 ON_REQUEST = ("restarts", "reconnect")
 
