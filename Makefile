@@ -100,9 +100,10 @@ site: release ## The page in a browser and the alerts in Prometheus, while nodes
 	Tests/StatusSite/page.py --bin .build/release
 	Tests/StatusSite/alerts.py --bin .build/release
 
-proto: setup ## Generate the Swift code of the .proto files
+proto: setup ## Generate the code of the .proto files
 	Clients/python/generate
 	Sources/LatchAPI/Protos/generate
+	Clients/go/generate
 
 up: ## Start three nodes in containers, or upgrade them one after the other
 	@.ci/compose up

@@ -2,7 +2,6 @@ module example.com/latchd-worker
 
 go 1.19
 
-require (
-	google.golang.org/grpc v1.33.3
-	google.golang.org/protobuf v1.28.1
-)
+require example.com/latchd v0.0.0
+
+replace example.com/latchd => ../../Clients/go

@@ -22,6 +22,7 @@ from collections.abc import Callable, Collection
 
 import calls
 import cycles
+import golibrary
 import latency
 import leases
 import pylibrary
@@ -33,7 +34,7 @@ PARTS: dict[str, Callable[[Run], None]] = {
     "cycles": cycles.measure, "renewal": leases.renewal, "idle": leases.idle, "overload": leases.overload,
     "held": leases.held, "backup": leases.backup, "reads": calls.reads, "failover": calls.failover,
     "latency": latency.measure, "restarts": recovery.restarts, "reconnect": recovery.reconnect,
-    "python": pylibrary.measure,
+    "python": pylibrary.measure, "go": golibrary.measure,
 }
 ON_REQUEST = ("restarts", "reconnect")
 

@@ -83,9 +83,8 @@ class Run:
     def lockload_binary(self) -> str:
         """Builds the Go program from Debian's packages, which are no modules."""
         binary = os.path.normpath(os.path.join(HERE, "..", "..", ".build", "lockload"))
-        subprocess.run(
-            ["go", "build", "-o", binary], cwd=os.path.join(HERE, "lockload"), check=True,
-            env=dict(os.environ, GO111MODULE="off", GOPATH="/usr/share/gocode", GOFLAGS=""))
+        go = os.path.join(HERE, "..", "..", "Clients", "go", "debian-go")
+        subprocess.run([go, "build", "-o", binary], cwd=os.path.join(HERE, "lockload"), check=True)
         return binary
 
     def lockload(self, mode: str, system: str, endpoints: str, **flags: object) -> list[str]:

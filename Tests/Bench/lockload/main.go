@@ -1,6 +1,6 @@
 // Command lockload is the load program of the benchmark. Docs/Performance.md describes the method.
 //
-//	GO111MODULE=off GOPATH=/usr/share/gocode go build
+//	../../../Clients/go/debian-go build
 //	./lockload -system acquire -endpoints 127.0.0.1:7401,127.0.0.1:7402 -clients 256 cycles </dev/null
 //
 // Every mode prints one line of JSON when its measurement begins, and one with the result. It then
@@ -27,7 +27,7 @@ import (
 )
 
 var (
-	system      = flag.String("system", "acquire", "acquire or join (both latchd), etcd, zookeeper")
+	system      = flag.String("system", "acquire", "acquire, join or go (all latchd), etcd, zookeeper")
 	endpoints   = flag.String("endpoints", "", "client addresses; connection i goes to address i modulo their number")
 	clients     = flag.Int("clients", 1, "the number of clients, holders, leases or latches")
 	connections = flag.Int("connections", 1000, "the largest number of connections; further clients share them")

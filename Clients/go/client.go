@@ -1,0 +1,216 @@
+// Package latchd takes latches of a latchd cluster: locks and elections with a fencing token and a
+// deadline that is safe.
+//
+// [Client.Acquire] takes a latch once. [Client.Elect] takes it again after every loss. Both give a
+// [Grant], whose context is cancelled before another participant can get the latch, even without
+// the network. Only an operator can pass a latch on earlier.
+//
+// A latch alone does not protect data, because a program may be paused between its check and its
+// write. Send [Grant.Token] with every write, and let the store refuse a smaller token than the
+// largest it has seen.
+package latchd
+
+import (
+	"context"
+	"net"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+	"unicode"
+)
+
+// Config says how to reach a cluster. The zero value takes the settings of latchctl.
+type Config struct {
+	// Endpoints has the client addresses of some or all nodes, as "host:port,host:port". The client
+	// learns the other members. Default: $LATCHCTL_ENDPOINTS, else the ports 7401 to 7403 of 127.0.0.1.
+	Endpoints string
+	// TLS is the directory with ca.crt, tls.crt and tls.key, in PEM. The client reads it again for
+	// each connection. Default: $LATCHCTL_TLS, else plaintext.
+	TLS string
+	// Cluster is the name that the cluster must have. Default: the name of the first that answers.
+	Cluster string
+	// Timeout limits a call with all its attempts, but not the wait in a queue. Default: 10 s.
+	Timeout time.Duration
+}
+
+// A Client is safe for concurrent use, and one is enough for a program. Its participants with the
+// same TTL share a lease. They still exclude each other as two programs do.
+type Client struct {
+	timeout     time.Duration
+	certificate *certificate
+	participant string
+	// ctx ends with Close.
+	ctx  context.Context
+	stop context.CancelFunc
+	// releasing limits the releases that run in the background.
+	releasing chan struct{}
+	closing   sync.Once
+
+	// mu guards all state of the client, its nodes, leases and grants. Use unlock to free it.
+	mu sync.Mutex
+	// deferred has the cancellations that wait for unlock.
+	deferred []context.CancelFunc
+	isClosed bool
+	cluster  cluster
+	leases   map[*lease]struct{}
+	// pools has the lease for new participants, by TTL.
+	pools map[time.Duration]*pool
+	// The client uses sessions until then, because the cluster has refused a lease.
+	sessionsUntil time.Time
+}
+
+// New makes a client. It connects at the first call.
+func New(config Config) (*Client, error) {
+	addresses, err := parseEndpoints(either(
+		config.Endpoints, os.Getenv("LATCHCTL_ENDPOINTS"), "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403"))
+	if err != nil {
+		return nil, err
+	}
+	if config.Timeout < 0 {
+		return nil, newError(ErrInvalid, "", "the timeout is negative")
+	}
+	host, _ := os.Hostname()
+	c := &Client{
+		timeout:     config.Timeout,
+		participant: either(host, "go") + "-" + strconv.Itoa(os.Getpid()),
+		releasing:   make(chan struct{}, 32),
+		leases:      map[*lease]struct{}{},
+		pools:       map[time.Duration]*pool{},
+	}
+	if c.timeout == 0 {
+		c.timeout = 10 * time.Second
+	}
+	if directory := either(config.TLS, os.Getenv("LATCHCTL_TLS")); directory != "" {
+		c.certificate = &certificate{directory: directory}
+		if _, err := c.certificate.newest(); err != nil {
+			return nil, newError(ErrInvalid, "", "the certificate in %q cannot be used: %v", directory, err)
+		}
+	}
+	c.cluster = cluster{name: config.Cluster, doubts: 1}
+	c.cluster.sign()
+	// A random start spreads the clients over the nodes.
+	offset := int(random(int64(len(addresses))))
+	for i := range addresses {
+		c.cluster.nodes = append(c.cluster.nodes, &node{address: addresses[(offset+i)%len(addresses)], isListed: true})
+	}
+	c.ctx, c.stop = context.WithCancel(context.Background())
+	return c, nil
+}
+
+// Close ends all grants and calls, and closes the connections. It waits at most a second for the
+// cluster, and always returns nil.
+//
+// Release the grants first. The work of any other grant may still run, so its latch stays held
+// until the TTL has passed.
+func (c *Client) Close() error {
+	c.closing.Do(func() {
+		var farewells []func(context.Context)
+		c.mu.Lock()
+		c.isClosed = true
+		for l := range c.leases {
+			farewells = append(farewells, l.farewell()...)
+		}
+		c.unlock()
+
+		ctx, cancel := context.WithTimeout(c.ctx, time.Second)
+		defer cancel()
+		var all sync.WaitGroup
+		for _, farewell := range farewells {
+			all.Add(1)
+			go func(farewell func(context.Context)) {
+				defer all.Done()
+				farewell(ctx)
+			}(farewell)
+		}
+		all.Wait()
+
+		c.stop()
+		c.mu.Lock()
+		for _, n := range c.cluster.nodes {
+			c.disconnect(n)
+		}
+		c.unlock()
+	})
+	return nil
+}
+
+// unlock frees mu, and then runs the cancellations that became due under it. A cancellation calls
+// the parent context, which may be that of a grant and need mu.
+func (c *Client) unlock() {
+	deferred := c.deferred
+	c.deferred = nil
+	c.mu.Unlock()
+	for _, cancel := range deferred {
+		cancel()
+	}
+}
+
+func (c *Client) cancelSoon(cancel context.CancelFunc) { c.deferred = append(c.deferred, cancel) }
+
+// sleep returns the error of ctx, or ErrClosed, if one of them ends the pause.
+func (c *Client) sleep(ctx context.Context, pause time.Duration) error {
+	timer := time.NewTimer(pause)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-c.ctx.Done():
+		return errClosed()
+	}
+}
+
+func either(texts ...string) string {
+	for _, text := range texts {
+		if text != "" {
+			return text
+		}
+	}
+	return ""
+}
+
+// parseEndpoints reads a list as latchctl does.
+func parseEndpoints(list string) ([]string, error) {
+	var addresses []string
+	seen := map[string]bool{}
+	for _, text := range strings.FieldsFunc(list, func(r rune) bool {
+		return unicode.IsSpace(r) || strings.ContainsRune(`,;"'`, r)
+	}) {
+		address := parseEndpoint(text)
+		if address == "" {
+			return nil, newError(ErrInvalid, "", "the endpoint %q is not host:port or [ipv6]:port", text)
+		}
+		if !seen[address] {
+			seen[address] = true
+			addresses = append(addresses, address)
+		}
+	}
+	if len(addresses) == 0 {
+		return nil, newError(ErrInvalid, "", "the list of endpoints %q has no address", list)
+	}
+	return addresses, nil
+}
+
+// parseEndpoint returns the one spelling of an address, or "" if it is malformed.
+func parseEndpoint(text string) string {
+	text = strings.ToLower(text)
+	for _, scheme := range []string{"http://", "https://", "grpc://", "tcp://", "dns:///"} {
+		if strings.HasPrefix(text, scheme) {
+			text = strings.TrimSuffix(text[len(scheme):], "/")
+		}
+	}
+	host, digits, err := net.SplitHostPort(text)
+	port, portErr := strconv.ParseUint(digits, 10, 16)
+	if err != nil || portErr != nil || port == 0 || host == "" {
+		return ""
+	}
+	if ip := net.ParseIP(host); ip != nil {
+		host = ip.String()
+	} else if strings.Trim(host, "abcdefghijklmnopqrstuvwxyz0123456789-._") != "" {
+		return ""
+	}
+	return net.JoinHostPort(host, strconv.FormatUint(port, 10))
+}

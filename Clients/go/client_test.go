@@ -1,0 +1,379 @@
+package latchd
+
+import (
+	"context"
+	"errors"
+	"net"
+	"reflect"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	pb "example.com/latchd/latchdv1"
+)
+
+type acquireStream = pb.LatchService_AcquireServer
+
+func TestRefusalIsFinalAndHasTheMessage(t *testing.T) {
+	f, client, ctx := start(t)
+	for _, refusal := range []struct {
+		code   codes.Code
+		reason string
+		kind   error
+	}{
+		{codes.PermissionDenied, "denied", ErrDenied},
+		{codes.Unauthenticated, "", ErrDenied},
+		{codes.InvalidArgument, "invalid", ErrInvalid},
+		{codes.FailedPrecondition, "slots-mismatch", ErrRefused},
+		{codes.FailedPrecondition, "of-a-later-version", ErrRefused},
+	} {
+		refusal := refusal
+		f.onAcquire(func(_ *pb.AcquireRequest, stream acquireStream) error {
+			return refuse(stream.Context(), refusal.code, refusal.reason, "café 100%\n\x1b[2J")
+		})
+		err := client.Elect(ctx, "a", nil)
+		expect(t, err, refusal.kind, refusal.reason)
+		if !strings.HasSuffix(err.Error(), `café 100% \x1b[2J`) {
+			t.Errorf("the message is %q", err)
+		}
+		if next(t, f.acquired); len(f.acquired) > 0 {
+			t.Errorf("%v was repeated", refusal)
+		}
+	}
+}
+
+func TestBadArgumentsNeedNoNetwork(t *testing.T) {
+	f, client, ctx := start(t)
+	for want, options := range map[string][]Option{
+		"participant is empty": {Participant("")}, "TTL": {TTL(time.Millisecond)}, "slots": {Slots(0)},
+		"interval": {MinInterval(-1)}, "1025 bytes": {Value(strings.Repeat("x", 1025))}, "UTF-8": {Namespace("\xff")},
+	} {
+		_, err := client.Acquire(ctx, "a", options...)
+		if expect(t, err, ErrInvalid, ""); !strings.Contains(err.Error(), want) {
+			t.Errorf("%q does not name %q", err, want)
+		}
+	}
+	expect(t, client.Elect(ctx, "", nil), ErrInvalid, "")
+	if len(f.acquired) > 0 {
+		t.Error("a node was asked")
+	}
+	for _, config := range []Config{
+		{Endpoints: "host"}, {Endpoints: "host:0"}, {Endpoints: "::1:7401"}, {Endpoints: "http://host:1/path"},
+		{Endpoints: " , "}, {Endpoints: "a/b:1"}, {Endpoints: f.address, Timeout: -1},
+		{Endpoints: f.address, TLS: t.TempDir()},
+	} {
+		_, err := New(config)
+		expect(t, err, ErrInvalid, "")
+	}
+}
+
+func TestEndpointsAsPeopleTypeThem(t *testing.T) {
+	got, err := parseEndpoints("\"HTTP://Node:7401/; [0::1]:07402,\r\nnode:7401\"")
+	if must(t, err); !reflect.DeepEqual(got, []string{"node:7401", "[::1]:7402"}) {
+		t.Error(got)
+	}
+}
+
+func TestGrantEndsBeforeTheDeadlineWithoutTheNetwork(t *testing.T) {
+	f, client, ctx := start(t)
+	f.onBeat(func(*pb.KeepAliveResponse) bool { return false })
+	grant, err := client.Acquire(ctx, "a", TTL(4*time.Second))
+	must(t, err)
+	deadline, done := grant.Deadline(), grant.Context().Done()
+	next(t, grant.Jeopardy())
+	must(t, grant.Err())
+	next(t, done)
+	if late := time.Since(deadline); late > 0 {
+		t.Errorf("the context ended %v after the deadline", late)
+	}
+	expect(t, grant.Err(), ErrLost, LostDeadline)
+	// The lease may come back, so the client frees the latch, but not while the work may run.
+	if next(t, f.released); time.Now().Before(deadline) {
+		t.Error("the latch was released before the deadline")
+	}
+}
+
+func TestDeadlineCountsFromSending(t *testing.T) {
+	f, client, ctx := start(t)
+	const ttl = 3 * time.Second
+	arrived := make(chan time.Time, 100)
+	f.onBeat(func(*pb.KeepAliveResponse) bool {
+		arrived <- time.Now()
+		time.Sleep(100 * time.Millisecond)
+		return true
+	})
+	grant, err := client.Acquire(ctx, "a", TTL(ttl))
+	must(t, err)
+	before, firstBeat := grant.Deadline(), next(t, arrived)
+	next(t, arrived)
+	if after := grant.Deadline(); after.Sub(before) < ttl/4 || after.After(firstBeat.Add(ttl)) {
+		t.Errorf("the deadline moved by %v, to %v after the beat arrived", after.Sub(before), after.Sub(firstBeat))
+	}
+}
+
+// The clock goes on in a sleep, and the timers do not. Moving the deadline has the same effect.
+func TestContextReadsTheClockAfterASleep(t *testing.T) {
+	_, client, ctx := start(t)
+	grant, err := client.Acquire(ctx, "a", TTL(time.Hour))
+	must(t, err)
+	// A nested participant makes the cancellations of one client meet.
+	inner, err := client.Acquire(grant.Context(), "b", TTL(time.Hour))
+	must(t, err)
+	child, cancel := context.WithCancel(inner.bind(grant.Context()))
+	defer cancel()
+	client.mu.Lock()
+	grant.place.lease.deadline -= time.Hour
+	client.unlock()
+	if grant.Context().Err() != context.Canceled {
+		t.Error("the context outlived the deadline")
+	}
+	next(t, child.Done())
+	client.mu.Lock()
+	grant.place.lease.confirm(3_600_000, now())
+	client.unlock()
+	expect(t, grant.Err(), ErrLost, LostDeadline)
+}
+
+func TestWallAidedClock(t *testing.T) {
+	var clock wallAidedClock
+	const s = time.Second
+	for _, step := range [][3]time.Duration{
+		{1 * s, 1*s + time.Millisecond, 1 * s}, {2 * s, 62*s + time.Millisecond, 62 * s}, {3 * s, -time.Hour, 63 * s},
+	} {
+		if got := clock.read(step[0], step[1]); got != step[2] {
+			t.Errorf("%v: got %v", step, got)
+		}
+	}
+}
+
+func TestBeatEndsALostGrantAndKeepsTheOthers(t *testing.T) {
+	f, client, ctx := start(t)
+	lost, err := client.Acquire(ctx, "a", TTL(3*time.Second))
+	must(t, err)
+	kept, err := client.Acquire(ctx, "b", TTL(3*time.Second))
+	must(t, err)
+	before := lost.Deadline()
+	f.onBeat(func(r *pb.KeepAliveResponse) bool {
+		r.Leases[0].LossCount, r.Leases[0].Losses = 1, loss(1, 1, pb.Cause_CAUSE_EVICTED).Losses
+		return true
+	})
+	expectLoss(t, lost, LostEvicted)
+	must(t, kept.Err())
+	if moved := lost.Deadline().Sub(before); moved > 500*time.Millisecond {
+		t.Errorf("the renewal moved the deadline of the lost grant by %v", moved)
+	}
+}
+
+func TestBeatOfASessionShowsTheLoss(t *testing.T) {
+	f, client, ctx := start(t)
+	f.set(func() { f.isLevel1 = true })
+	_, err := client.Acquire(ctx, "a", Slots(2))
+	expect(t, err, ErrRefused, "upgrade-needed")
+	grant, err := client.Acquire(ctx, "a", TTL(3*time.Second))
+	must(t, err)
+	f.onBeat(func(r *pb.KeepAliveResponse) bool {
+		r.Sessions[0].Index, r.Sessions[0].Cause = 6, pb.Cause_CAUSE_EVICTED
+		return true
+	})
+	expectLoss(t, grant, LostEvicted)
+}
+
+func TestLossThatOvertakesItsGrant(t *testing.T) {
+	f, client, ctx := start(t)
+	f.onAcquire(func(r *pb.AcquireRequest, stream acquireStream) error {
+		if r.RequestId == 1 {
+			f.losses <- loss(1, 1, pb.Cause_CAUSE_HANDED_OVER)
+			<-stream.Context().Done()
+		}
+		return stream.Send(holding(r.RequestId))
+	})
+	grant, err := client.Acquire(ctx, "a")
+	if must(t, err); grant.Token != 2 || next(t, f.released).RequestId != 1 {
+		t.Errorf("token %d began, or the first place stays", grant.Token)
+	}
+}
+
+func TestMissingLossesPutOlderGrantsInDoubt(t *testing.T) {
+	f, client, ctx := start(t)
+	lost, err := client.Acquire(ctx, "a")
+	must(t, err)
+	kept, err := client.Acquire(ctx, "b")
+	must(t, err)
+	warning := kept.Jeopardy()
+	f.onAcquire(func(r *pb.AcquireRequest, stream acquireStream) error {
+		response := holding(2)
+		if response.Index = 1001; r.RequestId == 1 {
+			response = &pb.AcquireResponse{State: pb.AcquireState_ACQUIRE_STATE_OUT}
+		}
+		return stream.Send(response)
+	})
+	f.losses <- &pb.LeaseState{LossCount: 300, Reset_: true, Index: 1000}
+	next(t, warning)
+	expectLoss(t, lost, LostOther)
+	for isConfirmed := false; !isConfirmed; must(t, client.sleep(ctx, time.Millisecond)) {
+		select {
+		case <-kept.Jeopardy():
+			must(t, kept.Err())
+		default:
+			isConfirmed = true
+		}
+	}
+}
+
+func TestRequestIDChangesOnlyWhenItIsUsedUp(t *testing.T) {
+	f, client, ctx := start(t)
+	var count atomic.Int32
+	f.onAcquire(func(r *pb.AcquireRequest, stream acquireStream) error {
+		switch count.Add(1) {
+		case 1:
+			return refuse(stream.Context(), codes.Unavailable, "outcome-unknown", "")
+		case 2:
+			return refuse(stream.Context(), codes.ResourceExhausted, "limit", "")
+		case 3:
+			return stream.Send(&pb.AcquireResponse{State: pb.AcquireState_ACQUIRE_STATE_OUT})
+		case 4:
+			return stream.Send(&pb.AcquireResponse{State: pb.AcquireState_ACQUIRE_STATE_QUEUED})
+		}
+		return stream.Send(holding(9))
+	})
+	_, err := client.Acquire(ctx, "a")
+	must(t, err)
+	for _, want := range []uint64{1, 1, 2, 3, 3} {
+		if got := next(t, f.acquired).RequestId; got != want {
+			t.Errorf("request id %d, want %d", got, want)
+		}
+	}
+}
+
+func TestWaiterLeavesTheQueue(t *testing.T) {
+	f, client, ctx := start(t)
+	f.onAcquire(func(_ *pb.AcquireRequest, stream acquireStream) error {
+		_ = stream.Send(&pb.AcquireResponse{State: pb.AcquireState_ACQUIRE_STATE_QUEUED, Holder: "ada"})
+		<-stream.Context().Done()
+		return nil
+	})
+	// The node does not end the wait, so the client must.
+	_, err := client.Acquire(ctx, "a", Wait(50*time.Millisecond))
+	if expect(t, err, ErrBusy, ""); next(t, f.released).RequestId != next(t, f.acquired).RequestId {
+		t.Error("another place was released")
+	}
+	impatient, cancel := context.WithCancel(ctx)
+	go func() {
+		<-f.acquired
+		cancel()
+	}()
+	if _, err = client.Acquire(impatient, "a"); err != context.Canceled || next(t, f.released).RequestId != 2 {
+		t.Error(err)
+	}
+}
+
+func TestElectionStaysOutAfterAnEviction(t *testing.T) {
+	f, client, ctx := start(t)
+	var evicted time.Time
+	var reported error
+	done := errors.New("done")
+	err := client.Elect(ctx, "a", func(ctx context.Context, grant *Grant) error {
+		if !evicted.IsZero() {
+			return done
+		}
+		evicted = time.Now()
+		f.losses <- loss(1, 1, pb.Cause_CAUSE_EVICTED)
+		<-ctx.Done()
+		return ctx.Err()
+	}, OnRetry(func(err error) { reported = err }))
+	if err != done || time.Since(evicted) < 2500*time.Millisecond {
+		t.Errorf("%v after %v", err, time.Since(evicted))
+	}
+	expect(t, reported, ErrLost, LostEvicted)
+}
+
+func TestCloseFreesOnlyWhatNoWorkCanUse(t *testing.T) {
+	f, client, ctx := start(t)
+	held, err := client.Acquire(ctx, "a", TTL(time.Hour))
+	must(t, err)
+	done, err := client.Acquire(ctx, "b", TTL(time.Minute))
+	must(t, err)
+	must(t, done.Release())
+	must(t, done.Release())
+	must(t, client.Close())
+	expectLoss(t, held, LostReleased)
+	must(t, held.Release())
+	if next(t, f.revoked) != 2 || len(f.revoked) != 0 || len(f.released) != 1 {
+		t.Error("the latch of a running work was freed")
+	}
+	_, err = client.Acquire(ctx, "a")
+	expect(t, err, ErrClosed, "")
+	_, err = client.Get(ctx, "a")
+	expect(t, err, ErrClosed, "")
+}
+
+func TestOutageIsNoBusyLatch(t *testing.T) {
+	t.Parallel()
+	// The listener keeps the port, and never answers.
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	defer listener.Close()
+	config := Config{Endpoints: listener.Addr().String(), Timeout: 200 * time.Millisecond}
+	_, err = open(t, config).TryAcquire(context.Background(), "a")
+	if expect(t, err, ErrUnavailable, ""); !strings.Contains(err.Error(), config.Endpoints) {
+		t.Errorf("%q does not name the node", err)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
+	defer cancel()
+	_, err = open(t, Config{Endpoints: config.Endpoints}).Acquire(ctx, "a")
+	if expect(t, err, ErrUnavailable, ""); !errors.Is(err, context.DeadlineExceeded) {
+		t.Error(err)
+	}
+}
+
+func TestOneClusterOnly(t *testing.T) {
+	f, _, ctx := start(t)
+	named, namesake := newFake(t), newFake(t)
+	named.set(func() { named.name = "other" })
+	namesake.set(func() { namesake.life = 2 })
+	for _, config := range []Config{
+		{Endpoints: f.address + "," + named.address},
+		{Endpoints: f.address + "," + namesake.address},
+		{Endpoints: f.address, Cluster: "production"},
+	} {
+		config.Timeout = long
+		expect(t, open(t, config).Elect(ctx, "a", nil), ErrMixedClusters, "")
+	}
+	if len(f.acquired)+len(named.acquired)+len(namesake.acquired) > 0 {
+		t.Error("a node was asked for the latch")
+	}
+}
+
+func TestLeaseIDMeansNothingInAnotherLog(t *testing.T) {
+	f, client, ctx := start(t)
+	old, err := client.Acquire(ctx, "a")
+	must(t, err)
+	f.set(func() { f.life = 2 })
+	f.onAcquire(func(r *pb.AcquireRequest, stream acquireStream) error {
+		if r.LeaseId == 1 {
+			return refuse(stream.Context(), codes.FailedPrecondition, "other-cluster", "")
+		}
+		return stream.Send(holding(7))
+	})
+	_, err = client.Acquire(ctx, "b")
+	must(t, err)
+	expectLoss(t, old, LostEnded)
+	if must(t, old.Release()); len(f.released) > 0 {
+		t.Error("the new log got a Release with an id of the old one")
+	}
+}
+
+func TestTwinsDifferAndRestartsDoNot(t *testing.T) {
+	node := func(number uint32, ageMs uint64, at instant) *identity {
+		return newIdentity(&pb.StatusResponse{Identity: &pb.Identity{
+			Processes: []*pb.ServerProcess{{Server: 1, Number: number, AgeMs: ageMs}},
+		}}, at, at)
+	}
+	first := node(1, 5000, time.Minute)
+	if !first.hasTwin(node(2, 5000, time.Minute)) || first.hasTwin(node(2, 500, time.Minute+time.Second)) {
+		t.Error("a twin must differ from a restart")
+	}
+}

@@ -1,0 +1,411 @@
+package latchd
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	pb "example.com/latchd/latchdv1"
+)
+
+// A cluster is what the client knows of its nodes. Two clusters would grant the same latch, so the
+// client stays with the first that answers, and takes no latch while its endpoints differ.
+type cluster struct {
+	nodes    []*node
+	failures uint64
+	name     string
+	own      *history
+	// signature has the name and the disks for a request. A node of another cluster refuses them.
+	signature metadata.MD
+	// era grows when the client goes over to another log. Older ids mean nothing there.
+	era int
+	// objection is the reason to begin nothing new.
+	objection *Error
+	// doubts counts the reasons for a survey: the start, and each refusal of the signature. settled
+	// is its value at the start of the last survey that got an answer.
+	doubts, settled int
+	survey          *survey
+	nextSurvey      time.Time
+}
+
+// A survey asks every endpoint for its cluster. Concurrent callers share one.
+type survey struct {
+	done chan struct{}
+	// err says why no node has answered.
+	err *Error
+}
+
+// The pauses between surveys: if an endpoint fails or differs, and if all is well.
+const surveySoon, surveyLater = 5 * time.Second, 30 * time.Second
+
+func (k *cluster) sign() {
+	k.signature = metadata.MD{}
+	if k.name != "" {
+		k.signature.Set("latchd-cluster", k.name)
+	}
+	if k.own != nil {
+		var disks []string
+		for _, disk := range k.own.disks {
+			disks = append(disks, strconv.FormatUint(disk, 16))
+		}
+		k.signature.Set("latchd-known-disks", strings.Join(disks, ","))
+	}
+}
+
+func (k *cluster) best() *node {
+	best := k.nodes[0]
+	for _, n := range k.nodes[1:] {
+		if n.failedAt < best.failedAt {
+			best = n
+		}
+	}
+	return best
+}
+
+// demote puts a node behind all others. It may come back with another log, so a survey follows.
+func (k *cluster) demote(n *node) {
+	k.failures++
+	n.failedAt = k.failures
+	if soon := time.Now().Add(surveySoon); soon.Before(k.nextSurvey) {
+		k.nextSurvey = soon
+	}
+}
+
+func (k *cluster) isUnsettled() bool { return k.settled < k.doubts || k.objection != nil }
+
+// startSurvey needs c.mu.
+func (c *Client) startSurvey() *survey {
+	k := &c.cluster
+	if k.survey == nil {
+		k.survey, k.nextSurvey = &survey{done: make(chan struct{})}, time.Now().Add(surveyLater)
+		go c.runSurvey(k.survey, k.doubts)
+	}
+	return k.survey
+}
+
+// refresh starts a survey if one is due: the members may change. It needs c.mu.
+func (c *Client) refresh() {
+	if time.Now().After(c.cluster.nextSurvey) {
+		c.startSurvey()
+	}
+}
+
+// awaitSurvey returns nil if the endpoints are of one cluster.
+func (c *Client) awaitSurvey(ctx context.Context, s *survey) error {
+	select {
+	case <-s.done:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	c.mu.Lock()
+	defer c.unlock()
+	switch {
+	case c.isClosed:
+		return errClosed()
+	case c.cluster.objection != nil:
+		return c.cluster.objection
+	case s.err != nil:
+		return s.err
+	}
+	return nil
+}
+
+func (c *Client) runSurvey(s *survey, doubts int) {
+	answers, silent, failed := c.askAll(true)
+	if answers == 0 {
+		// The learned addresses count only now, because they may lead to other machines from here.
+		var more failures
+		answers, silent, more = c.askAll(false)
+		failed = append(failed, more...)
+	}
+	c.mu.Lock()
+	defer c.unlock()
+	k := &c.cluster
+	if answers > 0 {
+		k.settled = doubts
+	} else {
+		s.err = k.explain(failed)
+	}
+	if silent == 0 {
+		c.adoptSuccessor()
+	}
+	if k.objection != nil {
+		k.nextSurvey = time.Now().Add(surveySoon)
+	}
+	k.survey = nil
+	close(s.done)
+}
+
+// explain returns the error of a survey without an answer. It is final if all nodes refuse. Trouble
+// with certificates is final too before the first answer; a client that has worked waits for new files.
+func (k *cluster) explain(failed failures) *Error {
+	var refusal *Error
+	refusals := 0
+	for _, one := range failed {
+		if one.err.Reason == "certificate" && k.settled == 0 {
+			return newError(ErrDenied, one.err.Reason, "%v", failed)
+		}
+		if !one.err.passing {
+			refusal, refusals = one.err, refusals+1
+		}
+	}
+	if refusal != nil && (refusals == len(failed) || k.settled == 0 && refusal.Kind == ErrDenied) {
+		return refusal
+	}
+	return passing(ErrUnavailable, "", "%v", failed)
+}
+
+// askAll asks the listed or the learned nodes at once. After the first answer it waits only a
+// limited time for the others, unless they are part of a mixture. Later answers still count.
+func (c *Client) askAll(listed bool) (answers, silent int, failed failures) {
+	type result struct {
+		node     *node
+		identity *identity
+		err      *Error
+	}
+	waiting := map[*node]bool{}
+	c.mu.Lock()
+	results := make(chan result, len(c.cluster.nodes))
+	for _, n := range c.cluster.nodes {
+		if n.isListed == listed {
+			waiting[n] = true
+			go func(n *node) {
+				identity, err := c.ask(n)
+				results <- result{n, identity, err}
+			}(n)
+		}
+	}
+	c.unlock()
+
+	began := time.Now()
+	var late <-chan time.Time
+	for len(waiting) > 0 {
+		select {
+		case r := <-results:
+			delete(waiting, r.node)
+			if r.err != nil {
+				failed.note(r.node.address, r.err)
+				continue
+			}
+			answers++
+			limit := least(time.Second, c.timeout/4) - time.Since(began)
+			if vouchesFor(r.identity, waiting) {
+				// A member that runs needs at most twice the time of the fastest one, and a little more.
+				limit = least(limit, time.Since(began)+100*time.Millisecond)
+			}
+			late = time.After(limit)
+		case <-late:
+			c.mu.Lock()
+			isMixed := c.cluster.objection != nil
+			for n := range waiting {
+				c.cluster.demote(n)
+			}
+			c.unlock()
+			if !isMixed {
+				return answers, len(waiting), failed
+			}
+		}
+	}
+	return answers, 0, failed
+}
+
+// vouchesFor reports whether a working node without rivals has all the nodes as its members.
+func vouchesFor(i *identity, nodes map[*node]bool) bool {
+	for n := range nodes {
+		if !i.hasAddress(n.address) {
+			return false
+		}
+	}
+	return i.isReady() && len(i.GetIdentity().GetRivals()) == 0
+}
+
+// ask asks one node for its cluster, and records the result.
+func (c *Client) ask(n *node) (*identity, *Error) {
+	c.mu.Lock()
+	if c.isClosed {
+		c.unlock()
+		return nil, errClosed()
+	}
+	conn, err := c.connect(n)
+	c.unlock()
+	var status *pb.StatusResponse
+	var trailer metadata.MD
+	asked := now()
+	if err == nil {
+		ctx, cancel := context.WithTimeout(c.ctx, least(patience, c.timeout))
+		defer cancel()
+		status, err = pb.NewClusterClient(conn).Status(ctx, &pb.StatusRequest{}, grpc.Trailer(&trailer))
+	}
+
+	c.mu.Lock()
+	defer c.unlock()
+	k := &c.cluster
+	defer c.compare()
+	n.identity = nil
+	if err != nil {
+		k.demote(n)
+		return nil, n.judge(err, trailer)
+	}
+	answer := newIdentity(status, asked, now())
+	k.name = either(k.name, status.Cluster)
+	if status.Cluster != k.name {
+		if n.isListed {
+			n.stranger = status.Cluster
+		}
+		k.demote(n)
+		return answer, nil
+	}
+	n.stranger, n.hadName, n.identity = "", true, answer
+	k.absorb(n)
+	if n.isListed {
+		for _, learned := range k.nodes {
+			if !learned.isListed {
+				learned.identity = nil
+			}
+		}
+	}
+	if !k.own.differs(answer.history) {
+		c.learn(n, answer)
+	}
+	return answer, nil
+}
+
+// absorb adds the history of a node to the client's own, unless it is another one.
+func (k *cluster) absorb(n *node) {
+	if theirs := n.identity.history; theirs != nil && !k.own.differs(theirs) {
+		if k.own == nil {
+			k.own = &history{}
+		}
+		k.own.merge(theirs)
+		n.hadLog = true
+	}
+	k.sign()
+}
+
+// learn notes the members that a node has named. If its own address is not among them, the client
+// is behind a port forward or a proxy, and the addresses may lead to other machines.
+func (c *Client) learn(from *node, answer *identity) {
+	if !answer.hasAddress(from.address) {
+		return
+	}
+	k := &c.cluster
+	var nodes []*node
+	known := map[string]bool{"": true}
+	for _, n := range k.nodes {
+		if n.isListed || answer.hasAddress(n.address) {
+			nodes, known[n.address] = append(nodes, n), true
+		} else {
+			c.disconnect(n)
+		}
+	}
+	for _, member := range answer.Members {
+		if address := parseEndpoint(member.ClientAddress); !known[address] {
+			k.failures++
+			nodes, known[address] = append(nodes, &node{address: address, failedAt: k.failures}), true
+		}
+	}
+	k.nodes = nodes
+}
+
+// A mixture says how the last answers of the nodes differ.
+type mixture struct {
+	facts []string
+	// Whether two answers contradict each other, and whether both nodes work, so that it stays so.
+	hasPair, isLasting bool
+	// Whether another client with the same endpoints may hold this client's latches elsewhere. An
+	// address that another cluster took over later does not count.
+	endangersHolds bool
+	// Whether another log than the client's own has a leader.
+	hasSuccessor bool
+}
+
+func (k *cluster) mixture() (m mixture) {
+	note := func(format string, arguments ...any) { m.facts = append(m.facts, fmt.Sprintf(format, arguments...)) }
+	for _, n := range k.nodes {
+		if n.stranger != "" {
+			note("%s belongs to cluster %q, not %q", n.address, n.stranger, k.name)
+			m.isLasting, m.endangersHolds = true, m.endangersHolds || !n.hadName
+		}
+		one := n.identity
+		if one == nil {
+			continue
+		}
+		isForeign := k.own.differs(one.history)
+		if isForeign {
+			note("%s has another log than this client has used", n.address)
+			m.hasSuccessor = m.hasSuccessor || one.isReady()
+		}
+		if one.standsBack() {
+			note("%s meets nodes with another log: %s", n.address, strings.Join(one.Identity.Rivals, ", "))
+		}
+		for _, peer := range k.nodes {
+			other := peer.identity
+			if other == nil {
+				continue
+			}
+			hasOtherLog := one.hasOtherLog(other)
+			isTwin := !hasOtherLog && (one.hasTwin(other) || other.hasTwin(one))
+			if !hasOtherLog && !isTwin {
+				continue
+			}
+			if n.address <= peer.address {
+				note("%s is not of one cluster with %s", n.address, peer.address)
+			}
+			m.hasPair = true
+			if (one.isReady() || one.standsBack()) && (other.isReady() || other.standsBack()) {
+				m.isLasting = true
+			}
+			if one.isReady() && other.isReady() && (isTwin || isForeign && !n.hadLog) {
+				m.endangersHolds = true
+			}
+		}
+	}
+	return m
+}
+
+// compare draws the consequences of the last answers. It needs c.mu.
+func (c *Client) compare() {
+	k := &c.cluster
+	m := k.mixture()
+	k.objection = nil
+	if len(m.facts) == 0 {
+		return
+	}
+	k.objection = newError(ErrMixedClusters, "", "nothing was done: %s", strings.Join(m.facts, "; "))
+	k.objection.passing = !m.isLasting
+	if m.endangersHolds {
+		for l := range c.leases {
+			l.end(newError(ErrLost, LostOther, "the endpoints belong to different clusters: %s", strings.Join(m.facts, "; ")))
+		}
+	}
+}
+
+// adoptSuccessor goes over to another log if only that one answers: the cluster was restored, or
+// founded anew. It needs c.mu, and an answer or a failure of every endpoint.
+func (c *Client) adoptSuccessor() {
+	k := &c.cluster
+	if m := k.mixture(); !m.hasSuccessor || m.hasPair {
+		return
+	}
+	for l := range c.leases {
+		l.end(errRestored())
+	}
+	k.era++
+	k.own = nil
+	for _, n := range k.nodes {
+		n.hadLog = false
+		if n.identity != nil {
+			k.absorb(n)
+		}
+	}
+	c.compare()
+}
+
+func errRestored() *Error {
+	return newError(ErrLost, LostEnded, "the cluster was restored, or founded anew")
+}

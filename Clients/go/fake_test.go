@@ -1,0 +1,240 @@
+package latchd
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	pb "example.com/latchd/latchdv1"
+)
+
+// TestMain keeps the tests away from the cluster of the user's variables. The examples need a new
+// cluster, which Tests/Clients/go/test starts.
+func TestMain(m *testing.M) {
+	flag.Parse()
+	// For the fake node.
+	encoding.RegisterCodec(codec{})
+	os.Unsetenv("LATCHCTL_TLS")
+	os.Setenv("LATCHCTL_ENDPOINTS", either(os.Getenv("LATCHD_TEST_ENDPOINTS"), "none"))
+	if os.Getenv("LATCHD_TEST_ENDPOINTS") == "" {
+		fmt.Println("The examples do not run, because LATCHD_TEST_ENDPOINTS is not set.")
+		if !strings.HasPrefix(flag.Lookup("test.run").Value.String(), "Test") {
+			_ = flag.Set("test.run", "^Test")
+		}
+	}
+	os.Exit(m.Run())
+}
+
+// No test depends on this time.
+const long = 30 * time.Second
+
+// A fake is a node whose answers a test can replace, to give them an order that is rare in a real
+// cluster. By default it grants everything.
+type fake struct {
+	pb.UnimplementedLatchServiceServer
+	pb.UnimplementedClusterServer
+	address string
+
+	mu       sync.Mutex
+	name     string
+	life     uint64
+	ttlMs    uint64
+	ids      uint64
+	isLevel1 bool
+	acquire  func(*pb.AcquireRequest, pb.LatchService_AcquireServer) error
+	// beat may change the answer, or return false to leave it out.
+	beat func(*pb.KeepAliveResponse) bool
+
+	losses   chan *pb.LeaseState
+	acquired chan *pb.AcquireRequest
+	released chan *pb.ReleaseRequest
+	revoked  chan uint64
+}
+
+func newFake(t *testing.T) *fake {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	f := &fake{
+		address: listener.Addr().String(), name: "test", life: 1, losses: make(chan *pb.LeaseState, 10),
+		acquired: make(chan *pb.AcquireRequest, 1000), released: make(chan *pb.ReleaseRequest, 1000),
+		revoked: make(chan uint64, 100),
+	}
+	server := grpc.NewServer()
+	pb.RegisterLatchServiceServer(server, f)
+	pb.RegisterClusterServer(server, f)
+	go server.Serve(listener)
+	t.Cleanup(server.Stop)
+	return f
+}
+
+// start runs the test beside the others, with a fake and its client.
+func start(t *testing.T) (*fake, *Client, context.Context) {
+	t.Parallel()
+	f := newFake(t)
+	ctx, cancel := context.WithTimeout(context.Background(), long)
+	t.Cleanup(cancel)
+	return f, open(t, Config{Endpoints: f.address}), ctx
+}
+
+func open(t *testing.T, config Config) *Client {
+	client, err := New(config)
+	must(t, err)
+	t.Cleanup(func() { client.Close() })
+	return client
+}
+
+func (f *fake) set(change func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	change()
+}
+
+func (f *fake) onAcquire(answer func(*pb.AcquireRequest, pb.LatchService_AcquireServer) error) {
+	f.set(func() { f.acquire = answer })
+}
+
+func (f *fake) onBeat(change func(*pb.KeepAliveResponse) bool) { f.set(func() { f.beat = change }) }
+
+func refuse(ctx context.Context, code codes.Code, reason, message string) error {
+	_ = grpc.SetTrailer(ctx, metadata.Pairs("latchd-reason", reason, "latchd-message", url.PathEscape(message)))
+	return status.Error(code, "")
+}
+
+func holding(token uint64) *pb.AcquireResponse {
+	return &pb.AcquireResponse{State: pb.AcquireState_ACQUIRE_STATE_HOLDING, FencingToken: token, Index: token}
+}
+
+func loss(count, requestID uint64, cause pb.Cause) *pb.LeaseState {
+	return &pb.LeaseState{LossCount: count, Losses: []*pb.Loss{{RequestId: requestID, Cause: cause}}}
+}
+
+func (f *fake) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return &pb.StatusResponse{
+		Cluster: f.name, Node: &pb.NodeStatus{Id: 1, Ready: true},
+		Identity: &pb.Identity{Life: f.life, Disks: map[uint64]uint64{1: f.life}},
+	}, nil
+}
+
+func (f *fake) GrantLease(ctx context.Context, r *pb.GrantLeaseRequest) (*pb.GrantLeaseResponse, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.isLevel1 {
+		return nil, status.Error(codes.Unimplemented, "")
+	}
+	f.ids++
+	f.ttlMs = r.TtlMs
+	return &pb.GrantLeaseResponse{LeaseId: f.ids, ValidForMs: r.TtlMs}, nil
+}
+
+func (f *fake) RevokeLease(_ context.Context, r *pb.RevokeLeaseRequest) (*pb.RevokeLeaseResponse, error) {
+	f.revoked <- r.LeaseId
+	return &pb.RevokeLeaseResponse{}, nil
+}
+
+func (f *fake) WatchLease(_ *pb.WatchLeaseRequest, stream pb.LatchService_WatchLeaseServer) error {
+	for {
+		select {
+		case news := <-f.losses:
+			_ = stream.Send(news)
+		case <-stream.Context().Done():
+			return nil
+		}
+	}
+}
+
+func (f *fake) Acquire(r *pb.AcquireRequest, stream pb.LatchService_AcquireServer) error {
+	f.mu.Lock()
+	answer := f.acquire
+	f.mu.Unlock()
+	f.acquired <- r
+	if answer != nil {
+		return answer(r, stream)
+	}
+	return stream.Send(holding(r.RequestId))
+}
+
+func (f *fake) Release(_ context.Context, r *pb.ReleaseRequest) (*pb.ReleaseResponse, error) {
+	f.released <- r
+	return &pb.ReleaseResponse{}, nil
+}
+
+func (f *fake) OpenSession(_ context.Context, r *pb.OpenSessionRequest) (*pb.OpenSessionResponse, error) {
+	f.set(func() { f.ttlMs = r.TtlMs })
+	return &pb.OpenSessionResponse{Session: &pb.Session{Id: 1}, Life: &pb.SessionLife{ValidForMs: r.TtlMs}}, nil
+}
+
+// Join reports a grant, and is silent afterwards.
+func (f *fake) Join(_ *pb.JoinRequest, stream pb.LatchService_JoinServer) error {
+	_ = stream.Send(&pb.JoinResponse{State: pb.JoinState_JOIN_STATE_HOLDING, FencingToken: 5, Index: 5})
+	<-stream.Context().Done()
+	return nil
+}
+
+func (f *fake) KeepAlive(stream pb.LatchService_KeepAliveServer) error {
+	for {
+		r, err := stream.Recv()
+		if err != nil {
+			return nil
+		}
+		f.mu.Lock()
+		ttlMs, change := f.ttlMs, f.beat
+		f.mu.Unlock()
+		const alive = pb.SessionState_SESSION_STATE_ALIVE
+		response := &pb.KeepAliveResponse{Sequence: r.Sequence}
+		for _, lease := range r.Leases {
+			response.Leases = append(response.Leases, &pb.LeaseState{LeaseId: lease.LeaseId, State: alive, ValidForMs: ttlMs})
+		}
+		for _, session := range r.Sessions {
+			response.Sessions = append(response.Sessions, &pb.SessionLife{SessionId: session.Id, State: alive, ValidForMs: ttlMs})
+		}
+		if change == nil || change(response) {
+			_ = stream.Send(response)
+		}
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func next[Value any](t *testing.T, channel <-chan Value) (value Value) {
+	t.Helper()
+	select {
+	case value = <-channel:
+	case <-time.After(long):
+		t.Fatal("nothing came in time")
+	}
+	return value
+}
+
+func expect(t *testing.T, err, kind error, reason string) {
+	t.Helper()
+	if !errors.Is(err, kind) || reasonOf(err) != reason {
+		t.Fatalf("got %v (reason %q), want %v (reason %q)", err, reasonOf(err), kind, reason)
+	}
+}
+
+func expectLoss(t *testing.T, grant *Grant, reason string) {
+	t.Helper()
+	next(t, grant.Context().Done())
+	expect(t, grant.Err(), ErrLost, reason)
+}

@@ -1,0 +1,98 @@
+package latchd
+
+import (
+	"context"
+	"time"
+
+	pb "example.com/latchd/latchdv1"
+)
+
+// A Latch is the state of a latch at one moment. It is empty if the latch does not exist.
+type Latch struct {
+	// Holders is in the order of the slots. Without [Slots] there is at most one.
+	Holders []Holder
+	// Waiting has the names of the other participants. The first is next.
+	Waiting []string
+}
+
+// A Holder is a participant with a grant.
+type Holder struct {
+	Name  string
+	Token uint64
+	Term  uint64
+	Slot  int
+	// Value is the text that the holder has published.
+	Value string
+}
+
+func newLatch(state *pb.LatchState) (latch Latch) {
+	for _, h := range state.GetHolders() {
+		latch.Holders = append(latch.Holders, Holder{h.Name, h.FencingToken, h.Term, int(h.Slot), h.Value})
+	}
+	if state != nil && state.Holder != nil && len(latch.Holders) == 0 {
+		latch.Holders = []Holder{{*state.Holder, state.FencingToken, state.Term, 0, state.Value}}
+	}
+	if all := state.GetParticipants(); len(all) > len(latch.Holders) {
+		latch.Waiting = all[len(latch.Holders):]
+	}
+	return latch
+}
+
+// Get reads a latch. The answer contains every change that was acknowledged before the call.
+func (c *Client) Get(ctx context.Context, name string, options ...Option) (Latch, error) {
+	r, err := c.newRequest(name, options)
+	if err != nil {
+		return Latch{}, err
+	}
+	var response *pb.GetLatchResponse
+	err = c.call(ctx, c.newPlan(), func(a *attempt) (err error) {
+		response, err = pb.NewClusterClient(a.conn).GetLatch(
+			a.ctx, &pb.GetLatchRequest{Namespace: r.latch.Namespace, Name: name}, a.withTrailer())
+		if first(a.trailer, "latchd-reason") == "no-such-latch" {
+			return nil
+		}
+		return err
+	})
+	return newLatch(response.GetLatch().GetState()), err
+}
+
+// Observe calls see with the state of a latch, now and after every change. States never go back,
+// except after a restore. A slow see misses older states.
+//
+// After the first state Observe outlasts outages, and [OnRetry] tells that the last state may be
+// outdated. It returns the first error of see, the error of ctx, or a final error.
+func (c *Client) Observe(ctx context.Context, name string, see func(Latch) error, options ...Option) error {
+	r, err := c.newRequest(name, options)
+	if err != nil {
+		return err
+	}
+	const heartbeat = time.Second
+	var index uint64
+	var era int
+	var stopped error
+	p := c.newPlan()
+	p.onRetry = r.onRetry
+	err = c.call(ctx, p, func(a *attempt) error {
+		if a.era != era {
+			era, index = a.era, 0
+		}
+		stream, err := a.latches().Observe(
+			a.ctx, &pb.ObserveRequest{Latch: r.latch, AfterIndex: index, HeartbeatMs: milliseconds(heartbeat)})
+		for err == nil && stopped == nil {
+			var response *pb.ObserveResponse
+			if response, err = receive[pb.ObserveResponse](a, stream); err != nil {
+				break
+			}
+			a.watchdog.Stop()
+			if !response.Heartbeat && response.Index >= index {
+				index, stopped = response.Index, see(newLatch(response.State))
+			}
+			a.establish(heartbeat * 3)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return stopped
+}

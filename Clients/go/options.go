@@ -1,0 +1,112 @@
+package latchd
+
+import (
+	"time"
+	"unicode/utf8"
+
+	pb "example.com/latchd/latchdv1"
+)
+
+// An Option changes one call. Get and Observe use only [Namespace] and [OnRetry].
+type Option func(*request)
+
+// Namespace sets the namespace of the latch. The default is "default".
+func Namespace(namespace string) Option { return func(r *request) { r.latch.Namespace = namespace } }
+
+// Participant sets the name in the queue, which is for people. The default is the host name and
+// the process id.
+func Participant(name string) Option { return func(r *request) { r.participant = name } }
+
+// TTL sets how long the latch stays held after this program has died: 10 ms to 24 h. The default
+// is 10 s. A grant survives an outage of half the TTL.
+func TTL(ttl time.Duration) Option {
+	return func(r *request) { r.ttl = ttl.Truncate(time.Millisecond) }
+}
+
+// Wait limits the time in the queue. After it the call fails with [ErrBusy]. Zero only tries. The
+// first answer of the cluster may take [Config.Timeout] in any case.
+func Wait(limit time.Duration) Option {
+	return func(r *request) { r.hasLimit, r.limit = true, most(limit, 0) }
+}
+
+// Slots lets up to count participants hold the latch at once: 1 to 1000. All participants must
+// name the same count. Each slot has its own tokens.
+func Slots(count int) Option { return func(r *request) { r.slots = count } }
+
+// MinInterval lets the call fail with [ErrSkipped] if a term of the latch began less than interval
+// ago. So a job that several machines start runs once in each interval.
+func MinInterval(interval time.Duration) Option {
+	return func(r *request) { r.minInterval = interval }
+}
+
+// Value publishes a text with the grant, such as an address. See [Grant.Publish].
+func Value(value string) Option { return func(r *request) { r.value = value } }
+
+// OnRetry reports the failures that a call outlasts by itself: an outage, a broken stream, a lost
+// place or grant. The goroutine of the call runs report, which must return soon.
+func OnRetry(report func(error)) Option { return func(r *request) { r.onRetry = report } }
+
+type request struct {
+	latch              *pb.LatchName
+	participant, value string
+	ttl, minInterval   time.Duration
+	slots              int
+	hasLimit           bool
+	limit              time.Duration
+	onRetry            func(error)
+	// began is the start of the time to wait.
+	began time.Time
+}
+
+const longestTTL = 24 * time.Hour
+
+func (c *Client) newRequest(name string, options []Option) (*request, error) {
+	r := &request{
+		latch:       &pb.LatchName{Namespace: "default", Name: name},
+		participant: c.participant, ttl: 10 * time.Second, slots: 1,
+	}
+	for _, option := range options {
+		option(r)
+	}
+	switch {
+	case name == "":
+		return nil, newError(ErrInvalid, "", "the name is empty")
+	case r.participant == "":
+		return nil, newError(ErrInvalid, "", "the participant is empty")
+	case r.ttl < 10*time.Millisecond || r.ttl > longestTTL:
+		return nil, newError(ErrInvalid, "", "the TTL must be between 10 ms and 24 h, not %v", r.ttl)
+	case r.slots < 1 || r.slots > 1000:
+		return nil, newError(ErrInvalid, "", "the slots must be between 1 and 1000, not %d", r.slots)
+	case r.minInterval < 0 || r.minInterval > 400*24*time.Hour:
+		return nil, newError(ErrInvalid, "", "the interval must be between 0 and 400 days, not %v", r.minInterval)
+	}
+	for _, field := range [...][2]string{
+		{"name", name}, {"namespace", r.latch.Namespace}, {"participant", r.participant}, {"value", r.value},
+	} {
+		if err := checkText(field[0], field[1]); err != nil {
+			return nil, err
+		}
+	}
+	return r, nil
+}
+
+func checkText(what, text string) error {
+	if len(text) > 1024 {
+		return newError(ErrInvalid, "", "the %s has %d bytes; the limit is 1024", what, len(text))
+	}
+	if !utf8.ValidString(text) {
+		return newError(ErrInvalid, "", "the %s %q is not UTF-8", what, text)
+	}
+	return nil
+}
+
+// needsLease reports whether a session cannot do what the request asks for.
+func (r *request) needsLease() bool { return r.slots > 1 || r.minInterval > 0 }
+
+func (r *request) timeLeft() time.Duration { return r.limit - time.Since(r.began) }
+
+func (r *request) report(err error) {
+	if r.onRetry != nil {
+		r.onRetry(err)
+	}
+}

@@ -1,0 +1,106 @@
+package latchd
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"math/big"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+
+	pb "example.com/latchd/latchdv1"
+)
+
+// issue makes a certificate with a URI name, or an authority if there is no issuer.
+func issue(t *testing.T, name string, issuer *tls.Certificate) *tls.Certificate {
+	public, key, err := ed25519.GenerateKey(rand.Reader)
+	must(t, err)
+	uri, err := url.Parse("spiffe://" + name)
+	must(t, err)
+	template := &x509.Certificate{
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, URIs: []*url.URL{uri},
+		NotAfter: time.Now().Add(time.Hour), IsCA: issuer == nil, BasicConstraintsValid: true,
+	}
+	if issuer == nil {
+		issuer = &tls.Certificate{Leaf: template, PrivateKey: key}
+	}
+	bytes, err := x509.CreateCertificate(rand.Reader, template, issuer.Leaf, public, issuer.PrivateKey)
+	must(t, err)
+	leaf, err := x509.ParseCertificate(bytes)
+	must(t, err)
+	return &tls.Certificate{Certificate: [][]byte{bytes}, PrivateKey: key, Leaf: leaf}
+}
+
+func writeClient(t *testing.T, directory string, authority *tls.Certificate) {
+	own := issue(t, "test/client/app", authority)
+	key, err := x509.MarshalPKCS8PrivateKey(own.PrivateKey)
+	must(t, err)
+	for file, block := range map[string]*pem.Block{
+		"ca.crt": {Type: "CERTIFICATE", Bytes: authority.Leaf.Raw}, "tls.crt": {Type: "CERTIFICATE", Bytes: own.Leaf.Raw},
+		"tls.key": {Type: "PRIVATE KEY", Bytes: key},
+	} {
+		must(t, os.WriteFile(filepath.Join(directory, file), pem.EncodeToMemory(block), 0o600))
+	}
+}
+
+func serveTLS(t *testing.T, own, clientAuthority *tls.Certificate) string {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	config := &tls.Config{
+		Certificates: []tls.Certificate{*own}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: x509.NewCertPool(),
+	}
+	config.ClientCAs.AddCert(clientAuthority.Leaf)
+	server, f := grpc.NewServer(grpc.Creds(credentials.NewTLS(config))), newFake(t)
+	pb.RegisterLatchServiceServer(server, f)
+	pb.RegisterClusterServer(server, f)
+	go server.Serve(listener)
+	t.Cleanup(server.Stop)
+	return listener.Addr().String()
+}
+
+func TestOnlyANodeOfTheOwnClusterIsTrusted(t *testing.T) {
+	t.Parallel()
+	ours, theirs, directory := issue(t, "ours", nil), issue(t, "theirs", nil), t.TempDir()
+	writeClient(t, directory, ours)
+	for want, address := range map[string]string{
+		"unknown authority":        serveTLS(t, issue(t, "test/node/1", theirs), ours),
+		`a client of "test"`:       serveTLS(t, issue(t, "test/client/web", ours), ours),
+		`a node of "other"`:        serveTLS(t, issue(t, "other/node/1", ours), ours),
+		"refuses this certificate": serveTLS(t, issue(t, "test/node/1", ours), theirs),
+		"does not speak TLS":       newFake(t).address,
+	} {
+		_, err := open(t, Config{Endpoints: address, TLS: directory}).Acquire(context.Background(), "a")
+		if expect(t, err, ErrDenied, "certificate"); !strings.Contains(err.Error(), want) {
+			t.Errorf("%q does not say %q", err, want)
+		}
+	}
+}
+
+func TestNewConnectionTakesTheNewestWholeFiles(t *testing.T) {
+	t.Parallel()
+	old, renewed, directory := issue(t, "old", nil), issue(t, "new", nil), t.TempDir()
+	oldNode := serveTLS(t, issue(t, "test/node/1", old), old)
+	newNode := serveTLS(t, issue(t, "test/node/1", renewed), renewed)
+	writeClient(t, directory, old)
+	// A client connects at its first call.
+	early, late := open(t, Config{Endpoints: oldNode, TLS: directory}), open(t, Config{Endpoints: newNode, TLS: directory})
+
+	must(t, os.WriteFile(filepath.Join(directory, "tls.key"), []byte("-----BEGIN"), 0o600))
+	_, err := early.Acquire(context.Background(), "a")
+	must(t, err)
+	writeClient(t, directory, renewed)
+	_, err = late.Acquire(context.Background(), "a")
+	must(t, err)
+}
