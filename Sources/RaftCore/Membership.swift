@@ -200,27 +200,33 @@ extension Raft {
         let call = leadership.rollCall.take()
         guard role == .leader, mayReconfigure else { return }
         if let next = plans.first(where: { objection(to: $0) == nil }) {
-            // A member counts as living for a while after its death. So the voters change only
-            // after all those members have answered a message that was sent after the decision.
-            let living = followers.map(\.id).filter(isLiving)
-            if next.voters == configuration.voters {
+            if next.voters == configuration.voters || callRoll(call, for: next, into: &effects) {
                 reconfigure(next, into: &effects)
-            } else if let call, call.voters == next.voters, call.living == living {
-                if followers.contains(where: {
-                    living.contains($0.id) && $0.confirmedRound < call.round
-                }) {
-                    leadership.rollCall = call
-                } else {
-                    reconfigure(next, into: &effects)
-                }
-            } else {
-                leadership.rollCall = (next.voters, living, beginRound(into: &effects))
             }
         } else if configuration[id]?.departure != .stays, weakness(without: id) == nil {
             // The next leader removes this one. If it removed itself, it could not count its own
             // copy of the entry, and nobody might be able to win the next election.
             transferLeadership(to: nil, into: &effects)
         }
+    }
+
+    /// Begins or continues the roll call before a change of the voters. Returns whether it is over.
+    ///
+    /// A member counts as living for a while after its death. So the voters change only after all
+    /// those members have answered a message that was sent after the decision.
+    private mutating func callRoll(
+        _ call: RollCall?, for next: ClusterConfiguration, into effects: inout Effects
+    ) -> Bool {
+        let living = followers.map(\.id).filter(isLiving)
+        guard let call, call.voters == next.voters, call.living == living else {
+            leadership.rollCall = (next.voters, living, beginRound(into: &effects))
+            return false
+        }
+        let isOpen: Bool = followers.contains {
+            living.contains($0.id) && $0.confirmedRound < call.round
+        }
+        if isOpen { leadership.rollCall = call }
+        return !isOpen
     }
 
     /// The configurations to aim for, the most urgent first.

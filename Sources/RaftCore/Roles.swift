@@ -26,7 +26,7 @@ struct Leadership: Sendable {
     var uncommittedBytes = 0
     var transfer: Transfer?
     /// The change of voters that waits for answers, and the round that asks for them.
-    var rollCall: (voters: [ServerID], living: [ServerID], round: UInt64)?
+    var rollCall: RollCall?
 }
 
 extension Raft {
@@ -136,3 +136,6 @@ extension Raft {
     /// The other voters, ascending.
     var others: [ServerID] { configuration.voters.filter { $0 != id } }
 }
+
+/// The next voters, the members that must answer first, and the round that they must confirm.
+typealias RollCall = (voters: [ServerID], living: [ServerID], round: UInt64)

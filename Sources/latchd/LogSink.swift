@@ -1,6 +1,7 @@
 import Dispatch
 import Foundation
 import Logging
+import Sockets
 import Synchronization
 
 /// Writes log lines to a file descriptor in the background. Thread-safe.
@@ -74,7 +75,7 @@ final class LogSink: Sendable {
             }
             return state.waiting + Self.notice(state)
         }
-        if !write(batch) { close() }
+        if FileBytes.send(batch, to: descriptor) != 0 { close() }
     }
 
     /// Returns the line about dropped lines, or nothing if there are none.
@@ -85,26 +86,5 @@ final class LogSink: Sendable {
             message: "log lines were dropped: nobody read them in time",
             metadata: ["lines": .stringConvertible(state.droppedSinceNotice)])
         return Array((line + "\n").utf8)
-    }
-
-    /// Writes all bytes, and waits if necessary. Returns false if the descriptor no longer works.
-    private func write(_ bytes: [UInt8]) -> Bool {
-        var rest = bytes[...]
-        while !rest.isEmpty {
-            let count = rest.withUnsafeBytes {
-                Foundation.write(descriptor, $0.baseAddress, $0.count)
-            }
-            if count > 0 {
-                rest = rest.dropFirst(count)
-            } else if errno == EAGAIN {
-                // Another process made the descriptor non-blocking. Wait until it takes bytes
-                // again.
-                var ready = pollfd(fd: descriptor, events: Int16(POLLOUT), revents: 0)
-                _ = poll(&ready, 1, 1_000)
-            } else if errno != EINTR {
-                return false
-            }
-        }
-        return true
     }
 }

@@ -325,7 +325,7 @@ package nonisolated struct Latchd_V1_StatusResponse: Sendable {
   /// All members of the cluster, this node included, in ascending order of their ids.
   package var members: [Latchd_V1_MemberStatus] = []
 
-  /// What tells this cluster from others of the same name. Absent if the node's version does not tell it.
+  /// The facts that tell this cluster from others of the same name. Older versions send none.
   package var identity: Latchd_V1_Identity {
     get {_identity ?? Latchd_V1_Identity()}
     set {_identity = newValue}

@@ -15,7 +15,7 @@ extension LoadedConfiguration {
                 directory: directory, of: owner, dials: configuration.members.count > 1)
             var risks: [String] = credentials.current.risks(in: directory)
             if let failure = try Rehearsal(credentials.current).asDialler {
-                risks.append("\(failure). Until then no other node can join.")
+                risks.append("\(failure). This certificate lets no other node join.")
             }
             for risk in risks {
                 warnings.append(
