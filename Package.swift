@@ -295,7 +295,7 @@ let package = Package(
             name: "LatchClientTests",
             dependencies: [
                 "LatchAPI", "LatchClient", "latchctl", "CommandGuard", "SeededRandom", "GRPCEdge",
-                arguments, nioCore, nioPosix, protobuf,
+                arguments, grpcCore, nioCore, nioPosix, protobuf,
             ],
             swiftSettings: strict),
         .testTarget(

@@ -52,6 +52,9 @@ enum CallVerdict {
             self = .retry(.overloaded, reason: error.message)
         case .deadlineExceeded:
             self = .retry(.unreachable, reason: "no answer in time")
+        // The library gives up on a silent stream by cancelling it, and gRPC wraps that error.
+        case .unknown where error.cause is CancellationError:
+            self = .retry(.unreachable, reason: "no answer in time")
         default:  // default: open set (status codes)
             self = .retry(.unreachable, reason: error.message)
         }

@@ -123,7 +123,8 @@ extension LatchCluster {
         let rivals = calls.cluster.histories.rivals
         guard !rivals.isEmpty else { return nil }
         return LatchError(
-            .mixedClusters, "different clusters run under the name \"\(calls.cluster.name ?? "")\"",
+            .mixedClusters,
+            "different clusters run under the name \(quoted(calls.cluster.name ?? ""))",
             attempts: rivals)
     }
 }

@@ -66,7 +66,7 @@ struct ClusterHistories: Sendable {
         }
         var error = LatchError(
             .mixedClusters,
-            "different clusters answer under the name \"\(name)\": nothing was done",
+            "different clusters answer under the name \(quoted(name)): nothing was done",
             attempts: attempts)
         // A node without a leader may be about to end, or to be replaced after a restore.
         error.isPassing = !pairs.contains { _, one, other in

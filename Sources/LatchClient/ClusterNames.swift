@@ -46,12 +46,14 @@ package struct ClusterNames: Sendable {
         guard let own, !isOne else { return nil }
         let attempts = endpoints.compactMap { endpoint -> LatchError.Attempt? in
             let name = strangers[endpoint] ?? (members.contains(endpoint) ? own : nil)
-            return name.map { .init(endpoint: endpoint, reason: "belongs to cluster \"\($0)\"") }
+            return name.map {
+                .init(endpoint: endpoint, reason: "belongs to cluster \(quoted($0))")
+            }
         }
-        let others = Set(strangers.values).sorted().map { "\"\($0)\"" }.joined(separator: ", ")
+        let others = Set(strangers.values).sorted().map(quoted).joined(separator: ", ")
         return LatchError(
             .mixedClusters,
-            "the endpoints belong to different clusters, \"\(own)\" and \(others): nothing was done",
+            "the endpoints belong to different clusters, \(quoted(own)) and \(others): nothing was done",
             attempts: attempts)
     }
 }

@@ -4,7 +4,7 @@ extension StorageFailure: CustomStringConvertible {
     /// The message for the log and the operator, in one line: it says what is wrong, where, and
     /// what to do.
     package var description: String {
-        "\(what). \(advice)."
+        printableLine("\(what). \(advice).")
     }
 
     private var what: String {

@@ -6,9 +6,6 @@ import Foundation
 /// of its own, so two runs cannot harm each other. A link stays, and its destination is replaced.
 /// Standard output (`-`), a pipe or a device gets the bytes, and stays what it is.
 package final class FileDraft {
-    /// Whether the bytes go to standard output, so that nothing else may be printed there.
-    package let isStandardOutput: Bool
-
     private let descriptor: Int32
     /// The plain file to replace. Nil: `descriptor` is the destination itself.
     private let place: String?
@@ -22,32 +19,39 @@ package final class FileDraft {
     /// - Parameter isSecret: Whether only its owner may read a plain file.
     package init(of path: String, isSecret: Bool) throws(FileBytes.Failure) {
         try FileBytes.check(path)
-        var (facts, output) = (stat(), stat())
+        var facts: stat = stat()
         // The system follows the links first, so that its refusal of a stranger's link counts.
         let exists = path != "-" && stat(path, &facts) == 0
         guard exists || path == "-" || errno == ENOENT else { throw FileBytes.failure() }
         let isPlain = !exists || facts.st_mode & S_IFMT == S_IFREG
         let place = isPlain && path != "-" ? FileBytes.destination(of: path) : nil
-        let isOutput =
-            path == "-"
-            || exists && place == nil && fstat(1, &output) == 0
-                && (facts.st_dev, facts.st_ino) == (output.st_dev, output.st_ino)
+        // A descriptor keeps its position and its mode, and a socket cannot be opened by its name.
+        let number: Int32? = isPlain ? Int32(URL(fileURLWithPath: path).lastPathComponent) : nil
+        let inherited: Int32? =
+            path == "-" ? 1 : [number ?? 1, 1, 2].first { Self.isOpen(facts, as: $0) }
         let opened: (descriptor: Int32, name: String?) =
             if let place {
                 FileDraft.create(beside: place, mode: isSecret ? 0o600 : 0o644)
+            } else if let inherited {
+                (fcntl(inherited, F_DUPFD_CLOEXEC, 3), nil)
             } else {
-                (isOutput ? 1 : open(path, O_WRONLY | O_APPEND | O_CLOEXEC | O_NOCTTY), nil)
+                (open(path, O_WRONLY | O_CLOEXEC | O_NOCTTY), nil)
             }
         guard opened.descriptor >= 0 else { throw FileBytes.failure() }
         descriptor = opened.descriptor
         name = opened.name
-        isStandardOutput = isOutput
         self.place = place
     }
 
     deinit {
         if let name { unlink(name) }
-        if !isStandardOutput { close(descriptor) }
+        close(descriptor)
+    }
+
+    private static func isOpen(_ file: stat, as descriptor: Int32) -> Bool {
+        var other: stat = stat()
+        return fstat(descriptor, &other) == 0
+            && (file.st_dev, file.st_ino) == (other.st_dev, other.st_ino)
     }
 
     private static func create(beside place: String, mode: mode_t) -> (Int32, String?) {
@@ -72,6 +76,12 @@ package final class FileDraft {
     /// Whether the destination is a terminal.
     package var isTerminal: Bool { isatty(descriptor) == 1 }
 
+    /// Whether `other` leads to the same destination, so that nothing else may be written there.
+    package func sharesDestination(with other: Int32) -> Bool {
+        var facts: stat = stat()
+        return fstat(descriptor, &facts) == 0 && Self.isOpen(facts, as: other)
+    }
+
     package func write(_ bytes: [UInt8]) throws(FileBytes.Failure) {
         if place == nil { waiting += bytes } else { try send(bytes) }
     }
@@ -88,6 +98,7 @@ package final class FileDraft {
     /// - Parameter isDurable: Whether they are on the disk, under their name, when this returns.
     package func publish(isDurable: Bool = true) throws(FileBytes.Failure) {
         try send(waiting)
+        if place == nil { try cutRest() }
         if isDurable { try Self.synchronize(descriptor) }
         guard let place else { return }
         let draft = name ?? Self.newName(beside: place)
@@ -111,6 +122,16 @@ package final class FileDraft {
     private func send(_ bytes: [UInt8]) throws(FileBytes.Failure) {
         let code = FileBytes.send(bytes, to: descriptor)
         guard code == 0 else { throw FileBytes.failure(code) }
+    }
+
+    /// Removes the old content behind the bytes, if a plain file was opened as with `3<>FILE`.
+    private func cutRest() throws(FileBytes.Failure) {
+        var facts: stat = stat()
+        guard fstat(descriptor, &facts) == 0, facts.st_mode & S_IFMT == S_IFREG,
+            fcntl(descriptor, F_GETFL) & O_APPEND == 0,
+            case let end = lseek(descriptor, 0, SEEK_CUR), end < facts.st_size
+        else { return }
+        guard ftruncate(descriptor, end) == 0 else { throw FileBytes.failure() }
     }
 
     /// Pipes and most devices have no disk.

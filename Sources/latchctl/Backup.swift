@@ -42,11 +42,11 @@ struct Backup: AsyncParsableCommand {
                 let summary = try await cluster.backup(
                     consistency: stale ? .stale : .linearizable, writer.take)
                 let bytes = try writer.finish()
-                guard !writer.takesMessages else { return }
+                guard !writer.takesOutput || !writer.takesErrors else { return }
                 telling.say(
                     backupText(summary, bytes: bytes, isStale: stale),
                     summary.json(bytes: bytes, isStale: stale),
-                    with: writer.isStandardOutput ? Console.complain : Console.say)
+                    with: writer.takesOutput ? Console.complain : Console.say)
             } catch let failure as FileBytes.Failure {
                 guard failure.code != EPIPE else { throw ExitCode(Console.brokenPipe) }
                 Console.complain(
@@ -66,24 +66,26 @@ final class BackupWriter: Sendable {
     }
 
     private let state: Mutex<State>
-    /// Whether a message would land in the backup, as with `backup - > file 2>&1`.
-    let takesMessages: Bool
+    /// Whether standard output leads into the backup.
+    let takesOutput: Bool
+    /// Whether standard error leads into the backup, as with `backup - > file 2>&1`.
+    let takesErrors: Bool
 
     init(path: String) throws {
         state = Mutex(State(draft: try FileDraft(of: path, isSecret: true)))
-        var (output, errors): (stat, stat) = (stat(), stat())
-        takesMessages =
-            state.withLock { $0.draft.isStandardOutput } && fstat(1, &output) == 0
-            && fstat(2, &errors) == 0
-            && (output.st_dev, output.st_ino) == (errors.st_dev, errors.st_ino)
+        let streams: [Int32] = state.withLock { [0, 1, 2].filter($0.draft.sharesDestination) }
+        takesOutput = streams.contains(1)
+        takesErrors = streams.contains(2)
+        guard path == "/dev/null" || !streams.contains(where: Main.closedStreams.contains) else {
+            Console.complain("latchctl: \(printable(path)) cannot be written: the stream is closed")
+            throw Exit.failure
+        }
         guard !state.withLock({ $0.draft.isTerminal }) else {
             Console.complain(
                 "latchctl: a backup is no text for a terminal. Name a file, or a pipe.")
             throw Exit.failure
         }
     }
-
-    var isStandardOutput: Bool { state.withLock { $0.draft.isStandardOutput } }
 
     @Sendable func take(_ step: BackupStep) throws {
         try state.withLock { state in
@@ -94,7 +96,7 @@ final class BackupWriter: Sendable {
             case .part(let bytes, let fileBytes):
                 try state.draft.write(bytes)
                 state.written += bytes.count
-                guard !takesMessages, ContinuousClock.now - state.told > .seconds(1) else { return }
+                guard !takesErrors, ContinuousClock.now - state.told > .seconds(1) else { return }
                 state.told = .now
                 Console.complain(
                     "\(readable(bytes: state.written)) of \(readable(bytes: Int(fileBytes))) …")

@@ -6,6 +6,9 @@ import Foundation
 /// The start of the process: the command line, or one of the two modes that `latchctl run` needs.
 @main
 enum Main {
+    /// The standard streams that were closed at the start. They lead to `/dev/null` now.
+    static let closedStreams: [Int32] = [0, 1, 2].filter { fcntl($0, F_GETFD) < 0 }
+
     static func main() {
         guard CommandLine.argc > 0 else {
             Console.complain(
@@ -33,11 +36,7 @@ enum Main {
     private static func runCommand(_ words: [String]) -> Never {
         // Open the standard streams that are closed. Otherwise a connection could get one of their
         // numbers, and receive the messages for the user.
-        while case let descriptor = open("/dev/null", O_RDWR), descriptor >= 0 {
-            guard descriptor > 2 else { continue }
-            close(descriptor)
-            break
-        }
+        for _ in closedStreams { _ = open("/dev/null", O_RDWR) }
         let isDone = DispatchSemaphore(value: 0)
         Task.detached {
             await run(words)

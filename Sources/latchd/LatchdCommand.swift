@@ -89,20 +89,19 @@ struct LatchdCommand: AsyncParsableCommand {
 
     static func main() async {
         guard CommandLine.argc > 0 else {
-            let line = """
+            Terminal.complain(
+                """
                 latchd: cannot read its own command line: /proc must be mounted, and /proc/self/cmdline readable. \
                 Nothing was started.
-
-                """
-            FileHandle.standardError.write(Data(line.utf8))
+                """)
             Foundation.exit(ExitStatus.systemError.rawValue)
         }
         let arguments = CommandLine.arguments.dropFirst()
         let tool = arguments.first.flatMap { word in
             tools.first { $0.configuration.commandName == "latchd \(word)" }
         }
-        if let tool { return await tool.main(Array(arguments.dropFirst())) }
-        await main(nil)
+        if let tool { return await tool.parseAndRun(Array(arguments.dropFirst())) }
+        await parseAndRun(Array(arguments))
     }
 
     mutating func validate() throws {
@@ -134,7 +133,7 @@ struct LatchdCommand: AsyncParsableCommand {
             try members
                 ? ConfigurationLoader.read(path: config) : ConfigurationLoader.load(path: config)
         }
-        guard !members else { return print(MemberList.text(loaded)) }
+        guard !members else { return Terminal.say(MemberList.text(loaded)) }
         if !bootstrap, join || !check { loaded.warnings.removeAll(where: \.isForNewCluster) }
         guard !check else {
             // Some check a file before they make certificates, or may not read the key.
@@ -143,8 +142,7 @@ struct LatchdCommand: AsyncParsableCommand {
             } catch {
                 loaded.warnings += error.problems
             }
-            print(ConfigurationPrinter.yaml(loaded, file: config), terminator: "")
-            return
+            return Terminal.say(String(ConfigurationPrinter.yaml(loaded, file: config).dropLast()))
         }
         let credentials = try accept { () throws(ConfigurationFailure) in
             try loaded.readCredentials(file: config)
@@ -181,13 +179,13 @@ struct LatchdCommand: AsyncParsableCommand {
 
     private func check(_ files: [String]) throws {
         let report = ConfigurationReport(files: files)
-        for finding in report.findings { print(finding) }
+        for finding in report.findings { Terminal.say(finding) }
         if !report.problems.isEmpty { throw refusal(report.problems.joined(separator: "\n")) }
     }
 
     /// Prints the problems, and returns the exit status for them.
     private func refusal(_ problems: String) -> ExitCode {
-        FileHandle.standardError.write(Data((printableLines(problems) + "\n").utf8))
+        Terminal.complain(problems)
         return ExitCode(ExitStatus.badConfiguration.rawValue)
     }
 }

@@ -16,6 +16,32 @@ struct FileKindTests {
         latchctl backup /dev/fd/3 3> third
         latchd verify /dev/stdin < third
         """,
+        "descriptors that are closed, full, or not at their end": """
+        latchctl backup - >&- 2> said && exit 1
+        grep -q 'the stream is closed' said
+        latchctl backup /dev/stderr 2>&- && exit 1
+        latchctl backup plain >&-
+        latchctl backup /dev/fd/3 3< plain && exit 1
+        latchd verify plain > /dev/full || code=$?
+        test "$code" = 74
+        head -c 9000000 /dev/zero > old
+        latchctl backup /dev/fd/3 3<> old
+        latchd verify old
+        echo first > log
+        latchctl backup /dev/fd/3 3>> log
+        tail -n +2 log | latchd verify -
+        """,
+        "paths and wrong arguments with control characters": """
+        name=$'a\\e[2J\\nforged'
+        latchd verify x "$name" 2> said || test $? = 64
+        grep -qF 'a\\u{1b}' said
+        for words in 'latchd verify' 'latchd --check' 'latchctl cert check' 'latchctl list --tls' \\
+            'latchctl doctor --directory'; do
+            $words "$name" &> said && exit 1
+            grep -qF 'a\\u{1b}[2J\\nforged' said
+            if grep -q ^forged said; then exit 1; fi
+        done
+        """,
         "a named pipe and devices": """
         mkfifo pipe
         timeout 20 latchd verify pipe & reader=$!

@@ -7,7 +7,7 @@ package struct TLSFailure: Error, Equatable, CustomStringConvertible {
     package let mayPass: Bool
 
     package init(_ description: String, mayPass: Bool = false) {
-        self.description = description
+        self.description = printableLine(description)
         self.mayPass = mayPass
     }
 

@@ -1,5 +1,6 @@
 import CommandGuard
 import Foundation
+import LatchClient
 
 /// Measures how long a disk needs to make small writes durable.
 struct DiskProbe {
@@ -11,7 +12,7 @@ struct DiskProbe {
     /// - Throws: `RunFailure`.
     init(folder: String, count: Int) throws {
         func failure() -> RunFailure {
-            RunFailure("cannot write in \(folder): \(String(cString: strerror(errno)))")
+            RunFailure("cannot write in \(printable(folder)): \(String(cString: strerror(errno)))")
         }
         var template = Array("\(folder)/latchctl-doctor-XXXXXX".utf8CString)
         let descriptor = mkstemp(&template)

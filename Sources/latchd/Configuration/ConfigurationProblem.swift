@@ -40,7 +40,8 @@ struct ConfigurationFailure: Error, Equatable, CustomStringConvertible {
     var description: String {
         let lines = problems.map { $0.line(file: file) }
         let count = counted(problems.count, "problem", "problems")
-        return (lines + ["\(count) in \(file): nothing was started."]).joined(separator: "\n")
+        let summary: String = "\(count) in \(printableLine(file)): nothing was started."
+        return (lines + [summary]).joined(separator: "\n")
     }
 }
 

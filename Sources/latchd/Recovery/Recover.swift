@@ -45,8 +45,9 @@ struct Recover: AsyncParsableCommand {
         else {
             throw StartFailure(
                 .damagedData,
-                "\(settings.dataDirectory) belongs to node \(identity.serverID) of \(identity.clusterName), "
-                    + "and \(file.config) to node \(settings.node) of \(settings.cluster)")
+                "\(printable(settings.dataDirectory)) belongs to node \(identity.serverID) of \(identity.clusterName), "
+                    + "and \(printable(file.config)) to node \(settings.node) of \(settings.cluster)"
+            )
         }
         let members =
             state.configuration?.members
@@ -63,7 +64,7 @@ struct Recover: AsyncParsableCommand {
             machine: state.machine, former: state.configuration, term: state.currentTerm,
             lives: [identity.life] + identity.formerLives,
             newestTimeMilliseconds: state.newestTimeMilliseconds)
-        print("Recovered as a cluster of one.", try beginning.write(for: settings))
+        Terminal.report("Recovered as a cluster of one. \(try beginning.write(for: settings))")
     }
 
     /// Throws if the cluster can go on without a loss, or with a smaller one.
@@ -122,7 +123,7 @@ struct Recover: AsyncParsableCommand {
         FileHandle.standardError.write(
             Data("\(question) Type the cluster's name to go on: ".utf8))
         guard readLine()?.trimmingCharacters(in: .whitespaces) == cluster else {
-            print("Nothing was done.")
+            Terminal.report("Nothing was done.")
             throw ExitCode.failure
         }
     }

@@ -63,8 +63,8 @@ struct Restore: AsyncParsableCommand {
                 guard backup.cluster == settings.cluster else {
                     throw StartFailure(
                         .damagedData,
-                        "\(path) is a backup of cluster \(backup.cluster), and \(file.config) belongs "
-                            + "to \(settings.cluster)")
+                        "\(printable(path)) is a backup of cluster \(printable(backup.cluster)), and "
+                            + "\(printable(file.config)) belongs to \(settings.cluster)")
                 }
                 beginning = Beginning(
                     machine: machine, former: backup.snapshot.configuration,
@@ -82,9 +82,9 @@ struct Restore: AsyncParsableCommand {
             if let own = try? RaftStorage.read(directory: settings.dataDirectory).identity {
                 beginning.lives += [own.life] + own.formerLives
             }
-            print(lost, try beginning.write(for: settings))
+            Terminal.report("\(lost) \(try beginning.write(for: settings))")
             if let change = beginning.machine.access.changes.last {
-                print(
+                Terminal.report(
                     "Then look at the rules: latchctl access show. They are those of "
                         + utc(milliseconds: change.wallTimeMilliseconds)
                         + ", and rights that you withdrew later are back")
@@ -206,7 +206,7 @@ struct Beginning {
             counted(life.endedSessions, "session has", "sessions have") + " ended"
         return """
             \(ended). New tokens are larger than all before.
-            \(aside.map { "The old data is in \($0)\n" } ?? "")Now: start this node\(others)
+            \(aside.map { "The old data is in \(printable($0))\n" } ?? "")Now: start this node\(others)
             """
     }
 

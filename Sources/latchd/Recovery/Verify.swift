@@ -29,7 +29,7 @@ struct Verify: AsyncParsableCommand {
         try await StartFailure.report { () throws(StartFailure) in
             var status = stat()
             let isDirectory = stat(path, &status) == 0 && status.st_mode & S_IFMT == S_IFDIR
-            print(printableLines(try isDirectory ? Self.directory(path) : Self.backup(path)))
+            Terminal.say(try isDirectory ? Self.directory(path) : Self.backup(path))
         }
     }
 
@@ -37,7 +37,7 @@ struct Verify: AsyncParsableCommand {
         let (backup, machine) = try Backup.read(path)
         let time = utc(milliseconds: backup.takenAtMilliseconds)
         return """
-            sound: a backup of \(backup.cluster), \(time), by latchd \(backup.version)
+            sound: a backup of \(printable(backup.cluster)), \(time), by latchd \(printable(backup.version))
             \(description(of: machine, at: backup.position))
             members: \(backup.snapshot.configuration)
             """
@@ -71,13 +71,14 @@ extension Backup {
         do {
             bytes = try FileBytes.read(path, atMost: maximumBytes + 1, expecting: magic)
         } catch {
-            throw StartFailure(.cannotCreateData, "\(path) cannot be read: \(error.message)")
+            throw StartFailure(
+                .cannotCreateData, "\(printable(path)) cannot be read: \(error.message)")
         }
         do {
             let backup = try Backup(decoding: bytes)
             return (backup, try backup.machine())
         } catch {
-            throw StartFailure(.damagedData, "\(path): \(error)")
+            throw StartFailure(.damagedData, "\(printable(path)): \(error)")
         }
     }
 }
@@ -94,7 +95,7 @@ extension StoredState {
         do {
             return (identity, try StoredState(stored))
         } catch {
-            throw StartFailure(.damagedData, "\(path): \(error)")
+            throw StartFailure(.damagedData, "\(printable(path)): \(error)")
         }
     }
 }
@@ -105,7 +106,7 @@ extension StartFailure {
         do throws(StartFailure) {
             try await body()
         } catch {
-            FileHandle.standardError.write(Data(printableLines("latchd: \(error)\n").utf8))
+            Terminal.complain("latchd: \(error)")
             throw ExitCode(error.status.rawValue)
         }
     }
