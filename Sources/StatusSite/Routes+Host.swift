@@ -9,9 +9,6 @@ import Sockets
 extension Routes {
     /// Probes and Prometheus use any name, and these paths show no latches.
     private static let pathsForAnyHost: Set<String> = ["/livez", "/readyz", "/metrics"]
-    private static let proxyFields: [String] = [
-        "forwarded", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip",
-    ]
 
     /// Returns the answer to a request that may come from a foreign web page, else nil.
     /// - Parameter port: The port of the site.
@@ -39,9 +36,8 @@ extension Routes {
         guard name.contains("."), name.split(separator: ".").last != "localhost",
             (try? SocketAddress(ipAddress: name, port: 0)) == nil
         else { return nil }
-        // A browser names the port that it has dialled. Another one is a proxy's or a tunnel's.
-        let named: Int? = parts.count > 1 ? Int(parts[1]) : 80
-        let isProxied = parts.count == 1 || proxyFields.contains { head.headers.contains(name: $0) }
-        return named != port && isProxied ? nil : name
+        // A browser names every port but 80, and a proxy often drops it. A script can set
+        // X-Forwarded-For and its like, so they prove nothing.
+        return parts.count == 1 && port != 80 ? nil : name
     }
 }

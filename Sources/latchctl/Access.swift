@@ -37,7 +37,9 @@ struct Access: ParsableCommand {
 
 private typealias Rule = AccessRules.Rule
 
-extension AccessRules.Right: ExpressibleByArgument {}
+extension AccessRules.Right: ExpressibleByArgument {
+    package init?(argument: String) { self.init(rawValue: argument.lowercased()) }
+}
 
 /// The options for the latches of a rule.
 struct RuleOptions: ParsableArguments {
@@ -73,7 +75,7 @@ struct AccessAllow: AsyncParsableCommand {
     @OptionGroup var cluster: ClusterOptions
 
     mutating func validate() throws {
-        if let problem = RuleFile.problem(identity: identity, namespace: options.namespace) {
+        if let problem = objectionToRule(identity: identity, namespace: options.namespace) {
             throw ValidationError(problem)
         }
         guard latch != nil || right == .admin else {

@@ -29,26 +29,6 @@ enum RuleFile {
         }
     }
 
-    /// Returns why a rule could never match. Nil if it can.
-    ///
-    /// The nodes take such rules, because older ones may be stored.
-    static func problem(identity: String, namespace: String) -> String? {
-        func isClient(_ name: String) -> Bool { PeerIdentity(cluster: "any", .client(name)) != nil }
-        let isNode = identity.wholeMatch(of: /node [1-9][0-9]{0,4}/) != nil
-        guard isClient(identity) || isNode || ["*", "anonymous"].contains(identity) else {
-            let guess = PeerIdentity(identity)?.name ?? identity.lowercased()
-            return "no certificate has the name \(quoted(identity)). "
-                + (isClient(guess)
-                    ? "Write \(guess)."
-                    : "Name one client with a-z, 0-9, '-', '.' and '_', or everybody with * alone.")
-        }
-        guard namespace == "*" || !namespace.utf8.contains(UInt8(ascii: "*")) else {
-            return "the namespace \(quoted(namespace)) is no pattern. Name one namespace, or all "
-                + "with * alone."
-        }
-        return nil
-    }
-
     static func read(_ path: String) throws(Mistake) -> [AccessRules.Rule] {
         let bytes: [UInt8]
         do {
@@ -92,17 +72,29 @@ enum RuleFile {
         guard !words.isEmpty else { return nil }
         guard words.count == 4, let right = AccessRules.Right(rawValue: words[1].lowercased())
         else { throw malformed }
-        if let problem = problem(identity: words[0], namespace: words[2]) {
-            throw Mistake(description: problem)
-        }
-        return AccessRules.Rule(
+        let rule: AccessRules.Rule = AccessRules.Rule(
             identity: words[0], right: right, namespace: words[2], latch: words[3])
+        if let problem = problem(of: rule) { throw Mistake(description: problem) }
+        return rule
+    }
+
+    /// Returns why the nodes would refuse a rule. They cannot name its line.
+    private static func problem(of rule: AccessRules.Rule) -> String? {
+        if rule.latch.isEmpty || rule.latch.utf8.dropLast().contains(UInt8(ascii: "*")) {
+            return "\(quoted(rule.latch)) is neither a latch, nor the begin of names and *"
+        }
+        if rule.right == .admin || rule.namespace == "*", (rule.namespace, rule.latch) != ("*", "*")
+        {
+            return "the right admin and the namespace * are for all latches: write * * at the end"
+        }
+        return objectionToRule(identity: rule.identity, namespace: rule.namespace)
     }
 
     /// Returns the words before the comment.
     private static func words(in line: Substring.UnicodeScalarView) throws(Mistake) -> [String] {
         var words: [String] = []
-        var rest = line.drop(while: \.properties.isWhitespace)
+        // Files that were joined have their byte order marks in the middle.
+        var rest = line.drop { $0.properties.isWhitespace || $0 == "\u{FEFF}" }
         while let first = rest.first, first != "#" {
             var word = rest.prefix { !$0.properties.isWhitespace }
             if first == "\"" {
@@ -117,13 +109,19 @@ enum RuleFile {
                     throw malformed
                 }
                 words.append(text)
-            } else if falseQuotes.contains(first), let last = word.dropFirst().last,
-                falseQuotes.contains(last)
+            } else if falseQuotes.contains(first),
+                let last = rest.dropFirst().split(whereSeparator: \.properties.isWhitespace)
+                    .first(where: { $0.last.map(falseQuotes.contains) == true })
             {
+                let name: String = printable(String(rest[..<last.endIndex]))
                 throw Mistake(
-                    description:
-                        "the quotes of \(printable(String(word))) would be a part of the name. "
+                    description: "the quotes of \(name) would be a part of the name. "
                         + "Write none, or straight double quotes")
+            } else if [first, word.last].contains(where: {
+                $0?.properties.generalCategory == .format
+            }) {
+                throw Mistake(
+                    description: "\(quoted(String(word))) has an invisible character. Remove it")
             } else {
                 words.append(String(word))
             }

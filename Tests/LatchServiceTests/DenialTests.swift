@@ -1,3 +1,4 @@
+import LatchAPI
 import LatchMachine
 import LatchNode
 import Testing
@@ -31,5 +32,22 @@ struct DenialTests {
         let long = String(repeating: "a", count: 1_024)
         #expect(command("web", "default", long) == "web hold \(long)")
         #expect(command("web", long, long) == nil)
+    }
+}
+
+@Suite("The gate takes no new rule for nobody")
+struct NewRuleTests {
+    private func isTaken(_ identity: String, in namespace: String = "default") -> Bool {
+        var rule = Latchd_V1_AccessRule()
+        (rule.identity, rule.right, rule.namespace, rule.latch) = (identity, .hold, namespace, "*")
+        return (try? AccessRule(adding: rule)) != nil
+    }
+
+    @Test("a rule needs a name that a caller can have, and one namespace or all")
+    func names() {
+        #expect(["web", "node 1", "node 65535", "*", "anonymous"].allSatisfy { isTaken($0) })
+        #expect(
+            ["Web", "team-*", "a,b", "node 0", "node 01", "node 70000"].allSatisfy { !isTaken($0) })
+        #expect(isTaken("web", in: "*") && !isTaken("web", in: "prod-*"))
     }
 }

@@ -16,6 +16,7 @@ struct RuleFileTests {
             identity: "pay", right: .hold, namespace: "default", latch: "pay/#1")
         let text = lines.joined(separator: end)
         #expect(try rules(text) == [rule])
+        #expect(try rules(text + text) == [rule, rule])
         let wide = text.utf16.flatMap { [UInt8($0 & 255), UInt8($0 >> 8)] }
         #expect(try RuleFile.rules(wide) == [rule])
     }
@@ -28,7 +29,8 @@ struct RuleFileTests {
             "two words", "#1", "a\\n", "\"", "a\r\nb", "\u{301}é", "\u{202E}",
         ])
     func roundTrip(name: String) throws {
-        let rules = [AccessRules.Rule(identity: "*", right: .hold, namespace: name, latch: name)]
+        let latch = name.isEmpty ? "*" : name
+        let rules = [AccessRules.Rule(identity: "*", right: .hold, namespace: name, latch: latch)]
         #expect(try self.rules(RuleFile.text(rules)) == rules)
     }
 
@@ -51,6 +53,10 @@ struct RuleFileTests {
             ("web hold prod-* a", "the namespace \"prod-*\" is no pattern"),
             ("'web' hold default a", "the quotes of 'web'"),
             ("web hold default “a”", "the quotes of “a”"),
+            ("web hold 'my latch'", "the quotes of 'my latch'"),
+            ("web hold default a\u{200B}", "invisible character"),
+            ("web hold default a*b", "neither a latch"), ("web hold * a", "for all latches"),
+            ("web admin default *", "for all latches"),
             ("# hidden\rweb hold default a", "mixes line ends"),
         ])
     func nobody(line: String, cause: String) {
@@ -92,7 +98,7 @@ struct RuleFileTests {
 
     @Test("the right admin for some latches is refused, not widened")
     func admin() throws {
-        _ = try AccessAllow.parse(["bob", "admin"])
+        _ = try AccessAllow.parse(["bob", "Admin"])
         for more in [["payments/*"], ["--namespace", "staging"]] {
             #expect(throws: (any Error).self) { try AccessAllow.parse(["bob", "admin"] + more) }
         }

@@ -67,7 +67,8 @@ struct RequestFormTests {
         #expect(try await status(foreign, forwarded) == 403)
         #expect(try await status(foreign, at: "/") == 403)
         #expect(try await status("other.example:8080") == 403)
-        #expect(try await status("other.example:8080", forwarded) == 200)
+        #expect(try await status("other.example:8080", forwarded) == 403)
+        #expect(try await status("other.example:8080", "Via: 1.1 proxy") == 200)
         #expect(try await status("other.example") == 200)
         #expect(try await status(foreign, "Via: 1.1 proxy") == 200)
         for path in ["/livez", "/readyz", "/metrics"] {

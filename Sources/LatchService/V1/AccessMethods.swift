@@ -48,7 +48,7 @@ extension LatchService {
         _ call: Call, _ request: Latchd_V1_ChangeAccessRequest
     ) throws(Failure) {
         var (added, removed): ([AccessRule], [AccessRule]) = ([], [])
-        for rule in request.added { added.append(try AccessRule(checking: rule)) }
+        for rule in request.added { added.append(try AccessRule(adding: rule)) }
         for rule in request.removed { removed.append(try AccessRule(checking: rule)) }
         let sink = call.sink { result in
             guard case .answer(.done, let index) = result else { return nil }
@@ -83,6 +83,14 @@ extension Right {
 }
 
 extension AccessRule {
+    /// Checks a new rule. A stored one that matches nobody can still be removed.
+    init(adding rule: Latchd_V1_AccessRule) throws(Failure) {
+        try self.init(checking: rule)
+        if let objection = objectionToRule(identity: identity, namespace: namespace) {
+            throw .invalid(objection)
+        }
+    }
+
     fileprivate init(checking rule: Latchd_V1_AccessRule) throws(Failure) {
         self.init(
             identity: rule.identity, right: try Right(checking: rule.right),

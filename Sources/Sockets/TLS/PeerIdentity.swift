@@ -59,6 +59,27 @@ package struct PeerIdentity: Hashable, Sendable, CustomStringConvertible {
     }
 }
 
+/// Returns why a new rule of access could never match. Nil if it can.
+///
+/// The state machine takes such rules, because older logs contain them.
+package func objectionToRule(identity: String, namespace: String) -> String? {
+    func isClient(_ name: String) -> Bool { PeerIdentity(cluster: "any", .client(name)) != nil }
+    let node: PeerIdentity? = PeerIdentity("spiffe://any/node/\(identity.dropFirst(5))")
+    guard isClient(identity) || node?.name == identity || ["*", "anonymous"].contains(identity)
+    else {
+        let guess = PeerIdentity(identity)?.name ?? identity.lowercased()
+        return "no certificate has the name \(quoted(identity)). "
+            + (isClient(guess)
+                ? "Write \(guess)."
+                : "Name one client with a-z, 0-9, '-', '.' and '_', or everybody with * alone.")
+    }
+    guard namespace == "*" || !namespace.utf8.contains(UInt8(ascii: "*")) else {
+        return "the namespace \(quoted(namespace)) is no pattern. Name one namespace, or all "
+            + "with * alone."
+    }
+    return nil
+}
+
 /// The party at the other end of a connection.
 package enum Caller: Hashable, Sendable {
     /// The port has no certificates and asks for none.
