@@ -16,7 +16,9 @@ extension LatchNode {
     /// The limit that keeps a command out; nil if there is none.
     private func overload(for command: Command, of waiter: Waiter, at now: Instant) -> String? {
         let waiting = calls.count + calls.early.count
-        if waiting >= tuning.maximumPendingCalls { return "this node has \(waiting) calls waiting" }
+        if waiting >= tuning.maximumPendingCalls {
+            return "this node has \(counted(waiting, "call", "calls")) waiting"
+        }
         // Any failure is final for an Atomix client, so its calls wait instead (AC1).
         guard waiter.canAskElsewhere else { return nil }
         let work = command.work
@@ -74,7 +76,9 @@ extension LatchNode {
 
     private func admit(_ command: Command, _ batch: RenewalBuffer.Batch, _ deadline: Instant) {
         guard hasRoomForRenewals else {
-            return fail(.renewals(batch), .overloaded("this node has \(calls.count) calls waiting"))
+            return fail(
+                .renewals(batch),
+                .overloaded("this node has \(counted(calls.count, "call", "calls")) waiting"))
         }
         calls.add(command, waiter: .renewals(batch), deadline: deadline)
     }

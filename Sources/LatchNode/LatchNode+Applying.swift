@@ -15,6 +15,8 @@ struct CommittedLog {
     /// The last index of the newest snapshot.
     var snapshotIndex: LogIndex
     var isSnapshotInProgress = false
+    /// This node's position among the members.
+    var rank: Int = 0
 
     init(after snapshot: Snapshot?) {
         lastAppliedTerm = snapshot?.lastIncludedTerm ?? .zero
@@ -56,9 +58,11 @@ extension LatchNode {
     private static let slice = TimeAmount.milliseconds(10)
 
     /// The deadline of the Raft server's timer; nil while this node is behind. It then votes and
-    /// follows, but does not campaign. As leader it would make every client wait.
+    /// follows, but does not campaign. As leader it would make every client wait. It does not
+    /// campaign during its look-out for rivals either.
     var timerDeadline: Instant? {
-        committed.isApplied || raft.role == .leader ? raft.deadline : nil
+        let mayCampaign: Bool = committed.isApplied && rivalWatch.lookoutEnd == nil
+        return mayCampaign || raft.role == .leader ? raft.deadline : nil
     }
 
     /// Whether an entry of the current term is applied. The fate of all entries of earlier terms is
@@ -169,8 +173,7 @@ extension LatchNode {
             !CommittedLog.delaysSnapshot(
                 after: count, least: tuning.snapshotEveryEntries,
                 snapshotBytes: raft.snapshot?.data.count ?? 0, logBytes: raft.log.payloadBytes,
-                rank: raft.configuration.members.firstIndex { $0.id == settings.server } ?? 0,
-                isSending: raft.isSendingSnapshot)
+                rank: committed.rank, isSending: raft.isSendingSnapshot)
         else { return }
         committed.isSnapshotInProgress = true
         committed.snapshotIndex = index

@@ -3,6 +3,7 @@ import Logging
 import NIOCore
 import PeerTransport
 import RaftCore
+import Sockets
 
 // The way of client calls to the leader's log.
 extension LatchNode {
@@ -23,7 +24,8 @@ extension LatchNode {
             } else if gate.earlyCount < tuning.maximumPendingCalls {
                 gate.delay(submission, until: deadline)
             } else {
-                let text = "this node has \(gate.earlyCount) calls waiting for the rules"
+                let text =
+                    "this node has \(counted(gate.earlyCount, "call", "calls")) waiting for the rules"
                 refuse(submission.request, .overloaded(text))
             }
         }
@@ -54,7 +56,7 @@ extension LatchNode {
             leaseWatchers.remove(sink, from: lease)
         case .subscribe(let command, let sink):
             if subscribers.count >= tuning.maximumSubscribers {
-                let text = "this node serves \(subscribers.count) streams"
+                let text = "this node serves \(counted(subscribers.count, "stream", "streams"))"
                 outbox.complete(sink, with: .failed(.overloaded(text)))
             } else {
                 admit(signed(command), .subscriber(sink), at: now, deadline)
@@ -63,7 +65,7 @@ extension LatchNode {
             admit(renewal, sink, of: caller, at: now, deadline)
         case .read(let query, let sink):
             if reads.count >= tuning.maximumPendingCalls {
-                let text = "this node has \(reads.count) reads waiting"
+                let text = "this node has \(counted(reads.count, "read", "reads")) waiting"
                 outbox.complete(sink, with: .failed(.overloaded(text)))
             } else {
                 reads.add(PendingRead(query: query, caller: caller, sink: sink, deadline: deadline))

@@ -31,6 +31,7 @@ extension LatchNode {
 
     private func begin() {
         life.isRunning = true
+        beginLookout()
         turn()
     }
 

@@ -317,6 +317,7 @@ extension LatchNode {
         )
         if before?.kind == .learner, now?.kind == .voter { logger.notice("this node votes now") }
         linked = (raft.configuration, isCommitted)
+        committed.rank = raft.configuration.members.firstIndex { $0.id == settings.server } ?? 0
         introductions.hasNewAddresses = false
         let newcomers = introductions.newcomers(to: raft.configuration, after: raft.commitIndex)
         // A server that replaces a lost one would find itself at that one's address.

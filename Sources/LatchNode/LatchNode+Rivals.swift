@@ -46,9 +46,21 @@ struct RivalWatch {
     var rivalry: Rivalry = Rivalry()
     var visited: [PeerTransport.Peer] = []
     var reminder: Reminder = Reminder()
+    /// The earliest moment for the first election. Nil if the node need not wait any more.
+    var lookoutEnd: Instant?
 }
 
 extension LatchNode {
+    /// Delays the first election of the only voter, which would serve clients before it hears a
+    /// rival. A node that has led before, and whose file names no other node, does not wait.
+    func beginLookout() {
+        let isNew: Bool = raft.log.lastIndex == raft.log.snapshotIndex
+        guard settings.lookoutMilliseconds > 0, raft.configuration.voters == [settings.server],
+            isNew || tuning.addresses.count > 1
+        else { return }
+        rivalWatch.lookoutEnd = now.advanced(byMilliseconds: settings.lookoutMilliseconds)
+    }
+
     /// Judges the rivals, and visits the nodes that may be some. Call it when the rivals, the
     /// members or the file have changed.
     func watchRivals() {
@@ -78,8 +90,12 @@ extension LatchNode {
         rivalWatch.visited = visited
     }
 
-    /// Repeats the warning at longer and longer intervals.
+    /// Ends the look-out in its time, and repeats the warning at longer and longer intervals.
     func remindOfRivals(at now: Instant) {
+        // Calls wait for the election, and would be served after it.
+        if let end = rivalWatch.lookoutEnd, now >= end, !rivalWatch.rivalry.standsBack {
+            rivalWatch.lookoutEnd = nil
+        }
         let isThere = !rivalWatch.rivalry.rivals.isEmpty
         if case .lasts = rivalWatch.reminder.look(isThere: isThere, at: now.milliseconds) {
             warnOfRivals()

@@ -160,7 +160,8 @@ package final class LatchNode: @unchecked Sendable {
         case .wake: wake()
         case .taken: break
         case .full(let capacity):
-            refuse(request, .overloaded("this node has \(capacity) calls waiting"))
+            refuse(
+                request, .overloaded("this node has \(counted(capacity, "call", "calls")) waiting"))
         case .closed: refuse(request, .shuttingDown)
         }
     }

@@ -46,6 +46,8 @@ package struct NodeSettings: Sendable {
     /// Whether to serve callers without a right, and to report them. Only changes of the rules need
     /// their right all the same.
     package var servesStrangers = false
+    /// The time for which the only voter listens for rivals before its first election.
+    package var lookoutMilliseconds: UInt64 = 0
     /// The wall clock, in milliseconds since 1970. Entries carry it for people to read; it decides
     /// nothing.
     package var wallClock: @Sendable () -> UInt64 = WallClock.now

@@ -255,6 +255,8 @@ struct Server: Service {
                 return member
             })
         settings.level = level
+        // A rival that runs connects at least once a second.
+        settings.lookoutMilliseconds = 1_100
         settings.tuning.addresses = addresses
         settings.introduction = introduction(of: storage.identity)
         let tuning = configuration.tuning
@@ -344,7 +346,7 @@ struct Server: Service {
         switch event {
         case .connectionRefused(let limit):
             logger.warning("client connection refused", metadata: ["limit": "\(limit)"])
-            node.noteRefusedClient(because: "\(limit) connections are the limit")
+            node.noteRefusedClient(because: "the limit on connections is \(limit)")
         case .acceptFailed(let reason):
             logger.warning("cannot accept a client connection", metadata: ["reason": "\(reason)"])
             node.noteRefusedClient(because: reason)

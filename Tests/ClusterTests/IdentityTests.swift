@@ -109,6 +109,7 @@ extension FailoverTests {
                 _ = try await cluster.leader(except: [1])
                 try await cluster.start(1)
                 try await waitForStandingBack(of: 1, in: cluster)
+                #expect(try await cluster.status(of: 1).node.role == .follower, "it has not led")
                 try await expectRefusals(
                     by: Tool(cluster, endpoints: cluster.endpoints),
                     saying: "node 3 is not of one cluster with node 1 at \(cluster.endpoint(of: 1))"

@@ -37,7 +37,7 @@ struct ReloadTests {
         let sinks = (0..<2).map { _ in ResultSink(loop: stage.loop) }
         for sink in sinks { stage.node.submit(.command(.renew([]), sink)) }
         stage.loop.run()
-        guard case .failed(.overloaded("this node has 1 calls waiting"))? = sinks[1].result else {
+        guard case .failed(.overloaded("this node has 1 call waiting"))? = sinks[1].result else {
             Issue.record("the second call got \(String(describing: sinks[1].result))")
             return
         }

@@ -3,6 +3,7 @@ import NIOCore
 import NIOEmbedded
 import PeerTransport
 import RaftCore
+import Sockets
 import Testing
 
 @testable import LatchNode
@@ -29,6 +30,25 @@ struct RivalryTests {
         #expect(!standsBack([rival(2), rival(3, life: 10)], growing, listed: true))
         #expect(!standsBack([rival(2, life: nil), rival(3, life: nil)], alone, listed: true))
         #expect(!standsBack((4...8).map { rival($0) }, .three, listed: true))
+    }
+
+    @Test(
+        "a new single voter grants nothing before its look-out is over", arguments: [false, true])
+    func lookout(meetsRivals: Bool) throws {
+        let stage = try NodeStage(members: 1, { $0.lookoutMilliseconds = 1_100 })
+        stage.node.startOnLoop()
+        let sink = ResultSink(loop: stage.loop)
+        stage.node.submit(
+            .command(.openSession(.demo, timeoutMilliseconds: 9_000), sink), from: .unchecked)
+        for _ in 0..<109 { stage.loop.advanceTime(by: .milliseconds(10)) }
+        #expect(sink.isWaiting && stage.node.leadership.readiness == .notReady)
+        if meetsRivals { stage.node.handle(.rivals([rival(2), rival(3)])) }
+        for _ in 0..<10 { stage.loop.advanceTime(by: .milliseconds(10)) }
+        #expect(stage.node.machine.sessionCount == (meetsRivals ? 0 : 1))
+
+        stage.node.handle(.rivals([]))
+        stage.wait { stage.node.leadership.readiness == .ready }
+        #expect(stage.node.leadership.readiness == .ready)
     }
 
     @Test("it refuses calls and ends no session, until the rivals are gone")
