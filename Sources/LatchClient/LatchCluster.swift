@@ -50,7 +50,7 @@ public final class LatchCluster: Sendable {
                     "\(quoted(text)) asks for TLS, but no directory with certificates is given")
             }
             do {
-                return try Endpoint(parsing: text)
+                return try Endpoint(parsing: text, usualPort: 7401)
             } catch {
                 throw LatchError(.invalidArgument, "\(error)")
             }

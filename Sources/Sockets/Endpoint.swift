@@ -66,7 +66,9 @@ extension Endpoint {
 
     /// Parses `host:port`, `1.2.3.4:port` or `[ipv6]:port`, also as a URL without a path. Does not
     /// look up names.
-    package init(parsing typed: String) throws(Misspelling) {
+    ///
+    /// - Parameter usualPort: The port in the advice for a text that has none.
+    package init(parsing typed: String, usualPort: Int = 7301) throws(Misspelling) {
         func misspelling(_ problem: String, bracketed: String? = nil) -> Misspelling {
             Misspelling(text: typed, problem: problem, bracketed: bracketed)
         }
@@ -79,8 +81,8 @@ extension Endpoint {
             throw misspelling("has a path or an unknown scheme. Write only host:port.")
         }
         guard let colon = text.lastIndex(of: ":"), !text.hasSuffix("]") else {
-            let host = text.hasSuffix("]") ? text : Self.name(text) ?? "node1"
-            throw misspelling("has no port. Write host:port, for example \(host):7301.")
+            let host = text.hasSuffix("]") ? text : Self.address(text) ?? Self.name(text) ?? "node1"
+            throw misspelling("has no port. Write host:port, for example \(host):\(usualPort).")
         }
         let digits = text[text.index(after: colon)...]
         guard digits.utf8.allSatisfy({ (48...57).contains($0) }), let port = Int(digits),

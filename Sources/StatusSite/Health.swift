@@ -1,6 +1,7 @@
 package import LatchNode
 import NIOCore
 import RaftCore
+import Sockets
 
 /// The result of four separate checks: whether the node's loop answers, whether the node takes
 /// calls, whether it has a majority, and whether it makes progress.
@@ -58,6 +59,8 @@ package struct Health: Sendable, Equatable {
         ]
     }
 
+    private static func entries(_ count: UInt64) -> String { counted(count, "entry", "entries") }
+
     private static func ready(_ status: NodeStatus) -> Check {
         let text: String
         switch status.readiness {
@@ -72,10 +75,10 @@ package struct Health: Sendable, Equatable {
                 } else if status.raft.role == .leader, !status.raft.isReadyToServe {
                     "elected, but nothing is committed in its term yet"
                 } else if status.raft.role == .leader {
-                    "elected, but has applied \(status.lastApplied) of "
-                        + "\(status.raft.commitIndex) entries"
+                    "elected, but has applied \(grouped(status.lastApplied)) of "
+                        + entries(status.raft.commitIndex.rawValue)
                 } else if let leader = status.raft.leader, status.connectedPeers.contains(leader) {
-                    "has applied \(status.lastApplied) entries, and not caught up with the "
+                    "has applied \(entries(status.lastApplied)), and not caught up with the "
                         + "leader, node \(leader)"
                 } else if let leader = status.raft.leader {
                     "no link to the leader, node \(leader)"
@@ -95,7 +98,8 @@ package struct Health: Sendable, Equatable {
             return Check(
                 name: .quorum, passes: leader != nil,
                 reason: leader.map { "node \($0) leads" }
-                    ?? "nobody leads: \(needed) of \(members) members are needed")
+                    ?? "nobody leads: \(needed) of \(counted(members, "member is", "members are")) needed"
+            )
         }
         let followers = status.raft.followers.count { follower in
             voters.contains(follower.id)
@@ -104,7 +108,7 @@ package struct Health: Sendable, Equatable {
         let heard = 1 + followers
         return Check(
             name: .quorum, passes: heard >= needed,
-            reason: "\(heard) of \(members) members heard, \(needed) needed")
+            reason: "\(heard) of \(counted(members, "member", "members")) heard, \(needed) needed")
     }
 
     private static func progress(_ reading: NodeReading) -> Check {
@@ -114,13 +118,14 @@ package struct Health: Sendable, Equatable {
             if let disk = reading.status.problems.first(where: { $0.kind == .disk }) {
                 disk.text
             } else if reading.commitWaitMilliseconds > reading.longestWaitMilliseconds {
-                "\(last - min(last, applied)) entries have waited \(reading.commitWaitMilliseconds) ms for a majority"
+                counted(last - min(last, applied), "entry has", "entries have")
+                    + " waited \(reading.commitWaitMilliseconds) ms for a majority"
             } else {
                 nil
             }
         return Check(
             name: .progress, passes: trouble == nil,
-            reason: trouble ?? "applied \(applied) of \(last) entries")
+            reason: trouble ?? "applied \(grouped(applied)) of \(entries(last))")
     }
 
     /// Returns the answer of `/readyz`. It lists all checks if `verbose` is true, else only those

@@ -29,6 +29,8 @@ struct NodePicture: Codable, Sendable {
     var checks: [Check]
     /// The texts of the node's problems, by kind. Nil if the node did not answer, or is older.
     var problems: [String: String]?
+    /// A sentence for each certificate near its end. Nil if the node has none, or is older.
+    var certificateWarnings: [String]?
     /// Nil if the node did not answer.
     var role: String?
     var term: UInt64?
@@ -65,6 +67,7 @@ struct NodePicture: Codable, Sendable {
         checks = health.checks.map {
             Check(name: $0.name.rawValue, passes: $0.passes, reason: $0.reason)
         }
+        certificateWarnings = settings.credentials?.current.nearEnds.map(\.warning)
         connections = reading.edge?.connections
         cpuSeconds = reading.process.cpuSeconds
         residentBytes = reading.process.residentBytes

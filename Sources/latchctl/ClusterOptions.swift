@@ -66,7 +66,7 @@ struct ClusterOptions: ParsableArguments {
     private static func objection(to texts: [String]) -> String? {
         guard !texts.isEmpty else { return "there is no address." }
         for text in texts {
-            do { _ = try Endpoint(parsing: text) } catch { return "\(error)" }
+            do { _ = try Endpoint(parsing: text, usualPort: 7401) } catch { return "\(error)" }
         }
         return nil
     }

@@ -116,8 +116,9 @@ struct DeletionWish {
         guard let first = latches.first else {
             return .refuse("no latch \(place) begins with \(printable(prefix ?? "")).")
         }
+        let begin: String = latches.count == 1 ? "begins" : "begin"
         let title =
-            prefix.map { "\(count(latches)) \(place) that begin with \(printable($0))" }
+            prefix.map { "\(count(latches)) \(place) that \(begin) with \(printable($0))" }
             ?? "latch \(printable(first.name)) \(place)"
         guard !chosen.isEmpty else {
             return .refuse(

@@ -57,7 +57,8 @@ func statusText(_ status: ClusterStatus, _ paint: Paint = .none) -> String {
     return (lines + [status.upgradeNote].compactMap(\.self)).joined(separator: "\n")
 }
 
-private func warnings(_ node: NodeStatus) -> [String] {
+/// Returns a sentence for each certificate of the node that ends soon or cannot be used.
+func certificateWarnings(_ node: NodeStatus) -> [String] {
     var warnings: [String] = []
     var ends: [String] = node.certificate?.warnings ?? []
     // A released node tells only the time that is left.
@@ -74,6 +75,11 @@ private func warnings(_ node: NodeStatus) -> [String] {
             "Node \(node.id) cannot use its newest certificate: \(printable(problem)). Copy its files again."
         )
     }
+    return warnings
+}
+
+private func warnings(_ node: NodeStatus) -> [String] {
+    var warnings: [String] = certificateWarnings(node)
     if let problem = node.configurationProblem {
         warnings.append(
             "Node \(node.id) refused its changed configuration, and goes on as before: \(printable(problem))"
@@ -200,7 +206,7 @@ private func verdict(_ status: ClusterStatus) -> String {
         }
         return
             "\(name)NO QUORUM: node \(leader) claims to lead term \(status.currentTerm), but only \(followers) of "
-            + "the \(needed) nodes it needs follow it and store its entries."
+            + "the \(counted(needed, "node", "nodes")) it needs follow it and store its entries."
     case .noLeader:
         let knowing = names(status.nodes.compactMap(\.status?.id))
         return

@@ -114,6 +114,10 @@ struct RenderingTests {
         #expect(!statusText(Sample.status([node])).contains("warns"))
         node.certificate?.warnings = ["ca.crt ends"]
         #expect(statusText(Sample.status([node])).contains("Node 1 warns: ca.crt ends; latchctl"))
+        let diagnosis = Diagnosis(
+            ttl: .seconds(10), renewal: nil, disk: nil, troubles: Sample.status([node]).findings)
+        #expect(diagnosis.worst == .warning)
+        #expect(diagnosis.findings.contains { $0.text.hasPrefix("Node 1 warns: ca.crt ends") })
     }
 
     @Test("the status does not call a node down that only this machine cannot reach")

@@ -44,7 +44,8 @@ struct EnvironmentErrorTests {
             let end = try Program.run(
                 BuiltPrograms.latchctl, verb, environment: ["LATCHCTL_ENDPOINTS": "n1:7401,n2"])
             #expect(end.code == code, "\(end.text)")
-            let told = "latchctl: LATCHCTL_ENDPOINTS: \"n2\" has no port"
+            let told =
+                "latchctl: LATCHCTL_ENDPOINTS: \"n2\" has no port. Write host:port, for example n2:7401."
             #expect(end.text.hasPrefix(told), "\(end.text)")
             #expect(!end.text.contains("Usage"), "\(end.text)")
         }

@@ -17,6 +17,7 @@ struct ConfigurationFormTests {
             smallest + "insecure: False\n", smallest + "insecure: off\n",
             smallest + "limits: {uncommitted_bytes: 64Mi, request_timeout: 5 S}\n",
             smallest + "raft: {election_timeout: 0.3s .. 0.6s}\n",
+            smallest + "raft: {election_timeout: 300ms...600ms}\n",
             smallest.replacing("\n", with: "\r"),
             """
             {
@@ -59,6 +60,10 @@ struct ConfigurationFormTests {
             ("data: $HOME/x", "has a variable"), ("data: ${STATE_DIRECTORY}", "has a variable"),
             ("data: “/data”", "typographic quotes"), ("data: /data\u{200B}", "U+200B"),
             ("data: /data\ntls: false", "is no switch"), ("data:\u{A0}/data", "a no-break"),
+            ("data: \"{{ state }}/x\"", "has a variable"), ("data: \"%S/x\"", "has a variable"),
+            ("data: /var/<name>", "has a variable"), ("data: file:///x", "is a URL"),
+            ("data: NULL", "no value"), ("data: /x# state", "has a comment"),
+            ("data: |\n  /x", "a line end"), ("data: /data\ntls: disabled", "is no switch"),
             ("data: /data\nlog:\n\u{A0} level: info", "a no-break"),
         ])
     func refused(line: String, cause: String) {

@@ -5,7 +5,8 @@ package import Sockets
 ///
 /// - Parameter other: A second authority that the files trust.
 package func credentials(
-    _ role: PeerIdentity.Role, by authority: Authority, trusting other: Authority? = nil
+    _ role: PeerIdentity.Role, by authority: Authority, trusting other: Authority? = nil,
+    lasting: Range<Int> = Authority.life
 ) throws -> LiveCredentials {
     let directory = FileManager.default.temporaryDirectory
         .appendingPathComponent("latchd-tls-\(UUID().uuidString)").path
@@ -14,7 +15,7 @@ package func credentials(
     guard let identity = PeerIdentity(cluster: try authority.cluster, role) else {
         throw TLSFailure("\(role) has no name that a certificate can have")
     }
-    let issued = try authority.issue(identity)
+    let issued = try authority.issue(identity, lasting: lasting)
     try Credentials.Files(
         authorities: authority.certificate + (other?.certificate ?? []),
         certificate: issued.certificate, key: issued.key

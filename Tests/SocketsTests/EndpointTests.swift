@@ -35,6 +35,7 @@ struct EndpointTests {
         arguments: [
             ("", "has no port. Write host:port, for example node1:7301."),
             ("host", "has no port. Write host:port, for example host:7301."),
+            ("10.0.0.1", "has no port. Write host:port, for example 10.0.0.1:7301."),
             ("[::1]", "has no port. Write host:port, for example [::1]:7301."),
             ("host:", "has no port from 1 to 65535 after the colon."),
             ("host:0", "has no port from 1 to 65535 after the colon."),

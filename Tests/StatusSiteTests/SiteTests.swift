@@ -111,6 +111,18 @@ struct SiteTests {
         for node in nodes { await node.stop() }
     }
 
+    @Test("the page's data names a certificate near its end")
+    func ending() async throws {
+        let authority = try Authority(cluster: "site")
+        let day = 86_400
+        let own = try credentials(.node(1), by: authority, lasting: -90 * day..<(3 * day + 600))
+        let node = try await RealNode.start(1, with: authority, as: own)[0]
+        let body = try await node.get("/api/node").body
+        #expect(
+            body.contains(#""certificateWarnings":["the certificate of node 1 ends in 3 days"]"#))
+        await node.stop()
+    }
+
     @Test("a reader with an old certificate is noticed in a rotation, and refused after it")
     func rotation() async throws {
         let old = try Authority(cluster: "site")

@@ -38,6 +38,7 @@ function write(id, text, className) {
 
 const label = (latch) => (latch.namespace ? latch.namespace + "/" : "") + latch.name;
 const number = (value) => (value === undefined || value === null ? "–" : value.toLocaleString("en"));
+const entries = (count) => number(count) + (count === 1 ? " entry" : " entries");
 
 function duration(ms) {
   if (ms === undefined || ms === null) return "–";
@@ -76,7 +77,7 @@ const roles = { learner: "a spare, without a vote", observer: "an observer, neve
 // Returns the state of a member, as the node of this page sees it.
 function standing(member, me) {
   const node = member.node;
-  if (node) return { word: node.role || "not answering", tone: !node.healthy ? "bad" : Object.keys(node.problems || {}).length ? "warn" : "good" };
+  if (node) return { word: node.role || "not answering", tone: !node.healthy ? "bad" : Object.keys(node.problems || {}).length || (node.certificateWarnings || []).length ? "warn" : "good" };
   const seen = me.peers.find((peer) => peer.id === member.id);
   if (!seen || !seen.connected) return { word: "not reached", tone: "bad" };
   return { word: me.leader === member.id ? "leader" : "linked", tone: "warn" };
@@ -98,14 +99,14 @@ function card(member, overview) {
   if (node && node.role) {
     add("term", number(node.term));
     add("applied", number(node.appliedIndex) + " of " + number(node.lastLogIndex));
-    if (behind) add("behind the leader", number(behind.lagEntries) + " entries");
+    if (behind) add("behind the leader", entries(behind.lagEntries));
     add("disk write p50 / p99", "≤ " + duration(node.diskMedianMs) + " / ≤ " + duration(node.diskP99Ms));
     add("sessions, calls", number(node.sessions) + ", " + number(node.pendingCalls));
     add("memory", bytes(node.residentBytes));
     add("up", duration(node.uptimeMs));
   } else if (behind) {
     // A new leader does not know yet how far the member is.
-    add("behind the leader", "at most " + number(behind.lagEntries) + " entries");
+    add("behind the leader", "at most " + entries(behind.lagEntries));
     add("last heard", duration(behind.lastHeardMs) + " ago");
   }
   add("clients", member.clientAddress);
@@ -118,6 +119,7 @@ function card(member, overview) {
   if (node && node.problems) for (const kind of ["state", "clients", "rival"]) {
     if (node.problems[kind]) own.append(element("p", "why", kind + ": " + node.problems[kind]));
   }
+  if (node) for (const warning of node.certificateWarnings || []) own.append(element("p", "why", warning));
   if (tone === "bad" && !node && member.standing !== "leaving") {
     const flags = member.standing === "observer" ? "--join --observer" : "--join";
     own.append(element("p", "why", "If it is lost, replace it: latchd --config FILE " + flags + ", with node: " + member.id));

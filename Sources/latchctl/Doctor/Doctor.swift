@@ -82,7 +82,7 @@ struct Doctor: AsyncParsableCommand {
             let diagnosis = Diagnosis(
                 ttl: ttl.duration, renewal: report.write, disk: report.disk,
                 unreached: report.nodes.count { $0.spread == nil }, of: report.nodes.count,
-                troubles: status.troubles)
+                troubles: status.findings)
             output.show(doctorText(report, diagnosis, .output), doctorJSON(report, diagnosis))
             if let rivalry = cluster.rivalry { throw rivalry }
             if diagnosis.worst != .good { throw Exit.unhealthy }
@@ -116,6 +116,16 @@ struct Doctor: AsyncParsableCommand {
             spans.append(ContinuousClock.now - start)
         }
         return spans
+    }
+}
+
+extension ClusterStatus {
+    /// The sentences about nodes that cannot do their part, now or when a certificate ends.
+    var findings: [(text: String, tone: Tone)] {
+        troubles
+            + nodes.compactMap(\.status).flatMap(certificateWarnings).map {
+                (text: $0, tone: Tone.doubtful)
+            }
     }
 }
 

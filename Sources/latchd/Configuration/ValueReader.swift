@@ -52,12 +52,21 @@ struct ValueReader {
     }
 
     private func doubt(aboutDirectory text: String) -> String? {
-        if path == "tls", truth(of: text) != nil || text.lowercased() == "none" {
+        if path == "tls",
+            truth(of: text) != nil || ["none", "disabled", "enabled"].contains(text.lowercased())
+        {
             return
                 "is no switch: tls names the directory of the certificates. For none, remove the key."
         }
-        if text.contains(#/\$[A-Za-z_{(]/#) {
+        // Shells, templates, systemd and Windows write variables like this.
+        if text.contains(#/\$[A-Za-z_{(]|\{\{|<[^/]+>|^%[A-Za-z]/#) {
             return "has a variable, and latchd expands none. Write the path out."
+        }
+        if text.contains(#/^[a-z][a-z0-9]*:\/\//#) { return "is a URL. Write a path." }
+        if ["Null", "NULL"].contains(text) { return "means no value in YAML. Write a path." }
+        if text.contains("# ") { return "has a comment, which needs a space before its #." }
+        if text.contains(#/^[ \t\n]|[ \t\n]$/#) {
+            return "has a space or a line end at one end. Remove it."
         }
         let ends = text.unicodeScalars.split(separator: "/").flatMap { [$0.first, $0.last] }
         for case let end? in ends where !end.isASCII {
@@ -186,7 +195,9 @@ struct ValueReader {
     }
 
     private func endsOfText(_ text: String, _ place: Position) -> (ValueReader, ValueReader)? {
-        let parts = text.split(separator: "..", maxSplits: 1, omittingEmptySubsequences: false)
+        // A third dot must not turn the 5s behind it into .5s.
+        let parts = text.replacing("...", with: "..")
+            .split(separator: "..", maxSplits: 1, omittingEmptySubsequences: false)
         guard parts.count == 2 else { return nil }
         let readers = parts.map { part in
             ValueReader(
