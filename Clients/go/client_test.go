@@ -329,6 +329,19 @@ func TestOutageIsNoBusyLatch(t *testing.T) {
 	}
 }
 
+func TestOutageDuringAWaitIsNoBusyLatch(t *testing.T) {
+	f, client, ctx := start(t)
+	var count atomic.Int32
+	f.onAcquire(func(_ *pb.AcquireRequest, stream acquireStream) error {
+		if count.Add(1) == 1 {
+			_ = stream.Send(&pb.AcquireResponse{State: pb.AcquireState_ACQUIRE_STATE_QUEUED})
+		}
+		return refuse(stream.Context(), codes.Unavailable, "no-leader", "")
+	})
+	_, err := client.Acquire(ctx, "a", Wait(time.Second))
+	expect(t, err, ErrUnavailable, "")
+}
+
 func TestOneClusterOnly(t *testing.T) {
 	f, _, ctx := start(t)
 	named, namesake := newFake(t), newFake(t)

@@ -24,7 +24,7 @@ func TTL(ttl time.Duration) Option {
 }
 
 // Wait limits the time in the queue. After it the call fails with [ErrBusy]. Zero only tries. The
-// first answer of the cluster may take [Config.Timeout] in any case.
+// first answer of the cluster may take [Config.Timeout] in any case. An outage gives [ErrUnavailable].
 func Wait(limit time.Duration) Option {
 	return func(r *request) { r.hasLimit, r.limit = true, most(limit, 0) }
 }

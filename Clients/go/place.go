@@ -23,6 +23,8 @@ type place struct {
 	isPlaced bool
 	// holder is the one that the participant last waited for.
 	holder string
+	// isCutOff is set while no node reports the place.
+	isCutOff bool
 	// The token that a node has reported, and the log index of that report.
 	token, index uint64
 	// A grant that is reported at this index or earlier may be over.
@@ -41,6 +43,14 @@ func (r *request) errBusy(holder string) *Error {
 		return newError(ErrBusy, "", "the latch %q was not granted in the time given", r.latch.Name)
 	}
 	return newError(ErrBusy, "", "the latch %q is held by %q", r.latch.Name, holder)
+}
+
+// errWaited is the error of a wait that no node has ended. An outage must not look like a busy latch.
+func (p *place) errWaited() *Error {
+	if p.isCutOff || p.lease.isInDoubt(now()) {
+		return passing(ErrUnavailable, "", "no node could say whether the latch %q is free", p.latch.Name)
+	}
+	return p.errBusy(p.holder)
 }
 
 // participate joins once, and waits for the grant. It fails with ErrLost if the place is lost.
@@ -87,7 +97,7 @@ func (p *place) await(ctx context.Context) error {
 				c.mu.Lock()
 				defer c.unlock()
 				if p.grant == nil {
-					p.end(p.errBusy(p.holder))
+					p.end(p.errWaited())
 				}
 			})
 		}
@@ -140,7 +150,7 @@ func (p *place) queue(a *attempt, onQueued func()) (*pb.AcquireResponse, error) 
 			a.establish(streamPatience)
 			if !response.Heartbeat {
 				c.mu.Lock()
-				p.holder = response.Holder
+				p.holder, p.isCutOff = response.Holder, false
 				c.unlock()
 			}
 			if p.lease.session != nil && p.hasLimit && p.timeLeft() <= 0 {
@@ -160,6 +170,9 @@ func (p *place) queue(a *attempt, onQueued func()) (*pb.AcquireResponse, error) 
 		}
 		return nil, p.conclude(response, err == io.EOF)
 	}
+	c.mu.Lock()
+	p.isCutOff = true
+	c.unlock()
 	if !p.isPlaced && first(a.trailer, "latchd-reason") == "limit" {
 		p.renumber()
 	}
