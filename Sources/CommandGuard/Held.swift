@@ -22,7 +22,7 @@ extension RunGrant {
     init(_ grant: Grant) {
         self.init(
             fencingToken: grant.fencingToken, term: grant.term,
-            deadline: BootTime(noLaterThan: grant.deadline))
+            deadline: BootTime(noLaterThan: grant.deadline), slot: grant.slot)
     }
 }
 

@@ -11,6 +11,8 @@ enum RunEnd: Hashable, Sendable {
     case busy(holder: String?)
     /// The latch was not granted in time.
     case notInTime
+    /// A term began within the minimum interval, this long ago.
+    case skipped(sinceLastTerm: Duration)
     /// A signal arrived before the command ran, or before it lost the latch.
     case interrupted(Int32)
     /// The cluster did not answer, or refused.
@@ -25,6 +27,7 @@ enum RunEnd: Hashable, Sendable {
         case .lost: RunExit.lost
         case .busy: RunExit.busy
         case .notInTime: RunExit.notInTime
+        case .skipped: RunExit.skipped
         case .interrupted(let number): 128 + number
         case .refused: RunExit.unreachable
         case .failed: RunExit.failure
@@ -41,6 +44,12 @@ package struct RunRules: Sendable {
     package var isOnlyIfFree = false
     /// `--retry`.
     var isRetried = false
+    /// `--slots`.
+    package var slots: Int = 1
+    /// `--min-interval`. Zero: none.
+    package var minimumInterval: Duration = .zero
+    /// `--conflict-exit-code`. Nil: each conflict has its own code.
+    package var conflictCode: Int32?
 
     package init(
         budget: RunBudget, wait: Duration? = nil, isOnlyIfFree: Bool = false,
@@ -57,14 +66,29 @@ package struct RunRules: Sendable {
     /// - Parameters:
     ///   - end: The result of the last attempt.
     ///   - waited: The time since this wait for the latch began.
-    func pause(after end: RunEnd, waited: Duration) -> Duration? {
+    ///   - isCutShort: Whether a loss has ended the command in an earlier attempt.
+    func pause(after end: RunEnd, waited: Duration, isCutShort: Bool = false) -> Duration? {
         switch end {
+        case .skipped(let sinceLastTerm):
+            // The lost term counts too, so the repetition has to wait for the end of its interval.
+            let rest = max(minimumInterval - sinceLastTerm, .milliseconds(100))
+            return isCutShort && wait.map { waited + rest < $0 } != false ? rest : nil
         case .ended, .busy, .notInTime, .interrupted, .failed: return nil
         case .lost: return isRetried ? .milliseconds(100) : nil
         case .refused(_, let isWorthRetrying):
             guard isWorthRetrying else { return nil }
             if let wait { return waited < wait ? .milliseconds(500) : nil }
             return isRetried ? .milliseconds(500) : nil
+        }
+    }
+
+    /// Returns the exit code of latchctl after its last attempt. The code for conflicts never hides
+    /// that the command was cut short.
+    func code(after end: RunEnd, isCutShort: Bool) -> Int32 {
+        switch end {
+        case .skipped where isCutShort: RunExit.lost
+        case .busy, .notInTime, .skipped: isCutShort ? end.code : conflictCode ?? end.code
+        case .ended, .lost, .interrupted, .refused, .failed: end.code
         }
     }
 }
@@ -80,6 +104,7 @@ struct RunCore {
         /// Whether the servers renew nothing, because the right to the latch was withdrawn.
         case lacksRight(Bool)
         case lost(String)
+        case skipped(sinceLastTerm: Duration)
         case refused(String, isWorthRetrying: Bool)
         case signal(Int32)
         case report(GuardReport)
@@ -156,6 +181,7 @@ struct RunCore {
             phase = .running(grant)
             return [.publish(grant), .start(grant)]
         case .lost(let reason): return finish(.lost(reason))
+        case .skipped(let since): return finish(.skipped(sinceLastTerm: since))
         case .refused(let reason, let isWorthRetrying):
             return finish(.refused(reason, isWorthRetrying: isWorthRetrying))
         case .signal(let number):
@@ -183,7 +209,7 @@ struct RunCore {
         case .lacksRight(let isLacking):
             lacksRight = isLacking
             return []
-        case .queued: return lose("the latch was handed over")
+        case .queued, .skipped: return lose("the latch was handed over")
         case .lost(let reason), .refused(let reason, _): return lose(reason)
         case .signal(let number):
             if number == SIGINT || number == SIGTERM { ending = number }
@@ -303,4 +329,5 @@ struct RunGrant: Hashable, Sendable {
     var term: UInt64
     /// The latch is certainly held until this moment.
     var deadline: BootTime
+    var slot: Int = 0
 }

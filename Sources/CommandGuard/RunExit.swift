@@ -1,6 +1,8 @@
 /// The exit codes of `latchctl run` itself. `timeout`, `env` and shells use the same numbers where
 /// they have one. Commands rarely use codes as high as these.
 package enum RunExit {
+    /// `--min-interval`: a term began within the interval.
+    static let skipped: Int32 = 120
     /// The latch was lost, so the command was ended.
     static let lost: Int32 = 121
     /// The cluster did not answer, or refused.

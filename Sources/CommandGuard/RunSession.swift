@@ -5,42 +5,6 @@ package import LatchClient
 /// Executes the decisions of ``RunCore``: joins the latch, starts the guard, sends it the
 /// deadlines, and leaves.
 package final class RunSession {
-    /// The command to run, and the participant to run it as.
-    package struct Plan {
-        let name: String
-        let namespace: String
-        let participant: String
-        let rules: RunRules
-        let command: [UnsafeMutablePointer<CChar>]
-        let jeopardyCommand: [String]
-        let environment: [String: String]
-        let isQuiet: Bool
-        let inherited: Descriptors
-        let explain: @Sendable (LatchError) -> String
-
-        /// - Parameters:
-        ///   - environment: More variables for the command.
-        ///   - inherited: The descriptors that the command inherits from this process.
-        ///   - explain: Returns an error of the cluster as text for the user.
-        package init(
-            name: String, namespace: String, participant: String, rules: RunRules,
-            command: [UnsafeMutablePointer<CChar>], jeopardyCommand: [String],
-            environment: [String: String], isQuiet: Bool, inherited: Descriptors,
-            explain: @escaping @Sendable (LatchError) -> String
-        ) {
-            self.name = name
-            self.namespace = namespace
-            self.participant = participant
-            self.rules = rules
-            self.command = command
-            self.jeopardyCommand = jeopardyCommand
-            self.environment = environment
-            self.isQuiet = isQuiet
-            self.inherited = inherited
-            self.explain = explain
-        }
-    }
-
     private typealias Inputs = AsyncStream<Event>
 
     /// An input with the attempt that it belongs to.
@@ -61,11 +25,13 @@ package final class RunSession {
     private var link: GuardLink?
     private var hasComplainedOfFile = false
     private var isBlind = false
+    /// Whether an attempt has started the command.
+    private var hasRun: Bool = false
     /// The result of the last attempt, if the cluster refused it.
     private var refusal: RunEnd?
     /// The attempt number of signals: they concern every attempt.
     private static let anyAttempt = -1
-    /// The time that the cluster gets after the end of `--wait`, to show that it works.
+    /// The time in which a cluster that gave no place during `--wait` must show that it works.
     private static let lastPatience: Duration = .seconds(1)
 
     /// - Throws: ``RunFailure``.
@@ -102,7 +68,7 @@ package final class RunSession {
     package func run() async -> Int32 {
         let end = await repeatAttempts()
         tell(end, nil)
-        return end.code
+        return plan.rules.code(after: end, isCutShort: hasRun)
     }
 
     /// Repeats attempts until the rules allow no further one. Returns the result of the last
@@ -114,7 +80,8 @@ package final class RunSession {
         while true {
             let end = await runOnce(waitsSince: waitsSince)
             let waited = BootTime.now - waitsSince
-            guard let pause = plan.rules.pause(after: end, waited: waited) else { return end }
+            guard let pause = plan.rules.pause(after: end, waited: waited, isCutShort: hasRun)
+            else { return end }
             tell(end, "trying again")
             if case .refused = end { refusal = end } else { refusal = nil }
             if let number = await self.pause(pause) { return .interrupted(number) }
@@ -168,7 +135,10 @@ package final class RunSession {
         }
         await joining.value
         do {
-            try await held.take()?.leave(within: patience)
+            // A slow write or a change of the leader is no outage, so the usual limit applies.
+            let hold = held.take()
+            hold?.grant?.report(exitStatus: UInt8(RunExit.notInTime))
+            try await hold?.leave(within: plan.timeout)
             try await trial.value
             return hasPlace ? .notInTime : refusal ?? .notInTime
         } catch {
@@ -181,36 +151,10 @@ package final class RunSession {
 
     /// Joins the latch, and reports every state until the participation ends.
     private func join(attempt: Int) -> Task<Void, Never> {
-        let (cluster, held, output) = (cluster, held, output)
-        let (name, namespace, participant) = (plan.name, plan.namespace, plan.participant)
-        let (ttl, explain) = (plan.rules.budget.ttl, plan.explain)
-        let isOnlyIfFree = plan.rules.isOnlyIfFree
-        func tell(_ input: RunCore.Input) { output.yield(Event(attempt: attempt, input: input)) }
-        return Task {
-            do {
-                let hold = try await cluster.hold(
-                    name, namespace: namespace, participant: participant, ttl: ttl,
-                    isOnlyIfFree: isOnlyIfFree)
-                held.set(hold)
-                if hold.isBusy {
-                    return tell(.queued(position: 2, holder: await hold.holderName()))
-                }
-                for await state in hold.states {
-                    switch state {
-                    case .idle: continue
-                    case .queued(let position):
-                        tell(.queued(position: position, holder: await hold.holderName()))
-                    case .holding(let grant), .jeopardy(let grant):
-                        tell(.holding(RunGrant(grant)))
-                    case .lost(let reason): tell(.lost(reason.description))
-                    }
-                }
-            } catch let error as LatchError {
-                tell(.refused(explain(error), isWorthRetrying: error.isWorthAnotherAttempt))
-            } catch {
-                tell(.refused("\(error)", isWorthRetrying: false))
-            }
+        let entrant = Entrant(plan, cluster: cluster, held: held) { [output] in
+            output.yield(Event(attempt: attempt, input: $0))
         }
+        return Task { await entrant.takePart() }
     }
 
     /// Sends ticks, and every new deadline. A late report of a renewal is harmless: the guard then
@@ -261,7 +205,9 @@ package final class RunSession {
     }
 
     private func start(_ grant: RunGrant) -> [RunCore.Input] {
-        say("HOLDING token \(grant.fencingToken), term \(grant.term)")
+        let slot = plan.rules.slots > 1 ? ", slot \(grant.slot)" : ""
+        say("HOLDING token \(grant.fencingToken), term \(grant.term)\(slot)")
+        hasRun = true
         do {
             plan.inherited.closeOthersOnExec()
             let link = try GuardLink(
@@ -296,6 +242,7 @@ package final class RunSession {
             "LATCHD_LATCH": plan.name, "LATCHD_NAMESPACE": plan.namespace,
             "LATCHD_PARTICIPANT": plan.participant,
             "LATCHD_FENCING_TOKEN": String(grant.fencingToken), "LATCHD_TERM": String(grant.term),
+            "LATCHD_SLOT": String(grant.slot), "LATCHD_SLOTS": String(plan.rules.slots),
             DeadlineFile.variable: file?.path ?? "",
         ]) { $1 }
     }
@@ -310,7 +257,7 @@ package final class RunSession {
             // changed.
             try file.write([
                 "namespace": plan.namespace, "latch": plan.name, "participant": plan.participant,
-                "fencing_token": String(grant.fencingToken), "term": grant.term,
+                "fencing_token": String(grant.fencingToken), "term": grant.term, "slot": grant.slot,
                 "deadline_boottime_ns": grant.deadline.nanoseconds, "deadline_unix_ms": unix,
             ])
         } catch {
@@ -335,6 +282,7 @@ package final class RunSession {
         guard let hold = held.take() else { return }
         // The servers end this term themselves. The ledger must not say that the holder left.
         if case .lost = end, hold.lacksRight { return }
+        hold.grant?.report(exitStatus: UInt8(clamping: end.code))
         do {
             try await hold.leave()
         } catch {
@@ -351,7 +299,15 @@ package final class RunSession {
         case .ended(.signaled(let number)): say("the command was ended by signal \(number)")
         case .lost(let reason):
             say("the latch was lost: \(reason)" + (next.map { "; \($0)" } ?? ""))
-        case .busy(let holder): say("held by \(holder.map(printable) ?? "somebody else")")
+        case .busy(let holder):
+            let name = holder.map(printable) ?? "somebody else"
+            let slots = plan.rules.slots
+            say(slots > 1 ? "all \(slots) slots are held, the first by \(name)" : "held by \(name)")
+        case .skipped(let since):
+            say(
+                "skipped: a term began \(readable(since)) ago, and --min-interval is "
+                    + "\(TimeSpan(plan.rules.minimumInterval))"
+                    + (next.map { "; \($0) after it" } ?? ""))
         case .notInTime: say("the latch was not granted in time")
         case .interrupted(let number): say("ended by signal \(number)")
         case .refused(let reason, _):

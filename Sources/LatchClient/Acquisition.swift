@@ -154,6 +154,9 @@ final class Acquisition: Participation {
             $0.latch = request.name.wire
             $0.participant = request.participant
             $0.reportPosition = request.needsPosition
+            $0.value = request.value
+            $0.slots = UInt32(request.slots)
+            $0.minIntervalMs = UInt64(milliseconds(request.minimumInterval))
             if let limit = request.waitsUntil {
                 $0.waitMs = UInt64(clamping: milliseconds(limit - .now + .microseconds(999)))
             }
@@ -178,9 +181,8 @@ final class Acquisition: Participation {
 
     /// Applies a response. Returns whether it is the last one of its stream.
     private func receive(_ response: Latchd_V1_AcquireResponse) throws -> Bool {
-        guard !response.heartbeat, let place = ParticipantTracker.Place(response) else {
-            return false
-        }
+        guard !response.heartbeat, let place = ParticipantTracker.Place(response, to: request)
+        else { return false }
         try state.withLock { state in
             // An earlier attempt has used up the request id, and its answer was lost.
             if response.state == .out, !state.isPlaced {
@@ -191,6 +193,7 @@ final class Acquisition: Participation {
             if response.sessionID != 0 { state.report.sessionID = response.sessionID }
             if response.state != .holding { state.report.holder = response.holder }
             state.report.isBusy = response.state == .busy
+            if response.state == .skipped { state.report.skip = response.skip(of: request) }
             if case .out = place { state.needsRelease = false }
         }
         tracker.update { $0.receive(place, index: response.index, at: $1) }
@@ -303,6 +306,7 @@ final class Acquisition: Participation {
     func leave(within timeout: Duration) async throws {
         tracker.update { $0.resign(.resigned, at: $1) }
         let (requestID, needsRelease) = giveUp()
+        if let status = tracker.current.exitStatus { lease.note(exitStatus: status, of: requestID) }
         do {
             if needsRelease { try await lease.release(requestID, within: timeout) }
         } catch {

@@ -30,7 +30,7 @@ enum CallVerdict {
         self =
             refusal.reason.isWorthRetrying
             ? .retry(refusal.reason.code, reason: refusal.message)
-            : .fail(LatchError(refusal.reason.code, refusal.message))
+            : .fail(LatchError(refusal))
     }
 
     private init(_ error: RPCError) {

@@ -66,16 +66,27 @@ extension ParticipantTracker.Place {
         }
     }
 
-    /// Reads a node's message. Nil if this version does not understand it.
-    init?(_ response: Latchd_V1_AcquireResponse) {
+    /// Reads a node's answer to `request`. Nil if this version does not understand it.
+    init?(_ response: Latchd_V1_AcquireResponse, to request: ParticipationRequest) {
         switch response.state {
-        case .queued: self = .queued(position: Int(max(response.position, 1)) + 1)
-        case .holding: self = .holding(token: response.fencingToken, term: response.term)
+        // A participant waits only while all slots are held.
+        case .queued: self = .queued(position: Int(max(response.position, 1)) + request.slots)
+        case .holding:
+            self = .holding(
+                token: response.fencingToken, term: response.term, slot: Int(response.slot))
         // The participant itself has set the limit of its wait.
-        case .busy, .skipped: self = .out(.resigned)
+        case .busy: self = .out(.resigned)
+        case .skipped: self = .out(.failed(response.skip(of: request).message))
         case .out: self = .out(LossReason(response.cause))
         case .unspecified, .UNRECOGNIZED: return nil
         }
+    }
+}
+
+extension Latchd_V1_AcquireResponse {
+    /// Returns the error for a response with the state SKIPPED.
+    func skip(of request: ParticipationRequest) -> LatchError {
+        .skipped(request, sinceLastTerm: .milliseconds(sinceLastTermMs))
     }
 }
 

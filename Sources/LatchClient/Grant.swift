@@ -12,10 +12,13 @@
 public struct Grant: Sendable {
     /// A number that grows with every grant. Send it with every write to the protected data, and
     /// let the store refuse a token that is smaller than the largest it has seen. Only this stops a
-    /// late write of a former holder.
+    /// late write of a former holder. With several slots, compare tokens only within a ``slot``.
     public let fencingToken: UInt64
-    /// The number of grants of the latch, this one included.
+    /// The number of grants of the latch, this one included. Each slot counts its own.
     public let term: UInt64
+    /// The slot that is held: from 0 to the number of slots − 1, so 0 on an ordinary latch. No
+    /// other holder has this slot, but the holder of another slot may have the same token.
+    public let slot: Int
     private let source: Source
 
     private enum Source: Sendable {
@@ -25,18 +28,25 @@ public struct Grant: Sendable {
 
     /// Creates a grant with a fixed deadline, for tests.
     public init(fencingToken: UInt64, term: UInt64, deadline: ContinuousClock.Instant) {
+        self.init(fencingToken: fencingToken, term: term, slot: 0, deadline: deadline)
+    }
+
+    /// Creates a grant of a slot with a fixed deadline, for tests.
+    public init(fencingToken: UInt64, term: UInt64, slot: Int, deadline: ContinuousClock.Instant) {
         self.fencingToken = fencingToken
         self.term = term
+        self.slot = slot
         source = .fixed(deadline)
     }
 
-    init(fencingToken: UInt64, term: UInt64, tracker: SharedTracker) {
+    init(fencingToken: UInt64, term: UInt64, slot: Int, tracker: SharedTracker) {
         self.fencingToken = fencingToken
         self.term = term
+        self.slot = slot
         source = .tracker(tracker)
     }
 
-    /// The end of the grant. No other participant holds the latch before, unless an operator evicts
+    /// The end of the grant. No other participant holds the slot before, unless an operator evicts
     /// the holder, hands the latch over, or deletes it. Each acknowledged keep-alive moves the
     /// deadline into the future. If the grant is over, the deadline is in the past.
     public var deadline: ContinuousClock.Instant {
@@ -66,17 +76,27 @@ public struct Grant: Sendable {
             throw LatchError(.grantLost, "the grant with token \(fencingToken) is over")
         }
     }
+
+    /// Notes how the work under this grant has ended, as a shell reports it: 0 is success. The
+    /// ledger gets the last reported status when the participant leaves the latch, and shows it as
+    /// ``LatchTerm/exitStatus``. It gets none if the grant ends in another way, or if the cluster
+    /// is at level 1.
+    public func report(exitStatus: UInt8) {
+        guard case .tracker(let tracker) = source else { return }
+        tracker.note(exitStatus: exitStatus, of: fencingToken)
+    }
 }
 
 extension Grant: Hashable {
-    /// Two grants are equal if their tokens and terms are equal. Their deadlines do not matter.
+    /// Two grants are equal if their tokens, terms and slots are equal. Deadlines do not matter.
     public static func == (left: Grant, right: Grant) -> Bool {
-        left.fencingToken == right.fencingToken && left.term == right.term
+        (left.fencingToken, left.term, left.slot) == (right.fencingToken, right.term, right.slot)
     }
 
-    /// Hashes the token and the term.
+    /// Hashes the token, the term and the slot.
     public func hash(into hasher: inout Hasher) {
         hasher.combine(fencingToken)
         hasher.combine(term)
+        hasher.combine(slot)
     }
 }

@@ -26,6 +26,12 @@ public final class Latch: Service {
         public var participant: String?
         /// How long the participant keeps its place after its last keep-alive: 10 ms to 24 h.
         public var ttl: Duration = .seconds(10)
+        /// The number of participants that may hold the latch at once: 1 to 1000. All participants
+        /// must name the same number, or ``Latch/run()`` throws.
+        public var slots: Int = 1
+        /// The shortest time from the beginning of any term of the latch to a grant for this
+        /// participant: at most 400 days. After a skip it joins again when the interval is over.
+        public var minimumInterval: Duration = .zero
         /// Whether and when to join again after a loss.
         public var rejoin: RejoinPolicy = .default
         /// How long the work may take to end on shutdown. After that time the deadline of the grant
@@ -63,7 +69,8 @@ public final class Latch: Service {
     ) throws {
         request = try ParticipationRequest(
             name, namespace: configuration.namespace, participant: configuration.participant,
-            ttl: configuration.ttl)
+            ttl: configuration.ttl, slots: configuration.slots,
+            minimumInterval: configuration.minimumInterval)
         self.name = name
         self.configuration = configuration
         self.cluster = cluster
@@ -135,6 +142,7 @@ public final class Latch: Service {
         while true {
             let began = ContinuousClock.now
             let reason: LossReason
+            var restOfInterval: Duration = .zero
             do {
                 reason = try await takePartOnce(with: work)
                 schedule.noteStay(.now - began)
@@ -142,12 +150,15 @@ public final class Latch: Service {
                 return
             } catch let error as LatchError where error.mayPass {
                 reason = .failed(error.description)
+                if let since = error.sinceLastTerm {
+                    restOfInterval = request.minimumInterval - since
+                }
             }
             guard !Task.isCancelled, work.failure == nil,
                 let pause = schedule.pause(after: reason, random: .random(in: 0..<1))
             else { return }
             board.show(.idle)
-            try? await Task.sleep(for: pause, clock: .continuous)
+            try? await Task.sleep(for: max(pause, restOfInterval), clock: .continuous)
         }
     }
 
@@ -173,6 +184,7 @@ public final class Latch: Service {
         patience.cancel()
         // If no node confirms this, the latch is free after the TTL.
         try? await hold.leave()
+        if let skip = hold.skip { throw skip }
         return try result.get()
     }
 }

@@ -17,7 +17,8 @@ extension LatchCluster {
     ///   - sessionID: Evicts only the participant of this session. Nil: the first participant of
     ///     that name. If an answer is lost, the call is repeated and may then evict a second one of
     ///     that name.
-    ///   - fencingToken: Evicts only while this is the current token. Nil: any token.
+    ///   - fencingToken: Evicts only while this is the current token. With several slots, a
+    ///     holder must have it. Nil: any token.
     /// - Returns: The latch after the eviction.
     /// - Throws: ``LatchError``: `notFound` if there is no such latch or participant, `tokenMoved`
     ///   if another token is current. `outcomeUnknown` replaces both if an earlier attempt without
@@ -61,10 +62,23 @@ extension LatchCluster {
         _ name: String, namespace: String = LatchCluster.defaultNamespace, fencingToken: UInt64,
         to participant: String
     ) async throws -> LatchInfo {
+        try await handOver(
+            name, namespace: namespace, slot: 0, fencingToken: fencingToken, to: participant)
+    }
+
+    /// Passes one slot of a latch to a participant that waits. The rest is as in
+    /// ``handOver(_:namespace:fencingToken:to:)``.
+    @discardableResult
+    public func handOver(
+        _ name: String, namespace: String = LatchCluster.defaultNamespace, slot: Int,
+        fencingToken: UInt64, to participant: String
+    ) async throws -> LatchInfo {
+        let slot = try Self.checked(slot: slot)
         let name = try LatchName(checking: name, namespace: namespace)
         try LatchName.check(participant, "the participant id")
         let request = Latchd_V1_HandOverRequest.with {
             $0.latch = name.wire
+            $0.slot = slot
             $0.fencingToken = fencingToken
             $0.to = participant
         }

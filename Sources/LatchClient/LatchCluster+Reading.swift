@@ -95,10 +95,21 @@ extension LatchCluster {
     public func checkToken(
         _ token: UInt64, of name: String, namespace: String = LatchCluster.defaultNamespace
     ) async throws -> TokenCheck {
+        try await checkToken(token, of: name, namespace: namespace, slot: 0)
+    }
+
+    /// Checks whether a fencing token is the current one of a slot. The rest is as in
+    /// ``checkToken(_:of:namespace:)``.
+    public func checkToken(
+        _ token: UInt64, of name: String, namespace: String = LatchCluster.defaultNamespace,
+        slot: Int
+    ) async throws -> TokenCheck {
+        let slot = try Self.checked(slot: slot)
         let name = try LatchName(checking: name, namespace: namespace)
         let request = Latchd_V1_CheckTokenRequest.with {
             $0.latch = name.wire
             $0.fencingToken = token
+            $0.slot = slot
         }
         let response = try await calls.perform(calls.plan) {
             try await $0.latches.checkToken(request, options: $0.options)
@@ -111,6 +122,14 @@ extension LatchCluster {
             }
         return TokenCheck(
             verdict: verdict, currentToken: response.currentToken, index: response.index)
+    }
+
+    /// - Throws: ``LatchError`` (`invalidArgument`) if no latch can have the slot.
+    static func checked(slot: Int) throws -> UInt32 {
+        guard (0..<slotCounts.upperBound).contains(slot) else {
+            throw LatchError(.invalidArgument, "the slot must be between 0 and 999, not \(slot)")
+        }
+        return UInt32(slot)
     }
 
     // MARK: Observing

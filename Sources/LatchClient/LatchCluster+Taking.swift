@@ -36,8 +36,38 @@ extension LatchCluster {
         participant: String? = nil, ttl: Duration = .seconds(10), wait: Duration? = nil,
         _ body: @escaping @Sendable (Grant) async throws -> Result
     ) async throws -> Result {
+        try await withLatch(
+            name, namespace: namespace, participant: participant, ttl: ttl, wait: wait, slots: 1,
+            minimumInterval: .zero, body)
+    }
+
+    /// Runs `body` as one of several holders, or at most once in an interval. The rest is as in
+    /// ``withLatch(_:namespace:participant:ttl:wait:_:)``.
+    ///
+    /// ```swift
+    /// try await cluster.withLatch("shards", slots: 3) { try await serve(shard: $0.slot) }
+    ///
+    /// do {
+    ///     try await cluster.withLatch("report", minimumInterval: .seconds(240), makeReport)
+    /// } catch let error as LatchError where error.reason == .skipped {}
+    /// ```
+    /// - Parameters:
+    ///   - slots: The number of participants that may hold the latch at once: 1 to 1000. The first
+    ///     participant of an empty latch sets it, and all others must name the same number.
+    ///   - minimumInterval: Skips `body` if a term of the latch began less than this long ago: at
+    ///     most 400 days. The cluster checks it on arrival, and again when the turn comes. It
+    ///     counts in log time, which stands still while the cluster has no leader.
+    /// - Throws: Also ``LatchError`` with a ``LatchError/reason``: `skipped`, `slotsMismatch` or
+    ///   `upgradeNeeded`.
+    public func withLatch<Result: Sendable>(
+        _ name: String, namespace: String = LatchCluster.defaultNamespace,
+        participant: String? = nil, ttl: Duration = .seconds(10), wait: Duration? = nil,
+        slots: Int = 1, minimumInterval: Duration = .zero,
+        _ body: @escaping @Sendable (Grant) async throws -> Result
+    ) async throws -> Result {
         var request = try ParticipationRequest(
-            name, namespace: namespace, participant: participant, ttl: ttl)
+            name, namespace: namespace, participant: participant, ttl: ttl, slots: slots,
+            minimumInterval: minimumInterval)
         request.waitsUntil = wait.map { ContinuousClock.now + $0 }
         request.needsPosition = false
         var schedule = RejoinSchedule(policy: .default)
@@ -73,17 +103,38 @@ extension LatchCluster {
             name, namespace: namespace, participant: participant, ttl: ttl, isOnlyIfFree: false)
     }
 
-    /// - Parameter isOnlyIfFree: Whether to stay out of the queue if another participant holds the
-    ///   latch: see ``LatchHold/isBusy``. On a cluster without leases the caller must leave it.
+    /// Joins a latch with several slots, or with a minimum interval. The rest is as in
+    /// ``hold(_:namespace:participant:ttl:)``.
+    /// ``withLatch(_:namespace:participant:ttl:wait:slots:minimumInterval:_:)`` explains both.
+    /// - Throws: Also ``LatchError`` with a ``LatchError/reason``: `skipped`, `slotsMismatch` or
+    ///   `upgradeNeeded`. ``LatchHold/isSkipped`` shows a skip that comes later.
+    public func hold(
+        _ name: String, namespace: String = LatchCluster.defaultNamespace,
+        participant: String? = nil, ttl: Duration = .seconds(10), slots: Int = 1,
+        minimumInterval: Duration = .zero
+    ) async throws -> LatchHold {
+        try await hold(
+            name, namespace: namespace, participant: participant, ttl: ttl, isOnlyIfFree: false,
+            slots: slots, minimumInterval: minimumInterval)
+    }
+
+    /// - Parameters:
+    ///   - isOnlyIfFree: Whether to stay out of the queue if no slot is free: see
+    ///     ``LatchHold/isBusy``. On a cluster without leases the caller must leave it.
+    ///   - value: See ``LatchHold/publishesValue``.
     package func hold(
-        _ name: String, namespace: String, participant: String?, ttl: Duration, isOnlyIfFree: Bool
+        _ name: String, namespace: String, participant: String?, ttl: Duration, isOnlyIfFree: Bool,
+        slots: Int = 1, minimumInterval: Duration = .zero, value: String = ""
     ) async throws -> LatchHold {
         var request = try ParticipationRequest(
-            name, namespace: namespace, participant: participant, ttl: ttl)
+            name, namespace: namespace, participant: participant, ttl: ttl, slots: slots,
+            minimumInterval: minimumInterval)
+        request.value = value
         if isOnlyIfFree { request.waitsUntil = .now }
         // The shared lease may have ended before this client has heard of it.
         for _ in 0..<2 {
             let hold = try await LatchHold(request, on: self).waitForPlace()
+            if let skip = hold.skip { throw skip }
             if hold.sessionID != 0 || hold.state != .lost(.sessionEnded) { return hold }
         }
         throw LatchError(.sessionLost, "the lease ended before the participant had its place")

@@ -14,8 +14,10 @@ import LatchAPI
 /// ## Topics
 /// ### Taking part
 /// - ``withLatch(_:namespace:participant:ttl:wait:_:)``
+/// - ``withLatch(_:namespace:participant:ttl:wait:slots:minimumInterval:_:)``
 /// - ``Latch``
 /// - ``hold(_:namespace:participant:ttl:)``
+/// - ``hold(_:namespace:participant:ttl:slots:minimumInterval:)``
 /// ### Looking
 /// - ``observe(_:namespace:afterToken:heartbeat:)``
 /// - ``latch(_:namespace:consistency:)``

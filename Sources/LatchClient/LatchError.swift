@@ -28,7 +28,8 @@ public struct LatchError: Error, Sendable, CustomStringConvertible {
         case sessionLost
         /// The caller lacks a right. The message says which, and how an administrator gives it.
         case denied
-        /// The node refused for another reason. The message says which.
+        /// The node refused for another reason. The message says which, and for some refusals
+        /// ``LatchError/reason`` does too.
         case refused
         /// The grant is over: its deadline has passed, or the latch was lost.
         case grantLost
@@ -41,6 +42,21 @@ public struct LatchError: Error, Sendable, CustomStringConvertible {
         case mixedClusters
         /// The client was shut down.
         case shutDown
+    }
+
+    /// A refusal that a program may want to tell from others. Later versions may add reasons.
+    public struct Reason: Sendable, Hashable, CustomStringConvertible {
+        /// The reason as one word.
+        public let description: String
+
+        /// A term of the latch began within the minimum interval. The participant is not in the
+        /// latch.
+        public static let skipped: Reason = Reason(description: "skipped")
+        /// The participants of the latch have another number of slots. The message has both
+        /// numbers. The number can change when all participants have gone.
+        public static let slotsMismatch: Reason = Reason(description: "slots-mismatch")
+        /// The cluster is at level 1, which has neither slots nor minimum intervals.
+        public static let upgradeNeeded: Reason = Reason(description: "upgrade-needed")
     }
 
     /// The last failure of one node.
@@ -60,13 +76,36 @@ public struct LatchError: Error, Sendable, CustomStringConvertible {
     public let message: String
     /// The last failure of each node, in the order in which the nodes were first asked.
     public let attempts: [Attempt]
+    /// The exact reason of some errors with the code `refused`. Nil for all others.
+    public let reason: Reason?
+    /// For ``Reason/skipped``: the time since the newest term began, in the cluster's log time.
+    public private(set) var sinceLastTerm: Duration?
     /// Whether a mixture of clusters may end by itself: at most one of them has a leader.
     package var isPassing: Bool = false
 
-    init(_ code: Code, _ message: String, attempts: [Attempt] = []) {
+    init(_ code: Code, _ message: String, attempts: [Attempt] = [], reason: Reason? = nil) {
         self.code = code
         self.message = printableLines(message)
         self.attempts = attempts
+        self.reason = reason
+    }
+
+    static let upgradeNeeded: LatchError = LatchError(
+        .refused,
+        """
+        slots and minimum intervals need level 2, and the cluster is at level 1: \
+        upgrade all nodes, and then run latchctl upgrade --finish
+        """, reason: .upgradeNeeded)
+
+    static func skipped(_ request: ParticipationRequest, sinceLastTerm: Duration) -> LatchError {
+        var error = LatchError(
+            .refused,
+            """
+            skipped: a term of \(quoted(request.name.name)) began \(readable(sinceLastTerm)) ago, \
+            and the minimum interval is \(TimeSpan(request.minimumInterval))
+            """, reason: .skipped)
+        error.sinceLastTerm = sinceLastTerm
+        return error
     }
 
     /// The message, followed by the failure of each node.
@@ -144,9 +183,10 @@ extension LatchError {
     /// Whether the same call may succeed later with the same arguments.
     var mayPass: Bool {
         switch code {
-        case .unreachable, .noLeader, .overloaded, .outcomeUnknown, .refused, .sessionLost,
-            .notFound, .grantLost, .tokenMoved, .waitedTooLong, .denied:
+        case .unreachable, .noLeader, .overloaded, .outcomeUnknown, .sessionLost, .notFound,
+            .grantLost, .tokenMoved, .waitedTooLong, .denied:
             true
+        case .refused: reason == nil || reason == .skipped
         case .mixedClusters: isPassing
         case .invalidArgument, .shutDown: false
         }

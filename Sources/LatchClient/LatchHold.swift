@@ -84,6 +84,15 @@ public final class LatchHold: Sendable {
     /// Whether the participant only tried, and another one held the latch. It is not in the queue.
     package var isBusy: Bool { participation.report.isBusy }
 
+    /// Whether the hold is over because a term began within its minimum interval while it waited.
+    /// Its state is then ``ParticipantState/lost(_:)``, with the reason `failed`.
+    public var isSkipped: Bool { skip != nil }
+
+    package var skip: LatchError? { participation.report.skip }
+
+    /// Whether the cluster publishes the value of the request by itself, with the first grant.
+    package var publishesValue: Bool { participation is Acquisition }
+
     /// Whether the servers renew nothing, because the right to the latch was withdrawn.
     package var lacksRight: Bool { participation.tracker.current.lacksRight }
 
@@ -118,7 +127,7 @@ public final class LatchHold: Sendable {
     ///   `tokenMoved` if the cluster has already ended the grant, `invalidArgument` if the text has
     ///   more than 1024 bytes.
     public func publish(_ value: String) async throws {
-        let token = try currentGrant().fencingToken
+        let grant = try currentGrant()
         try LatchName.check(value, "the value")
         // This needs no request id: to publish the same value twice under one token is harmless.
         let message = Latchd_V1_PublishRequest.with {
@@ -126,7 +135,8 @@ public final class LatchHold: Sendable {
             case .session(let session): $0.session = session
             case .lease(let id): ($0.leaseID, $0.latch) = (id, participation.request.name.wire)
             }
-            $0.fencingToken = token
+            $0.fencingToken = grant.fencingToken
+            $0.slot = UInt32(grant.slot)
             $0.value = value
         }
         let calls = participation.calls
@@ -135,16 +145,18 @@ public final class LatchHold: Sendable {
         }
     }
 
-    /// Passes the latch to a participant that waits. This participant goes to the end of the queue.
+    /// Passes the latch, or its own slot, to a participant that waits. This participant goes to the
+    /// end of the queue.
+    ///
     /// The call first checks that `participant` waits. Then ``grant`` is nil.
     /// - Throws: ``LatchError``: `grantLost` if this participant does not hold the latch,
     ///   `notFound` if no such participant waits. If the check fails, the latch stays held. After a
     ///   later error the participant leaves and the hold is over; `outcomeUnknown` means that the
     ///   latch may have been passed on.
     public func handOver(to participant: String) async throws {
-        let token = try currentGrant().fencingToken
+        let grant = try currentGrant()
         let (calls, name) = (participation.calls, participation.request.name)
-        let waiting = try await calls.readLatch(name).participants.dropFirst()
+        let waiting = try await calls.readLatch(name).waiting
         // Compare the bytes, as the servers do: `==` also accepts equivalent spellings.
         guard waiting.contains(where: { $0.utf8.elementsEqual(participant.utf8) }) else {
             throw LatchError(
@@ -157,7 +169,8 @@ public final class LatchHold: Sendable {
             case .session(let session): $0.session = session
             case .lease(let id): $0.leaseID = id
             }
-            $0.fencingToken = token
+            $0.fencingToken = grant.fencingToken
+            $0.slot = UInt32(grant.slot)
             $0.to = participant
         }
         do {
@@ -170,7 +183,7 @@ public final class LatchHold: Sendable {
             await participation.tryToLeave()
             throw error
         }
-        participation.tracker.update { $0.passOn(token, at: $1) }
+        participation.tracker.update { $0.passOn(grant.fencingToken, at: $1) }
     }
 
     /// Leaves the latch. The next participant holds it at once.

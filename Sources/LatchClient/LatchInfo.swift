@@ -1,7 +1,33 @@
 import LatchAPI
 
 /// The state of a latch at one moment.
+///
+/// With several ``slots``, read ``holders``. ``term``, ``holder``, ``fencingToken`` and ``value``
+/// are then those of the lowest held slot, or else of slot 0.
 public struct LatchInfo: Sendable, Hashable {
+    /// The holder of one slot.
+    public struct Holder: Sendable, Hashable {
+        /// The slot, counted from 0.
+        public let slot: Int
+        /// The participant's name.
+        public let name: String
+        /// The participant's session. Nil if it is not known, as in a list of latches.
+        public let sessionID: UInt64?
+        /// The token of the grant.
+        public let fencingToken: UInt64
+        /// The number of grants of this slot so far.
+        public let term: UInt64
+        /// The text that the holder published. Empty if there is none.
+        public let value: String
+
+        /// Compares texts by their bytes, as the nodes do.
+        public static func == (left: Self, right: Self) -> Bool {
+            (left.slot, left.sessionID, left.fencingToken, left.term)
+                == (right.slot, right.sessionID, right.fencingToken, right.term)
+                && haveSameBytes([left.name, left.value], [right.name, right.value])
+        }
+    }
+
     /// The namespace of the latch.
     public let namespace: String
     /// The name of the latch.
@@ -10,7 +36,7 @@ public struct LatchInfo: Sendable, Hashable {
     public let term: UInt64
     /// The participant that holds the latch. Nil if the latch has no participants.
     public let holder: String?
-    /// The participants in the order of the queue. The holder is the first.
+    /// The participants in the order of the queue. The holders come first.
     public let participants: [String]
     /// The token of the last grant, which only ever grows. 0 before the first grant. Nil if it is
     /// not known.
@@ -24,8 +50,15 @@ public struct LatchInfo: Sendable, Hashable {
     /// How old the answer to a stale read may be: it contains every change that was committed
     /// before that time. Nil for a linearizable read, or if the node was never up to date.
     public let age: Duration?
+    /// The number of participants that may hold the latch at once. 1 for an ordinary latch.
+    public private(set) var slots: Int = 1
+    /// The holders in the order of their slots. An ordinary latch has at most one, in slot 0.
+    public private(set) var holders: [Holder] = []
 
-    /// Creates a value from its parts.
+    /// The participants that wait, in the order of the queue.
+    package var waiting: ArraySlice<String> { participants.dropFirst(holders.count) }
+
+    /// Creates an ordinary latch from its parts.
     public init(
         namespace: String, name: String, term: UInt64, holder: String?, participants: [String],
         fencingToken: UInt64?, value: String = "", sessionIDs: [UInt64] = [], index: UInt64,
@@ -41,6 +74,12 @@ public struct LatchInfo: Sendable, Hashable {
         self.sessionIDs = sessionIDs
         self.index = index
         self.age = age
+        guard let holder else { return }
+        holders = [
+            Holder(
+                slot: 0, name: holder, sessionID: sessionIDs.first,
+                fencingToken: fencingToken ?? 0, term: term, value: value)
+        ]
     }
 
     init(_ entry: Latchd_V1_LatchEntry, index: UInt64, age: Duration? = nil) {
@@ -57,6 +96,14 @@ public struct LatchInfo: Sendable, Hashable {
             holder: state.hasHolder ? state.holder : nil, participants: state.participants,
             fencingToken: state.fencingToken, value: state.value, sessionIDs: state.sessionIds,
             index: index, age: age)
+        guard state.slots > 1 else { return }
+        slots = Int(state.slots)
+        holders = state.holders.map {
+            Holder(
+                slot: Int($0.slot), name: $0.name,
+                sessionID: $0.sessionID == 0 ? nil : $0.sessionID, fencingToken: $0.fencingToken,
+                term: $0.term, value: $0.value)
+        }
     }
 
     /// Compares texts by their bytes, as the nodes do.
@@ -67,7 +114,7 @@ public struct LatchInfo: Sendable, Hashable {
     /// Whether `other` shows the same state, whatever its index and age.
     package func shows(_ other: Self) -> Bool {
         term == other.term && fencingToken == other.fencingToken && sessionIDs == other.sessionIDs
-            && haveSameBytes(texts, other.texts)
+            && slots == other.slots && holders == other.holders && haveSameBytes(texts, other.texts)
     }
 
     private var texts: [String?] { [namespace, name, holder, value] + participants.map { $0 } }

@@ -95,8 +95,9 @@ extension LatchObservation {
     /// Merges two observations: the newest state, and the terms of both. If both contain a term,
     /// the later version counts.
     func merged(with next: LatchObservation, atMost limit: Int) -> LatchObservation {
-        let updated = Set(next.terms.map(\.fencingToken))
-        let all = terms.filter { !updated.contains($0.fencingToken) } + next.terms
+        func identity(_ term: LatchTerm) -> [UInt64] { [UInt64(term.slot), term.fencingToken] }
+        let updated = Set(next.terms.map(identity))
+        let all = terms.filter { !updated.contains(identity($0)) } + next.terms
         let terms = Array(all.suffix(limit))
         return LatchObservation(
             latch: next.latch, terms: terms,

@@ -25,6 +25,11 @@ public struct LatchTerm: Sendable, Hashable {
     public let overlapBound: Duration
     /// A checksum over all terms of the latch up to this one. It reveals damage.
     public let chain: UInt64
+    /// The slot that was held; 0 on an ordinary latch. Terms, tokens, gaps and the chain count
+    /// within a slot, so only slot and token together identify a term.
+    public let slot: Int
+    /// How the holder's work ended: see ``Grant/report(exitStatus:)``. Nil if it reported nothing.
+    public let exitStatus: UInt8?
 
     /// Compares texts by their bytes, as the nodes do.
     public static func == (left: Self, right: Self) -> Bool {
@@ -32,6 +37,7 @@ public struct LatchTerm: Sendable, Hashable {
             == (right.term, right.fencingToken, right.sessionID, right.chain)
             && (left.began, left.ended, left.gap, left.overlapBound)
                 == (right.began, right.ended, right.gap, right.overlapBound)
+            && (left.slot, left.exitStatus) == (right.slot, right.exitStatus)
             && haveSameBytes([left.holder, left.endedBy], [right.holder, right.endedBy])
     }
 
@@ -106,6 +112,8 @@ public struct LatchTerm: Sendable, Hashable {
         gap = .milliseconds(term.gapMs)
         overlapBound = .milliseconds(term.overlapBoundMs)
         chain = term.chain
+        slot = Int(term.slot)
+        exitStatus = term.hasExitStatus ? UInt8(clamping: term.exitStatus) : nil
     }
 }
 
@@ -117,10 +125,10 @@ public struct LatchTerm: Sendable, Hashable {
 /// }
 /// ```
 public struct LatchHistory: Sendable, Hashable {
-    /// The terms, oldest first. The last one may still be open.
+    /// The terms, oldest first. The last one of each slot may still be open.
     public let terms: [LatchTerm]
     /// Whether older terms are missing. The servers keep the newest 64, or fewer if there are more
-    /// than 15,000 latches.
+    /// than 15,000 latches. With more than 16 slots, each slot keeps fewer.
     public let isTruncated: Bool
     /// The log index of the state that the ledger shows.
     public let index: UInt64
@@ -134,6 +142,13 @@ public struct LatchHistory: Sendable, Hashable {
     /// wall clocks of two nodes may differ.
     public func length(of term: LatchTerm) -> Duration {
         max(.zero, (term.ended?.logTime ?? logTime) - term.began.logTime)
+    }
+
+    /// Returns a copy with only the terms of one slot.
+    package func only(slot: Int) -> LatchHistory {
+        LatchHistory(
+            terms: terms.filter { $0.slot == slot }, isTruncated: isTruncated, index: index,
+            logTime: logTime, deletedBy: slot == 0 ? deletedBy : nil)
     }
 
     /// Returns a copy with only the newest terms.

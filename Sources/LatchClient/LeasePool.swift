@@ -15,6 +15,7 @@ final class LeasePool: Sendable {
         var granting: [Duration: EventLoopFuture<SharedLease?>] = [:]
         /// The pool asks for no lease before this moment, because the cluster has refused one.
         var refusedUntil: ContinuousClock.Instant = .now
+        var denial: LatchError?
     }
 
     /// The time after which a cluster without leases is asked again: its upgrade may be finished.
@@ -32,6 +33,9 @@ final class LeasePool: Sendable {
         self.calls = calls
         self.keeper = keeper
     }
+
+    /// The last refusal of a lease, if it was for lack of a right.
+    var denial: LatchError? { state.withLock { $0.denial } }
 
     /// Returns a new acquisition under a lease with the TTL of the request. Nil if the cluster has
     /// no leases, or grants none to this caller: the refusal of a session then names the latch.
@@ -130,9 +134,12 @@ final class LeasePool: Sendable {
             do {
                 response = try await attempt.latches.grantLease(message, options: attempt.options)
             } catch let error as RPCError {
-                let reason = Refusal(trailers: error.metadata)?.reason
+                let refusal = Refusal(trailers: error.metadata)
+                let reason = refusal?.reason
                 guard error.code == .unimplemented || reason == .upgradeNeeded || reason == .denied
                 else { throw error }
+                let denial = reason == .denied ? refusal.map { LatchError($0) } : nil
+                self.state.withLock { $0.denial = denial }
                 return nil
             }
             guard response.leaseID != 0 else {

@@ -32,6 +32,9 @@ package struct ObserverPlace: Sendable {
     /// The newest token that a response has shown.
     private var openToken: UInt64 = 0
     private var hasBegun = false
+    /// Whether the latch has shown several slots. Many terms are then open at once and may share a
+    /// token, so the log index alone says which terms are known.
+    private var hasSlots: Bool = false
 
     /// - Parameter afterToken: The newest token that the reader knows already. 0: none.
     package init(afterToken: UInt64) {
@@ -42,11 +45,30 @@ package struct ObserverPlace: Sendable {
     /// The token for the next request, which asks for the terms after it. The open term is
     /// requested again, so that its end is not missed.
     package var afterToken: UInt64 {
+        if hasSlots { return 0 }
         if settledToken > 0 { return settledToken }
         return openToken > 0 ? openToken - 1 : 0
     }
 
     /// Adds a response, and returns its new terms. Returns nil if it is older than an earlier one.
+    mutating func receive(_ response: Latchd_V1_ObserveResponse) -> [LatchTerm]? {
+        guard response.index >= index else { return nil }
+        let terms = response.terms.map(LatchTerm.init)
+        hasSlots = hasSlots || response.state.slots > 1 || terms.contains { $0.slot > 0 }
+        guard hasSlots else {
+            let state = response.state
+            return receive(
+                index: response.index,
+                terms: terms.map { ($0.fencingToken, $0.ended != nil, $0) },
+                current: response.hasState ? (state.fencingToken, state.hasHolder) : nil)
+        }
+        defer { (index, hasBegun) = (response.index, true) }
+        return terms.filter {
+            hasBegun ? ($0.ended ?? $0.began).index > index : $0.fencingToken > settledToken
+        }
+    }
+
+    /// Adds a response about a latch with one slot.
     /// - Parameters:
     ///   - index: The log index of the response.
     ///   - terms: Each term with its token, and whether it has ended.

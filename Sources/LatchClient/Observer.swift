@@ -83,11 +83,7 @@ final class Observer: Sendable {
         guard !response.heartbeat else { return }
         let latch = response.hasState ? response.state : nil
         state.withLock { state in
-            let news = state.place.receive(
-                index: response.index,
-                terms: response.terms.map { ($0.fencingToken, $0.hasEnded, LatchTerm($0)) },
-                current: latch.map { ($0.fencingToken, $0.hasHolder) })
-            guard let news else { return }
+            guard let news = state.place.receive(response) else { return }
             let observation = LatchObservation(
                 latch: latch.map { LatchInfo(name, $0, index: response.index) }, terms: news,
                 isReset: response.reset, interruption: nil, index: response.index)

@@ -3,7 +3,7 @@ import Synchronization
 /// Where a participant stands in its latch.
 ///
 /// Positions count from 1, in the order of ``LatchInfo/participants``: the holder has position 1,
-/// and the next holder has position 2.
+/// and the next holder has position 2. With three slots the next holder has position 4.
 public enum ParticipantState: Sendable, Hashable {
     /// The participant is not in the queue. It has not started, connects to the cluster, pauses
     /// before it joins again, or has ended.
@@ -33,8 +33,8 @@ public enum ParticipantState: Sendable, Hashable {
     {
         switch change {
         case .queued(let position): return .queued(position: position)
-        case .began(let token, let term):
-            return .holding(Grant(fencingToken: token, term: term, tracker: tracker))
+        case .began(let token, let term, let slot):
+            return .holding(Grant(fencingToken: token, term: term, slot: slot, tracker: tracker))
         case .jeopardy: return grant.map(ParticipantState.jeopardy) ?? self
         case .confirmed: return grant.map(ParticipantState.holding) ?? self
         case .ended(let reason): return .lost(reason)
@@ -64,7 +64,7 @@ public enum LossReason: Sendable, Hashable, CustomStringConvertible {
     case restored
     /// The participant left by itself.
     case resigned
-    /// A node refused for good. The text says why.
+    /// A node refused for good, or skipped the participant. The text says why.
     case failed(String)
 
     /// The text of ``failed(_:)`` for a holder that has lost its right.

@@ -3,7 +3,8 @@
 /// argument.
 ///
 /// Each token begins once and ends once. A token never begins without a certain lifetime, and never
-/// begins again after its end.
+/// begins again after its end. The tokens of one participant grow even if its slot changes, because
+/// each of its grants has a later log entry.
 package struct ParticipantTracker: Sendable {
     package typealias Instant = ContinuousClock.Instant
 
@@ -12,7 +13,7 @@ package struct ParticipantTracker: Sendable {
         /// The participant waits. See ``ParticipantState`` for the positions.
         case queued(position: Int)
         /// The participant holds the latch.
-        case holding(token: UInt64, term: UInt64)
+        case holding(token: UInt64, term: UInt64, slot: Int = 0)
         /// The participant is out of the latch for good.
         case out(LossReason)
     }
@@ -33,7 +34,7 @@ package struct ParticipantTracker: Sendable {
         /// The participant waits.
         case queued(position: Int)
         /// The participant holds the latch under a new token.
-        case began(token: UInt64, term: UInt64)
+        case began(token: UInt64, term: UInt64, slot: Int = 0)
         /// The cluster does not confirm the current token. Its deadline still applies.
         case jeopardy
         /// The cluster confirms the token again.
@@ -51,6 +52,8 @@ package struct ParticipantTracker: Sendable {
     package private(set) var hasBegun = false
     /// The reason why the participation is over. Nil while it lasts.
     package private(set) var end: LossReason?
+    /// The user's report on the work under the current token, or under the one that it gave up.
+    package private(set) var exitStatus: UInt8?
     /// Tokens up to this one never begin (again).
     private var spent: UInt64 = 0
     /// Tokens up to this one were passed to another participant.
@@ -101,7 +104,7 @@ package struct ParticipantTracker: Sendable {
             return []
         }
         emptyIndex = holding.index
-        guard case .holding(let token, _) = place else { return [] }
+        guard case .holding(let token, _, _) = place else { return [] }
         // Do not raise `placeIndex` to this beat's index: the stream may still report the new place
         // with an older one.
         place = nil
@@ -115,7 +118,7 @@ package struct ParticipantTracker: Sendable {
         let changes = advance(to: now)
         guard index >= placeIndex || isFinal(place) else { return changes }
         // A later beat showed that this grant is over. A queue position may still be right.
-        if case .holding(let token, _) = place, index <= emptyIndex || token <= passedOn {
+        if case .holding(let token, _, _) = place, index <= emptyIndex || token <= passedOn {
             return changes
         }
         placeIndex = max(placeIndex, index)
@@ -141,7 +144,7 @@ package struct ParticipantTracker: Sendable {
     package mutating func passOn(_ token: UInt64, at now: Instant) -> [Change] {
         let changes = advance(to: now)
         passedOn = max(passedOn, token)
-        guard end == nil, case .holding(let granted, _) = place, granted <= token else {
+        guard end == nil, case .holding(let granted, _, _) = place, granted <= token else {
             return changes
         }
         place = nil
@@ -185,6 +188,11 @@ package struct ParticipantTracker: Sendable {
         return changes + advance(to: now)
     }
 
+    /// Notes how the work under `token` has ended. Has no effect after the end of that token.
+    package mutating func note(exitStatus: UInt8, of token: UInt64) {
+        if held == token { self.exitStatus = exitStatus }
+    }
+
     /// Notes that a node has refused to renew the session for lack of a right.
     package mutating func noteDenial() { isDenied = true }
 
@@ -213,7 +221,8 @@ package struct ParticipantTracker: Sendable {
         }
         switch place {
         case .out(let reason): return endParticipation(reason, at: now)
-        case .holding(let token, let term): return hold(token: token, term: term, now)
+        case .holding(let token, let term, let slot):
+            return hold(token: token, term: term, slot: slot, now)
         case .queued(let position):
             // A holder returns to the queue only by a hand-over.
             let ended = endToken(.handedOver, at: now)
@@ -241,7 +250,7 @@ package struct ParticipantTracker: Sendable {
         held == token ? lifetime.deadline : endedAt ?? lifetime.confirmedAt
     }
 
-    private mutating func hold(token: UInt64, term: UInt64, _ now: Instant) -> [Change] {
+    private mutating func hold(token: UInt64, term: UInt64, slot: Int, _ now: Instant) -> [Change] {
         var changes: [Change] = []
         if held != token {
             // Without a certain lifetime, the grant begins with the next confirmation.
@@ -250,7 +259,7 @@ package struct ParticipantTracker: Sendable {
             held = token
             hasBegun = true
             toldPosition = nil
-            changes.append(.began(token: token, term: term))
+            changes.append(.began(token: token, term: term, slot: slot))
         }
         let isInDoubt = isWithdrawn || lifetime.isInDoubt(at: now)
         if isInDoubt != isInJeopardy {
@@ -264,6 +273,7 @@ package struct ParticipantTracker: Sendable {
         guard let token = held else { return [] }
         spent = max(spent, token)
         held = nil
+        if reason != .resigned { exitStatus = nil }
         endedAt = min(now, lifetime.deadline)
         isInJeopardy = false
         return [.ended(reason)]
@@ -277,7 +287,7 @@ package struct ParticipantTracker: Sendable {
     }
 
     private func isPlace(of token: UInt64) -> Bool {
-        if case .holding(token, _) = place { true } else { false }
+        if case .holding(token, _, _) = place { true } else { false }
     }
 
     private func isFinal(_ place: Place) -> Bool {

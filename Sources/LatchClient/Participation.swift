@@ -38,13 +38,21 @@ struct ParticipationRequest: Sendable {
     let name: LatchName
     let participant: String
     let ttl: Duration
+    let slots: Int
+    /// Zero: no interval.
+    let minimumInterval: Duration
+    /// The text to publish with the first grant. Only an ``Acquisition`` does that.
+    var value: String = ""
     /// The end of the time to wait for the latch. Nil: no limit.
     var waitsUntil: ContinuousClock.Instant?
     /// Whether the user sees the position in the queue.
     var needsPosition = true
 
     /// - Throws: ``LatchError`` (`invalidArgument`).
-    init(_ name: String, namespace: String, participant: String?, ttl: Duration) throws {
+    init(
+        _ name: String, namespace: String, participant: String?, ttl: Duration, slots: Int = 1,
+        minimumInterval: Duration = .zero
+    ) throws {
         let participant = participant ?? String(UInt64.random(in: .min ... .max), radix: 16)
         guard !participant.isEmpty else {
             throw LatchError(.invalidArgument, "the participant id is empty")
@@ -54,10 +62,22 @@ struct ParticipationRequest: Sendable {
             throw LatchError(
                 .invalidArgument, "the TTL must be between 10 ms and 24 h, not \(ttl)")
         }
+        guard LatchCluster.slotCounts.contains(slots) else {
+            throw LatchError(
+                .invalidArgument, "the number of slots must be between 1 and 1000, not \(slots)")
+        }
+        guard minimumInterval >= .zero, minimumInterval <= LatchCluster.longestInterval else {
+            throw LatchError(
+                .invalidArgument,
+                "the minimum interval must be between 0 and 400 days, not \(minimumInterval)")
+        }
         self.name = try LatchName(checking: name, namespace: namespace)
         self.participant = participant
         // The servers count in whole milliseconds.
         self.ttl = .milliseconds(milliseconds(ttl))
+        self.slots = slots
+        self.minimumInterval = .milliseconds(
+            milliseconds(minimumInterval + .nanoseconds(999_999)))
     }
 }
 
@@ -73,15 +93,26 @@ struct ParticipationReport: Sendable {
     var holder = ""
     /// Whether the servers have ended the wait, because its time was over.
     var isBusy = false
+    /// The error that says that the servers have skipped the participant. Nil if they have not.
+    var skip: LatchError?
 }
 
 extension LatchCluster {
+    /// The numbers of slots that a latch may have.
+    package static let slotCounts: ClosedRange<Int> = 1...1_000
+    /// The longest minimum interval.
+    package static let longestInterval: Duration = .seconds(400 * 86_400)
+
     /// Prepares a participation under a lease, or with a session if the cluster grants no lease.
     func participate(
         _ request: ParticipationRequest, listener: @escaping SharedTracker.Listener
     ) async throws -> any Participation {
         if let acquisition = try await leases.admit(request, listener: listener) {
             return acquisition
+        }
+        // A Join knows neither slots nor an interval.
+        guard request.slots == 1, request.minimumInterval == .zero else {
+            throw leases.denial ?? LatchError.upgradeNeeded
         }
         return try await JoinedSession(request, calls: calls, keeper: keeper, listener: listener)
     }

@@ -23,6 +23,8 @@ package enum RefusalReason: Hashable, Sendable {
     case rulesMoved
     /// The call needs a higher level than the cluster has.
     case upgradeNeeded
+    /// The participants of the latch have another number of slots.
+    case slotsMismatch
     /// The node gave no reason, or one that this version does not know.
     case other(String)
 
@@ -44,6 +46,7 @@ package enum RefusalReason: Hashable, Sendable {
             case "denied": .denied
             case "rules-moved": .rulesMoved
             case "upgrade-needed": .upgradeNeeded
+            case "slots-mismatch": .slotsMismatch
             default: .other(text)
             }
     }
@@ -55,7 +58,7 @@ package enum RefusalReason: Hashable, Sendable {
         case .noLeader, .overloaded, .limit, .outcomeUnknown, .otherCluster, .upgradeNeeded, .other:
             true
         case .unknownSession, .alreadyAcknowledged, .gap, .invalid, .tokenMoved,
-            .noSuchParticipant, .noSuchLatch, .denied, .rulesMoved:
+            .noSuchParticipant, .noSuchLatch, .denied, .rulesMoved, .slotsMismatch:
             false
         }
     }
@@ -70,7 +73,7 @@ package enum RefusalReason: Hashable, Sendable {
         case .outcomeUnknown, .other: true
         case .unknownSession, .noLeader, .overloaded, .limit, .alreadyAcknowledged, .gap, .invalid,
             .tokenMoved, .noSuchParticipant, .noSuchLatch, .otherCluster, .denied, .rulesMoved,
-            .upgradeNeeded:
+            .upgradeNeeded, .slotsMismatch:
             false
         }
     }
@@ -90,7 +93,8 @@ package enum RefusalReason: Hashable, Sendable {
         case .tokenMoved: .tokenMoved
         case .noSuchParticipant, .noSuchLatch: .notFound
         case .denied: .denied
-        case .alreadyAcknowledged, .gap, .otherCluster, .rulesMoved, .upgradeNeeded, .other:
+        case .alreadyAcknowledged, .gap, .otherCluster, .rulesMoved, .upgradeNeeded,
+            .slotsMismatch, .other:
             .refused
         }
     }
@@ -113,6 +117,15 @@ struct Refusal: Error, Sendable {
         else { return nil }
         let message = trailers[stringValues: "latchd-message"].first(where: { _ in true })
         self.init(RefusalReason(reason), message.map(percentDecoded) ?? reason)
+    }
+}
+
+extension LatchError {
+    /// Converts a final refusal.
+    init(_ refusal: Refusal) {
+        self.init(
+            refusal.reason.code, refusal.message,
+            reason: refusal.reason == .slotsMismatch ? .slotsMismatch : nil)
     }
 }
 

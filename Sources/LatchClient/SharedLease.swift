@@ -17,6 +17,8 @@ final class SharedLease: Sendable {
         var members: [UInt64: Acquisition] = [:]
         /// The acquisitions that still need a Release, with the moment from which it is safe.
         var abandoned: [UInt64: Instant] = [:]
+        /// The exit statuses that every attempt of a Release reports, by request id.
+        var exitStatuses: [UInt64: UInt8] = [:]
         var lastRequestID: UInt64 = 0
         var knownLosses: UInt64 = 0
         var lastUse: Instant = .now
@@ -107,6 +109,7 @@ final class SharedLease: Sendable {
         let isEmpty = state.withLock { state in
             state.members[requestID] = nil
             state.abandoned[requestID] = nil
+            state.exitStatuses[requestID] = nil
             state.lastUse = .now
             return state.members.isEmpty && state.abandoned.isEmpty
         }
@@ -126,6 +129,10 @@ final class SharedLease: Sendable {
         releaseAlarm.ring()
     }
 
+    func note(exitStatus: UInt8, of requestID: UInt64) {
+        state.withLock { $0.exitStatuses[requestID] = exitStatus }
+    }
+
     /// Repeats in the background a Release that has failed.
     func releaseSoon(_ requestID: UInt64) {
         state.withLock { state in
@@ -138,9 +145,11 @@ final class SharedLease: Sendable {
     /// - Throws: ``LatchError`` if no node confirms the Release in time.
     func release(_ requestID: UInt64, within timeout: Duration) async throws {
         guard !lifetime.isOver else { return }
+        let exitStatus = state.withLock { $0.exitStatuses[requestID] }
         let message = Latchd_V1_ReleaseRequest.with {
             $0.leaseID = id
             $0.requestID = requestID
+            if let exitStatus { $0.exitStatus = UInt32(exitStatus) }
         }
         try await calls.perform(calls.planToLeave(within: timeout)) {
             try await self.calls.call(

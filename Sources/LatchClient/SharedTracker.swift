@@ -44,6 +44,10 @@ final class SharedTracker: Sendable {
         tracker.withLock { $0.holds(token, at: .now) }
     }
 
+    func note(exitStatus: UInt8, of token: UInt64) {
+        tracker.withLock { $0.note(exitStatus: exitStatus, of: token) }
+    }
+
     func deadline(of token: UInt64) -> ContinuousClock.Instant {
         current.deadline(of: token)
     }

@@ -3,7 +3,7 @@ import Synchronization
 /// Runs the body of `withLatch` under the first grant of one participation.
 final class SingleGrant: Sendable {
     private struct State {
-        var grant: (token: UInt64, term: UInt64)?
+        var grant: (token: UInt64, term: UInt64, slot: Int)?
         var loss: LossReason?
         var cancelWork: (@Sendable () -> Void)?
     }
@@ -49,7 +49,8 @@ final class SingleGrant: Sendable {
     private func note(_ change: ParticipantTracker.Change) {
         state.withLock { state in
             switch change {
-            case .began(let token, let term): state.grant = state.grant ?? (token, term)
+            case .began(let token, let term, let slot):
+                state.grant = state.grant ?? (token, term, slot)
             case .ended(let reason):
                 state.loss = state.loss ?? reason
                 // This runs under the lock of the tracker, which a cancellation handler may need.
@@ -66,12 +67,14 @@ final class SingleGrant: Sendable {
     ) async throws -> Value? {
         try await participation.waitForGrant()
         try Task.checkCancellation()
-        guard let (token, term) = state.withLock({ $0.loss == nil ? $0.grant : nil }) else {
+        guard let (token, term, slot) = state.withLock({ $0.loss == nil ? $0.grant : nil }) else {
+            if let skip = participation.report.skip { throw skip }
             // Only the end of the time to wait resigns here.
             guard participation.tracker.end == .resigned else { return nil }
             throw LatchError.waitedTooLong(for: participation.request.name)
         }
-        let grant = Grant(fencingToken: token, term: term, tracker: participation.tracker)
+        let grant = Grant(
+            fencingToken: token, term: term, slot: slot, tracker: participation.tracker)
         let work = Task { try await body(grant) }
         let isLost = state.withLock { state in
             state.cancelWork = { work.cancel() }

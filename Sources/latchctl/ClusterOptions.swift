@@ -124,6 +124,30 @@ struct LatchOptions: ParsableArguments {
     var namespace: String = LatchCluster.defaultNamespace
 }
 
+/// The options of the verbs that hold a latch.
+struct HoldingOptions: ParsableArguments {
+    @Option(
+        help: ArgumentHelp(
+            "The number of participants that may hold the latch at once, 1 to 1000. All must name the same number.",
+            valueName: "count"))
+    var slots: Int = 1
+
+    @Option(
+        help: ArgumentHelp(
+            "A text to publish while this participant holds the latch, such as an address. At most 1024 bytes.",
+            valueName: "text"))
+    var publish: String?
+
+    mutating func validate() throws {
+        guard LatchCluster.slotCounts.contains(slots) else {
+            throw ValidationError("--slots must be between 1 and 1000, not \(slots).")
+        }
+        if let publish, publish.utf8.count > 1_024 {
+            throw ValidationError("--publish takes at most 1024 bytes, not \(publish.utf8.count).")
+        }
+    }
+}
+
 /// The option for the name of a participant.
 struct ParticipantOptions: ParsableArguments {
     @Option(
@@ -153,6 +177,10 @@ func explain(_ error: LatchError) -> String {
     lines += error.attempts.map { "  \($0.endpoint)  \($0.reason)" }
     if let advice = advice(for: error.code), !error.message.contains(advice.dropLast()) {
         lines.append(advice)
+    }
+    if error.reason == .slotsMismatch {
+        lines.append(
+            "All participants must name the same --slots: latchctl queue shows who takes part.")
     }
     return lines.joined(separator: "\n")
 }

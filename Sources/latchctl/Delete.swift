@@ -194,7 +194,8 @@ struct DeletionWish {
 
     private func use(of latch: LatchInfo) -> String {
         guard let holder = latch.holder else { return "nobody holds it" }
-        let waiting = latch.participants.count - 1
-        return "held by \(printable(holder))" + (waiting > 0 ? ", \(waiting) waiting" : "")
+        let (others, waiting) = (latch.holders.count - 1, latch.waiting.count)
+        let more = others > 0 ? " and \(counted(others, "other", "others"))" : ""
+        return "held by \(printable(holder))\(more)" + (waiting > 0 ? ", \(waiting) waiting" : "")
     }
 }

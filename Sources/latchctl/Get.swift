@@ -7,7 +7,8 @@ struct Get: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Shows one latch: its holder, token, published text and waiting participants.",
         discussion: """
-            The answer contains every change that was acknowledged before the question.
+            The answer contains every change that was acknowledged before the question. A latch with several slots \
+            shows all its holders.
 
             Examples:
               latchctl get nightly-report
@@ -33,19 +34,32 @@ func latchText(_ latch: LatchInfo) -> String {
     var lines = [
         "name       \(printable(latch.name))",
         "namespace  \(printable(latch.namespace))",
-        "holder     \(latch.holder.map(printable) ?? "nobody")",
-        "token      \(latch.fencingToken.map(String.init) ?? "unknown")",
-        "term       \(latch.term)",
-        "index      \(latch.index)",
     ]
-    if !latch.value.isEmpty { lines.append("value      \(printable(latch.value))") }
-    let waiting = latch.participants.dropFirst()
+    if latch.slots > 1 {
+        lines.append("slots      \(latch.holders.count) of \(latch.slots) held")
+        for (place, holder) in latch.holders.enumerated() {
+            let value = holder.value.isEmpty ? "" : ", value \(printable(holder.value))"
+            lines.append(
+                "\(place == 0 ? "holders" : "       ")    slot \(holder.slot): \(printable(holder.name)), "
+                    + "token \(holder.fencingToken), term \(holder.term)\(value)")
+        }
+        lines.append("index      \(latch.index)")
+    } else {
+        lines += [
+            "holder     \(latch.holder.map(printable) ?? "nobody")",
+            "token      \(latch.fencingToken.map(String.init) ?? "unknown")",
+            "term       \(latch.term)",
+            "index      \(latch.index)",
+        ]
+        if !latch.value.isEmpty { lines.append("value      \(printable(latch.value))") }
+    }
+    let waiting = latch.waiting
     if waiting.isEmpty {
         lines.append("waiting    nobody")
     } else {
         for (place, participant) in waiting.enumerated() {
             let title = place == 0 ? "waiting  " : "         "
-            lines.append("\(title)  \(place + 2). \(printable(participant))")
+            lines.append("\(title)  \(latch.holders.count + place + 1). \(printable(participant))")
         }
     }
     return lines.joined(separator: "\n")

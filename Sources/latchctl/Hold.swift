@@ -15,6 +15,7 @@ struct Hold: AsyncParsableCommand {
               latchctl hold nightly-report
               latchctl hold nightly-report --participant "$(hostname)" --ttl 5s
               latchctl hold nightly-report --publish "$(hostname):8080"
+              latchctl hold shards --slots 3
               latchctl hold nightly-report | grep --line-buffered HOLDING
               latchctl hold nightly-report --json | jq --unbuffered -r .fencing_token
 
@@ -33,21 +34,12 @@ struct Hold: AsyncParsableCommand {
         transform: TimeSpan.parse)
     var ttl: TimeSpan = TimeSpan(.seconds(10))
 
-    @Option(
-        help: ArgumentHelp(
-            "A text to publish while this participant holds the latch, such as an address. At most 1024 bytes.",
-            valueName: "text"))
-    var publish: String?
-
+    @OptionGroup var holding: HoldingOptions
     @OptionGroup var telling: TellingOptions
 
     mutating func validate() throws {
         guard ttl.duration >= .milliseconds(10), ttl.duration <= .seconds(86_400) else {
             throw ValidationError("--ttl must be between 10ms and 24h, not \(ttl).")
-        }
-        if let publish, publish.utf8.count > 1_024 {
-            throw ValidationError(
-                "--publish takes at most 1024 bytes, not \(publish.utf8.count).")
         }
     }
 
@@ -57,7 +49,7 @@ struct Hold: AsyncParsableCommand {
         try await cluster.withCluster { cluster in
             let hold = try await cluster.hold(
                 latch.name, namespace: latch.namespace, participant: participant,
-                ttl: ttl.duration)
+                ttl: ttl.duration, slots: holding.slots)
             telling.say(
                 "joined \(printable(latch.name)) as \(printable(participant)), TTL \(ttl)",
                 ["event": "joined", "participant": participant])
@@ -86,11 +78,15 @@ struct Hold: AsyncParsableCommand {
                 case .holding(let grant), .jeopardy(let grant):
                     if grant == latest { continue }
                     latest = grant
+                    let slot = holding.slots > 1 ? ", slot \(grant.slot)" : ""
                     telling.say(
-                        "HOLDING token \(grant.fencingToken), term \(grant.term)", grant.json)
+                        "HOLDING token \(grant.fencingToken), term \(grant.term)\(slot)",
+                        grant.json(hasSlots: holding.slots > 1))
                     // Every grant empties the value. Publish it in a task, so that a slow node
                     // delays no report.
-                    if let publish { publishing.addTask { await tell(publish, of: hold) } }
+                    if let value = holding.publish {
+                        publishing.addTask { await tell(value, of: hold) }
+                    }
                 // After a hand-over this participant waits again. Only the last loss is the end.
                 case .lost(let why): reason = why
                 case .idle: continue
@@ -131,7 +127,10 @@ func waitingText(position: Int, holder: String?) -> String {
 }
 
 extension Grant {
-    var json: JSONObject {
-        ["event": "holding", "fencing_token": String(fencingToken), "term": term]
+    func json(hasSlots: Bool) -> JSONObject {
+        [
+            "event": "holding", "fencing_token": String(fencingToken), "term": term,
+            "slot": hasSlots ? slot : nil,
+        ]
     }
 }

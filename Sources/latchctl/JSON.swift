@@ -7,6 +7,17 @@ extension LatchInfo {
             "namespace": namespace, "name": name, "term": term, "holder": holder,
             "participants": participants, "fencing_token": fencingToken.map { String($0) },
             "value": value.isEmpty ? nil : value, "index": index,
+            "slots": slots > 1 ? slots : nil, "holders": slots > 1 ? holders.map(\.json) : nil,
+        ]
+    }
+}
+
+extension LatchInfo.Holder {
+    var json: JSONObject {
+        [
+            "slot": slot, "name": name, "session_id": sessionID.map { String($0) },
+            "fencing_token": String(fencingToken), "term": term,
+            "value": value.isEmpty ? nil : value,
         ]
     }
 }

@@ -7,6 +7,8 @@ struct List: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Lists latches with their holders and the number of waiting participants.",
         discussion: """
+            A latch with several slots has one line for each holder.
+
             Examples:
               latchctl list
               latchctl list --prefix billing- --namespace default
@@ -37,18 +39,30 @@ struct List: AsyncParsableCommand {
 
 /// Returns the list as text for the user.
 func listText(_ latches: [LatchInfo], _ paint: Paint = .none) -> String {
-    var table = Table([
+    var columns: [(title: String, alignment: Table.Alignment)] = [
         ("NAMESPACE", .left), ("NAME", .left), ("HOLDER", .left), ("WAITING", .right),
         ("TERM", .right), ("TOKEN", .right),
-    ])
+    ]
+    if latches.contains(where: { $0.slots > 1 && $0.holder != nil }) {
+        columns.append(("SLOT", .left))
+    }
+    var table = Table(columns)
     for latch in latches {
-        table.add(
-            [
-                latch.namespace.isEmpty ? "\"\"" : latch.namespace, latch.name,
-                latch.holder ?? "-",
-                String(max(0, latch.participants.count - 1)), String(latch.term),
-                latch.fencingToken.map(String.init) ?? "-",
-            ], tones: latch.holder == nil ? [:] : [2: .good])
+        let names = [latch.namespace.isEmpty ? "\"\"" : latch.namespace, latch.name]
+        let waiting = String(latch.waiting.count)
+        guard latch.slots > 1, !latch.holders.isEmpty else {
+            let token = latch.fencingToken.map { String($0) } ?? "-"
+            let cells = [latch.holder ?? "-", waiting, String(latch.term), token]
+            table.add(names + cells, tones: latch.holder == nil ? [:] : [2: .good])
+            continue
+        }
+        for holder in latch.holders {
+            let cells = [
+                holder.name, waiting, String(holder.term), String(holder.fencingToken),
+                "\(holder.slot) of \(latch.slots)",
+            ]
+            table.add(names + cells, tones: [2: .good])
+        }
     }
     return table.rendered(paint)
 }

@@ -16,8 +16,15 @@ struct Run: AsyncParsableCommand {
 
             The command gets these environment variables: LATCHD_LATCH, LATCHD_NAMESPACE, LATCHD_PARTICIPANT, \
             LATCHD_TERM, LATCHCTL_ENDPOINTS, LATCHD_FENCING_TOKEN (send it to the protected resource, which must \
-            refuse smaller ones), and LATCHD_DEADLINE_FILE (a JSON file with the time until which the latch is \
-            certainly held; every renewal replaces it).
+            refuse smaller ones), LATCHD_SLOT, LATCHD_SLOTS, and LATCHD_DEADLINE_FILE (a JSON file with the time until \
+            which the latch is certainly held; every renewal replaces it).
+
+            With --slots, that many commands run at once, each in its own slot from 0 up. Each slot has its own tokens.
+
+            With --min-interval, latchctl skips the command if a term of the latch began less than that long ago, even \
+            if that command failed. The cluster measures this by its own time, which stands still while it has no \
+            leader. So choose less than the period: 4m for every five minutes, 23h for daily. After a loss, --retry \
+            waits for the end of the interval.
 
             latchctl passes the signals HUP, INT, QUIT, TERM, USR1, USR2 and WINCH on to the command's process group. \
             While it waits for the latch, the first four end latchctl. When the command ends, latchctl also ends the \
@@ -27,13 +34,15 @@ struct Run: AsyncParsableCommand {
               latchctl run nightly-report -- /usr/local/bin/report --all
               latchctl run --retry --ttl 5s worker -- ./worker --queue mail
               latchctl run --if-free backup -- rsync -a /srv /backup
+              latchctl run --if-free --min-interval 23h --conflict-exit-code 0 --quiet report -- ./report
+              latchctl run --slots 3 shards -- sh -c './worker --shard "$LATCHD_SLOT"'
               latchctl run --wait 30s migrate -- sh -c './migrate --fence "$LATCHD_FENCING_TOKEN"'
               latchctl run --on-jeopardy 'pkill -USR1 -f ./worker' worker -- ./worker
 
             Exit codes: the code of the command, or 128 plus the number of the signal that ended the command or the \
-            wait; 121 the latch was lost, 122 the cluster did not answer or refused, 123 --if-free, --once: another \
-            participant holds the latch, 124 --wait is over, 125 latchctl or its guard failed, 126 the command \
-            cannot be executed, 127 the command was not found, 64 wrong usage.
+            wait; 120 --min-interval: skipped, 121 the latch was lost, 122 the cluster did not answer or refused, 123 \
+            --if-free, --once: another participant holds the latch, 124 --wait is over, 125 latchctl or its guard \
+            failed, 126 the command cannot be executed, 127 the command was not found, 64 wrong usage.
             """)
 
     @OptionGroup var latch: LatchOptions
@@ -45,6 +54,7 @@ struct Run: AsyncParsableCommand {
     var command: [String] = []
 
     @OptionGroup var participant: ParticipantOptions
+    @OptionGroup var holding: HoldingOptions
 
     @Option(
         help: ArgumentHelp(
@@ -72,6 +82,20 @@ struct Run: AsyncParsableCommand {
         help: "Do not wait: exit with 123 if another participant holds the latch. Like --wait 0s.")
     var ifFree = false
 
+    @Option(
+        help: ArgumentHelp(
+            "Skip the command, and exit with 120, if a term of the latch began less than this long ago. At most 400d.",
+            valueName: "duration"),
+        transform: TimeSpan.parse)
+    var minInterval: TimeSpan?
+
+    @Option(
+        name: [.customShort("E"), .long],
+        help: ArgumentHelp(
+            "The exit code instead of 120, 123 and 124: the run was skipped, or the latch was busy. 0 to 255.",
+            valueName: "code"))
+    var conflictExitCode: Int32?
+
     @Flag(
         help:
             "Wait for the latch and run the command again after a loss, or if the cluster does not answer."
@@ -92,9 +116,13 @@ struct Run: AsyncParsableCommand {
     /// The user's options as rules.
     var rules: RunRules {
         let isWaiting = wait?.duration != .zero
-        return RunRules(
+        var rules = RunRules(
             budget: budget, wait: isWaiting ? wait?.duration : nil,
             isOnlyIfFree: ifFree || !isWaiting, isRetried: retry)
+        rules.slots = holding.slots
+        rules.minimumInterval = minInterval?.duration ?? .zero
+        rules.conflictCode = conflictExitCode
+        return rules
     }
 
     mutating func validate() throws {
@@ -105,6 +133,12 @@ struct Run: AsyncParsableCommand {
             throw ValidationError("--ttl may be at most 24h, not \(ttl).")
         }
         if let objection = budget.objection { throw ValidationError(objection + ".") }
+        if let minInterval, minInterval.duration > LatchCluster.longestInterval {
+            throw ValidationError("--min-interval may be at most 400d, not \(minInterval).")
+        }
+        if let code = conflictExitCode, !(0...255).contains(code) {
+            throw ValidationError("--conflict-exit-code must be between 0 and 255, not \(code).")
+        }
         if retry, rules.isOnlyIfFree {
             throw ValidationError(
                 "--retry waits for the latch, and --if-free (--once, --wait 0s) does not. Use only one of them."
@@ -134,8 +168,8 @@ struct Run: AsyncParsableCommand {
             let inherited = Descriptors.current
             let plan = RunSession.Plan(
                 name: latch.name, namespace: latch.namespace,
-                participant: participant.makeName(),
-                rules: rules,
+                participant: participant.makeName(), value: holding.publish ?? "",
+                rules: rules, timeout: cluster.timeout.duration,
                 command: Array(rawArguments.suffix(command.count)),
                 jeopardyCommand: onJeopardy.flatMap(commandWords) ?? [],
                 environment: [

@@ -71,8 +71,17 @@ func watchText(_ latch: LatchInfo, _ paint: Paint = .none) -> String {
     guard let holder = latch.holder else {
         return "term \(latch.term)  " + paint("nobody holds it", .doubtful)
     }
-    let waiting = latch.participants.dropFirst().map(printable)
+    let waiting = latch.waiting.map(printable)
     let queue = waiting.isEmpty ? "nobody waits" : "waiting: " + waiting.joined(separator: ", ")
+    guard latch.slots == 1 else {
+        let holders = latch.holders.map { holder in
+            let value = holder.value.isEmpty ? "" : ", published: \(printable(holder.value))"
+            return "slot \(holder.slot): \(paint(printable(holder.name), .good)) "
+                + "(term \(holder.term), token \(holder.fencingToken)\(value))"
+        }
+        return
+            "\(holders.count) of \(latch.slots) slots held  \(holders.joined(separator: "  "))  \(queue)"
+    }
     let held = paint("held by \(printable(holder))", .good)
     let value = latch.value.isEmpty ? "" : "  published: \(printable(latch.value))"
     return "term \(latch.term)  \(token)  \(held)  \(queue)\(value)"

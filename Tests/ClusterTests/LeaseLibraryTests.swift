@@ -202,6 +202,19 @@ extension FailoverTests {
                 }
                 #expect(error?.code == .waitedTooLong)
                 try await #expect(entriesOfCycles(cluster, client) >= 150)
+                let tool = Tool(cluster, endpoints: cluster.endpoints)
+                for option in [["--slots", "2"], ["--min-interval", "1m"]] {
+                    let run = try await tool.run(["run", "new"] + option, then: ["--", "true"])
+                    #expect(run.code == 122 && run.text.contains("upgrade --finish"), "\(run.text)")
+                }
+                let publisher = try tool.start(
+                    ["run", "told", "--publish", "here"], then: ["--", "sleep", "60"])
+                defer { publisher.kill() }
+                _ = try await eventually("the value") {
+                    try await client.latch("told").value == "here" ? true : nil
+                }
+                publisher.send(SIGTERM)
+                try await #expect(publisher.exit() == 143)
 
                 try await client.raise(toLevel: 2)
                 _ = try await eventually("the client notices", within: 60) {

@@ -228,7 +228,7 @@ struct RenderingTests {
         #expect(text.hasPrefix(#"{"done":"handed-over","latch":{"fencing_token":"42","#), "\(text)")
         let grant = Grant(fencingToken: 42, term: 3, deadline: .now)
         #expect(
-            grant.json.text(pretty: false)
+            grant.json(hasSlots: false).text(pretty: false)
                 == #"{"event":"holding","fencing_token":"42","term":3}"#)
     }
 

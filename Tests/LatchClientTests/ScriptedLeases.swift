@@ -14,6 +14,7 @@ final class ScriptedLeases: Sendable {
         case holding(token: UInt64, index: UInt64? = nil)
         case queued(position: UInt32, index: UInt64)
         case busy
+        case skipped(sinceMilliseconds: UInt64)
         case out
         /// The stream stays open without a response.
         case silent
@@ -29,6 +30,7 @@ final class ScriptedLeases: Sendable {
         var isReleaseRefused = false
         var refusedReleases = 0
         var releases: [(requestID: UInt64, at: ContinuousClock.Instant)] = []
+        var exitStatuses: [UInt32?] = []
         var revoked: [UInt64] = []
         var watchesOfLease: [UInt64: [Call]] = [:]
         var renewals: [Latchd_V1_LeaseRenewal] = []
@@ -192,6 +194,7 @@ final class ScriptedLeases: Sendable {
             (response.state, response.sessionID, response.holder) = (.queued, 77, "other")
             (response.position, response.index) = (position, index)
         case .busy: (response.state, response.holder) = (.busy, "other")
+        case .skipped(let since): (response.state, response.sinceLastTermMs) = (.skipped, since)
         case .out: response.state = .out
         case .silent: return change { $0.openAcquires.append(call) }
         case .refused(let code, let reason): return ScriptedNode.refuse(call, code, reason)
@@ -207,6 +210,7 @@ final class ScriptedLeases: Sendable {
                 state.refusedReleases += 1
             } else {
                 state.releases.append((request.requestID, .now))
+                state.exitStatuses.append(request.hasExitStatus ? request.exitStatus : nil)
             }
             return state.isReleaseRefused
         }

@@ -111,7 +111,7 @@ struct TrackerModel: Sendable {
     }
 
     private mutating func note(_ changes: [ParticipantTracker.Change]) {
-        for case .began(let token, _) in changes {
+        for case .began(let token, _, _) in changes {
             begun[token, default: 0] += 1
             if begun[token] != 1 { violation = "token \(token) began twice" }
         }

@@ -131,7 +131,7 @@ struct HelpTests {
     func published() throws {
         let longest = String(repeating: "ü", count: 512)
         let hold = try Hold.parse(["job", "--publish", longest])
-        #expect(hold.publish == longest)
+        #expect(hold.holding.publish == longest)
         #expect(throws: (any Error).self) { try Hold.parse(["job", "--publish", longest + "x"]) }
     }
 }

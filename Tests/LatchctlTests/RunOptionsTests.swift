@@ -38,6 +38,35 @@ struct RunOptionsTests {
         #expect(patient.isOnlyIfFree && patient.pause(after: refused, waited: .zero) != nil)
     }
 
+    private func rules(_ words: String...) throws -> RunRules {
+        try Run.parse(["job"] + words + ["--", "true"]).rules
+    }
+
+    @Test("the code for conflicts replaces 120, 123 and 124, and hides no failure")
+    func conflicts() throws {
+        let ends: [RunEnd] = [
+            .skipped(sinceLastTerm: .zero), .busy(holder: nil), .notInTime, .lost(""),
+            .refused("", isWorthRetrying: false), .ended(.exited(123)),
+        ]
+        let (plain, quiet) = (try rules(), try rules("-E", "0"))
+        let codes = [plain, quiet].map { rules in
+            ends.map { rules.code(after: $0, isCutShort: false) }
+        }
+        #expect(codes == [[120, 123, 124, 121, 122, 123], [0, 0, 0, 121, 122, 123]])
+        #expect(ends.prefix(3).map { quiet.code(after: $0, isCutShort: true) } == [121, 123, 124])
+    }
+
+    @Test("a skip ends latchctl, but the repetition of a lost command waits for the interval")
+    func skips() throws {
+        let skip = RunEnd.skipped(sinceLastTerm: .seconds(60))
+        let retried = try rules("--retry", "--min-interval", "4m")
+        #expect(retried.pause(after: skip, waited: .zero) == nil)
+        #expect(retried.pause(after: skip, waited: .zero, isCutShort: true) == .seconds(180))
+        let limited = try rules("--retry", "--min-interval", "4m", "--wait", "200s")
+        #expect(limited.pause(after: skip, waited: .seconds(19), isCutShort: true) != nil)
+        #expect(limited.pause(after: skip, waited: .seconds(21), isCutShort: true) == nil)
+    }
+
     @Test("impossible options are refused before any call to the cluster")
     func usage() throws {
         _ = try Run.parse(["job", "--", "true", "--ttl", "nonsense"])
@@ -48,6 +77,9 @@ struct RunOptionsTests {
             ["job", "--participant", "", "--", "true"], ["job", "--once", "--retry", "--", "true"],
             ["job", "--if-free", "--retry", "--", "true"],
             ["job", "--wait", "0s", "--retry", "--", "true"],
+            ["job", "--slots", "0", "--", "true"],
+            ["job", "--slots", "1001", "--", "true"], ["job", "-E", "256", "--", "true"],
+            ["job", "--min-interval", "401d", "--", "true"],
         ]
         for arguments in wrong {
             #expect(throws: (any Error).self, "\(arguments)") { try Run.parse(arguments) }

@@ -28,7 +28,10 @@ struct Evict: AsyncParsableCommand {
 
     @OptionGroup var cluster: ClusterOptions
 
-    @Option(help: "Evict only if the latch still has this fencing token.")
+    @Option(
+        help:
+            "Evict only if the latch, or the slot of the participant, still has this fencing token."
+    )
     var token: UInt64?
 
     @Option(help: "Evict only the participant of this session. latchctl queue shows the sessions.")
@@ -44,14 +47,15 @@ struct Evict: AsyncParsableCommand {
             let before = try await cluster.latch(latch.name, namespace: latch.namespace)
             // Evict by session: a repetition after a lost answer then cannot evict a second
             // participant.
-            let place = evictedPlace(in: before, participant, session: session)
-            let isHolder = place == 0
-            if isHolder, !force, token == nil {
+            let place = evictedPlace(in: before, participant, session: session, token: token)
+            let holder = place.flatMap(before.holder(at:))
+            if let holder, !force, token == nil {
+                let held = before.slots > 1 ? "slot \(holder.slot)" : "the latch"
                 Console.complain(
                     """
-                    latchctl: not evicted: \(printable(participant)) holds the latch, token \(before.fencingToken ?? 0).
+                    latchctl: not evicted: \(printable(participant)) holds \(held), token \(holder.fencingToken).
                     It learns of an eviction only later, and may act at the same time as the next holder. \
-                    --token \(before.fencingToken ?? 0) or --force evicts it anyway.
+                    --token \(holder.fencingToken) or --force evicts it anyway.
                     """)
                 throw Exit.failure
             }
@@ -62,7 +66,7 @@ struct Evict: AsyncParsableCommand {
                 participant, from: latch.name, namespace: latch.namespace,
                 sessionID: session ?? place.flatMap(before.session),
                 fencingToken: guardToken)
-            let next = after.holder.map { "\(printable($0)) holds it" } ?? "nobody holds it"
+            let next = holdersText(after, slot: before.slots > 1 ? holder?.slot : nil)
             change.telling.say(
                 "evicted \(printable(participant)) from \(printable(latch.name)); \(next) now",
                 after.json(done: "evicted", participant: participant))
@@ -70,14 +74,28 @@ struct Evict: AsyncParsableCommand {
     }
 }
 
-/// Returns the position in the queue of the participant to evict: the one with this session, or the
-/// first one with this name. Nil if there is none.
-func evictedPlace(in latch: LatchInfo, _ participant: String, session: UInt64?) -> Int? {
-    latch.participants.indices.first { place in
+/// Returns the position in the queue of the participant to evict: the one with this session, else
+/// the holder with this name and token, else the first one with this name. Nil if there is none.
+func evictedPlace(
+    in latch: LatchInfo, _ participant: String, session: UInt64?, token: UInt64? = nil
+) -> Int? {
+    let places = latch.participants.indices.filter { place in
         // Compare the bytes, as the servers do: `==` also accepts equivalent spellings.
         latch.participants[place].utf8.elementsEqual(participant.utf8)
             && (session == nil || latch.session(at: place) == session)
     }
+    return places.first { token != nil && latch.holder(at: $0)?.fencingToken == token }
+        ?? places.first
+}
+
+/// Returns the holder of one slot or of the whole latch, as a clause.
+func holdersText(_ latch: LatchInfo, slot: Int?) -> String {
+    if let slot {
+        return
+            "\(latch.holder(ofSlot: slot).map { printable($0.name) } ?? "nobody") holds slot \(slot)"
+    }
+    guard latch.slots == 1 else { return "\(latch.holders.count) of \(latch.slots) slots are held" }
+    return "\(latch.holder.map(printable) ?? "nobody") holds it"
 }
 
 extension LatchInfo {
@@ -88,6 +106,11 @@ extension LatchInfo {
             "latch": json,
         ]
     }
+
+    /// Returns the holder at a position of the queue. Nil if that participant waits.
+    func holder(at place: Int) -> Holder? { place < holders.count ? holders[place] : nil }
+
+    func holder(ofSlot slot: Int) -> Holder? { holders.first { $0.slot == slot } }
 
     /// Returns the session of the participant at a position of the queue. Nil if it is not known.
     func session(at place: Int) -> UInt64? {
@@ -106,6 +129,7 @@ struct Handover: AsyncParsableCommand {
             Examples:
               latchctl handover nightly-report worker-2
               latchctl handover nightly-report worker-2 --token 65591
+              latchctl handover shards worker-4 --slot 2
 
             Exit codes: 0 handed over, 4 no such latch or no waiting participant of that name, 1 the cluster refused \
             or did not answer, or an answer was lost and the outcome is unknown.
@@ -123,20 +147,43 @@ struct Handover: AsyncParsableCommand {
     @Option(help: "Hand over only if the latch has this fencing token. Default: the current one.")
     var token: UInt64?
 
+    @Option(help: "The slot to hand over, if the latch has several. Default: the one with --token.")
+    var slot: Int?
+
     @OptionGroup var change: ChangeOptions
 
     func run() async throws {
         try await cluster.withCluster { cluster in
-            var token = token
-            if token == nil {
-                token = try await cluster.latch(latch.name, namespace: latch.namespace).fencingToken
-            }
+            let before = try await cluster.latch(latch.name, namespace: latch.namespace)
+            let slot = try chosenSlot(of: before)
+            let token = token ?? before.holder(ofSlot: slot)?.fencingToken ?? before.fencingToken
             let after = try await cluster.handOver(
-                latch.name, namespace: latch.namespace, fencingToken: token ?? 0, to: participant)
+                latch.name, namespace: latch.namespace, slot: slot, fencingToken: token ?? 0,
+                to: participant)
+            let holder = holdersText(after, slot: after.slots > 1 ? slot : nil)
+            let newToken = after.holder(ofSlot: slot)?.fencingToken ?? after.fencingToken
             change.telling.say(
                 "handed \(printable(latch.name)) over to \(printable(participant)); "
-                    + "\(printable(after.holder ?? "nobody")) holds it now, token \(after.fencingToken ?? 0)",
+                    + "\(holder) now, token \(newToken ?? 0)",
                 after.json(done: "handed-over", participant: participant))
         }
+    }
+
+    /// Returns the slot that the options name.
+    private func chosenSlot(of latch: LatchInfo) throws -> Int {
+        let slots = counted(latch.slots, "slot", "slots")
+        if let slot {
+            if (0..<latch.slots).contains(slot) { return slot }
+            Console.complain(
+                "latchctl: the latch has \(slots), counted from 0, so no slot \(slot).")
+            throw Exit.failure
+        }
+        if latch.slots == 1 { return 0 }
+        let holders = latch.holders.filter { $0.fencingToken == token }
+        if holders.count == 1 { return holders[0].slot }
+        Console.complain(
+            "latchctl: the latch has \(slots): name one with --slot. latchctl get shows their holders."
+        )
+        throw Exit.failure
     }
 }

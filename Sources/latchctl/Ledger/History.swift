@@ -15,6 +15,9 @@ struct History: AsyncParsableCommand {
             holder. OVERLAP is the longest time for which the previous holder may have continued to act. It is 0 \
             unless an operator removed that holder.
 
+            EXIT is the exit status of the holder's command, if it reported one, as latchctl run does. With several \
+            slots, terms and tokens count within each SLOT.
+
             FOR, GAP and OVERLAP are in the cluster's own time, which stands still while no node leads. FROM and TO \
             come from the clock of the leader at that time. The clocks of two nodes may differ.
 
@@ -40,31 +43,38 @@ struct History: AsyncParsableCommand {
 
     func run() async throws {
         try await cluster.withCluster { cluster in
-            let history = try await cluster.history(latch.name, namespace: latch.namespace)
-                .newest(last ?? .max)
+            let whole = try await cluster.history(latch.name, namespace: latch.namespace)
+            let info = try? await cluster.latch(latch.name, namespace: latch.namespace)
+            let hasSlots = (info?.slots ?? 1) > 1 || whole.terms.contains { $0.slot > 0 }
+            let history = whole.newest(last ?? .max)
             output.show(
-                historyText(history, now: .now),
-                history.json(namespace: latch.namespace, name: latch.name))
+                historyText(history, hasSlots: hasSlots, now: .now),
+                history.json(namespace: latch.namespace, name: latch.name, hasSlots: hasSlots))
         }
     }
 }
 
 /// Returns the ledger as text for the user.
-func historyText(_ history: LatchHistory, now: Date) -> String {
+func historyText(_ history: LatchHistory, hasSlots: Bool = false, now: Date) -> String {
     guard !history.terms.isEmpty else { return "Nobody has held it yet." }
-    var table = Table([
+    var columns: [(title: String, alignment: Table.Alignment)] = [
         ("TERM", .right), ("TOKEN", .right), ("HOLDER", .left), ("FROM", .left), ("TO", .left),
         ("FOR", .right), ("BEGAN", .left), ("ENDED", .left), ("GAP", .right), ("OVERLAP", .right),
-    ])
+    ]
+    if hasSlots { columns.insert(("SLOT", .right), at: 0) }
+    if history.terms.contains(where: { $0.exitStatus != nil }) { columns.append(("EXIT", .right)) }
+    var table = Table(columns)
     for term in history.terms {
-        table.add([
+        let cells: [String] = [
             String(term.term), String(term.fencingToken), term.holder,
             term.began.clock(seenAt: now) ?? "-",
             term.ended.map { $0.clock(seenAt: now) ?? "-" } ?? "now",
             readable(history.length(of: term)), causeWord(term.began.cause),
             term.ended.map { causeWord($0.cause) } ?? "", readable(term.gap),
             term.overlapBound == .zero ? "0" : "≤ " + readable(term.overlapBound),
-        ])
+            term.exitStatus.map { String($0) } ?? "",
+        ]
+        table.add(hasSlots ? [String(term.slot)] + cells : cells)
     }
     let note = history.isTruncated ? "(older terms are not shown)\n" : ""
     return note + table.rendered()
@@ -77,21 +87,22 @@ func causeWord(_ cause: LatchTerm.Cause) -> String {
 
 extension LatchHistory {
     /// `log_time_ms` is the log time up to which the length of the open term counts.
-    func json(namespace: String, name: String) -> JSONObject {
+    func json(namespace: String, name: String, hasSlots: Bool = false) -> JSONObject {
         [
             "namespace": namespace, "name": name, "truncated": isTruncated, "index": index,
-            "log_time_ms": milliseconds(logTime), "terms": terms.map(\.json),
+            "log_time_ms": milliseconds(logTime),
+            "terms": terms.map { $0.json(hasSlots: hasSlots) },
             "deleted_by": deletedBy,
         ]
     }
 }
 
 extension LatchTerm {
-    fileprivate var json: JSONObject {
+    fileprivate func json(hasSlots: Bool) -> JSONObject {
         [
             "term": term, "fencing_token": String(fencingToken), "holder": holder,
             "session_id": String(sessionID), "began": began.json, "ended": ended?.json,
-            "ended_by": endedBy,
+            "ended_by": endedBy, "slot": hasSlots ? slot : nil, "exit_status": exitStatus,
             "gap_ms": milliseconds(gap), "overlap_bound_ms": milliseconds(overlapBound),
             "chain": hexadecimal(chain),
         ]

@@ -34,22 +34,28 @@ func queueText(_ latch: LatchInfo, _ paint: Paint = .none) -> String {
     ])
     for (place, participant) in latch.participants.enumerated() {
         let session = latch.session(at: place).map(String.init) ?? "-"
-        let state = place == 0 ? "holds, token \(latch.fencingToken ?? 0)" : "waits"
+        let holder = latch.holder(at: place)
+        let state = holder.map {
+            "holds\(latch.slots > 1 ? " slot \($0.slot)" : ""), token \($0.fencingToken)"
+        }
         table.add(
-            [String(place + 1), participant, session, state], tones: place == 0 ? [3: .good] : [:])
+            [String(place + 1), participant, session, state ?? "waits"],
+            tones: holder == nil ? [:] : [3: .good])
     }
     return table.rendered(paint)
 }
 
-private func queueJSON(_ latch: LatchInfo) -> JSONObject {
+func queueJSON(_ latch: LatchInfo) -> JSONObject {
     let participants = latch.participants.enumerated().map { place, name -> JSONObject in
-        [
-            "place": place + 1, "name": name, "holds": place == 0,
+        let holder = latch.slots > 1 ? latch.holder(at: place) : nil
+        return [
+            "place": place + 1, "name": name, "holds": place < latch.holders.count,
+            "slot": holder?.slot, "fencing_token": holder.map { String($0.fencingToken) },
             "session_id": latch.session(at: place).map { String($0) },
         ]
     }
     return [
         "namespace": latch.namespace, "name": latch.name, "index": latch.index,
-        "participants": participants,
+        "participants": participants, "slots": latch.slots > 1 ? latch.slots : nil,
     ]
 }

@@ -8,7 +8,8 @@ struct Why: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Explains who holds a latch, since when, and why.",
         discussion: """
-            The answer comes from the cluster's record of the latch. latchctl history shows the whole record.
+            The answer comes from the cluster's record of the latch. latchctl history shows the whole record. A latch \
+            with several slots gets one paragraph for each.
 
             Examples:
               latchctl why nightly-report
@@ -24,7 +25,9 @@ struct Why: AsyncParsableCommand {
             let history = try await cluster.history(latch.name, namespace: latch.namespace)
             let info = try? await cluster.latch(latch.name, namespace: latch.namespace)
             Console.say(whyText(latch.name, history, info, now: .now))
-            guard let term = history.terms.last(where: { $0.ended != nil }),
+            // The terms of several slots end in another order than they began.
+            let ended = history.terms.filter { $0.ended != nil }
+            guard let term = ended.max(by: { $0.ended?.index ?? 0 < $1.ended?.index ?? 0 }),
                 let access = try? await cluster.access(), access.caller != nil,
                 let text = withdrawalText(
                     latch.name, namespace: latch.namespace, during: term, access.changes)
@@ -39,6 +42,35 @@ func whyText(
     _ name: String, _ history: LatchHistory, _ latch: LatchInfo?, now: Date
 ) -> String {
     let title = printable(name)
+    let slots = latch?.slots ?? 1
+    let queue = latch.flatMap { latch -> String? in
+        guard history.terms.contains(where: { $0.ended == nil }) else { return nil }
+        return latch.waiting.isEmpty
+            ? "Nobody waits."
+            : "Next in line: " + latch.waiting.map(printable).joined(separator: ", ") + "."
+    }
+    // The ledger may still have the terms of slots that the latch had earlier.
+    let isHeld = latch?.holder != nil
+    let shown = Set(history.terms.map(\.slot)).filter { !isHeld || $0 < slots }.sorted()
+    guard let newest = history.terms.last, slots > 1 || !isHeld && newest.slot > 0 else {
+        return [slotText(title, history.only(slot: 0), now: now), queue].compactMap { $0 }
+            .joined(separator: "\n")
+    }
+    let count = latch.flatMap { latch in
+        isHeld
+            ? "\(title) has \(slots) slots, and \(counted(latch.holders.count, "holder", "holders"))."
+            : nil
+    }
+    let paragraphs = shown.map {
+        slotText("slot \($0) of \(title)", history.only(slot: $0), now: now)
+    }
+    return ([count].compactMap { $0 } + paragraphs + [queue].compactMap { $0 })
+        .joined(separator: "\n\n")
+}
+
+/// Returns sentences about the holder of one slot.
+/// - Parameter history: The terms of that slot.
+private func slotText(_ title: String, _ history: LatchHistory, now: Date) -> String {
     let terms = history.terms
     let before = terms.dropLast().last
     var sentences: [String] = []
@@ -75,13 +107,6 @@ func whyText(
         sentences.append(
             "While \(printable(before.holder)) held it, the cluster elected a new leader"
                 + (changes == 1 ? "." : " (its term rose by \(changes))."))
-    }
-    if let latch, last.ended == nil {
-        let waiting = latch.participants.dropFirst()
-        sentences.append(
-            waiting.isEmpty
-                ? "Nobody waits."
-                : "Next in line: " + waiting.map(printable).joined(separator: ", ") + ".")
     }
     return sentences.joined(separator: "\n")
 }
@@ -147,7 +172,10 @@ private func beginning(_ term: LatchTerm) -> String {
 
 /// Returns the reason for the end of a holder's term.
 private func reason(_ cause: LatchTerm.Cause, of term: LatchTerm) -> String {
-    reason(cause, ofHolder: term.holder, by: term.endedBy)
+    let status = term.exitStatus.map {
+        " (its command \($0 == 0 ? "succeeded" : "FAILED"), exit status \($0))"
+    }
+    return reason(cause, ofHolder: term.holder, by: term.endedBy) + (status ?? "")
 }
 
 /// - Parameter author: The name of the operator that ended the term. Nil if it is not known.
