@@ -129,7 +129,8 @@ let package = Package(
         .target(
             name: "CommandGuard", dependencies: ["LatchClient", "CProcess"], swiftSettings: strict),
         .executableTarget(
-            name: "latchctl", dependencies: ["LatchClient", "CommandGuard", arguments],
+            name: "latchctl",
+            dependencies: ["LatchClient", "CommandGuard", arguments, nioCore, nioPosix, nioHTTP1],
             swiftSettings: strict),
         .executableTarget(
             name: "latchd",

@@ -11,15 +11,20 @@ struct Hold: AsyncParsableCommand {
             after the TTL. Ctrl-C, SIGTERM and a closed terminal make latchctl leave the latch at once. Every new \
             holder gets a larger token: send the token to the protected resource, which must refuse smaller ones.
 
+            With --http, latchctl answers HTTP requests. / tells as JSON who holds the latch, and the token and \
+            remaining time of its own grant. /leader gives 200 only while this process certainly holds, else 503.
+
             Examples:
               latchctl hold nightly-report
               latchctl hold nightly-report --participant "$(hostname)" --ttl 5s
               latchctl hold nightly-report --publish "$(hostname):8080"
+              latchctl hold database --http 127.0.0.1:4040
               latchctl hold shards --slots 3
               latchctl hold nightly-report | grep --line-buffered HOLDING
               latchctl hold nightly-report --json | jq --unbuffered -r .fencing_token
 
-            Exit codes: 0 left the latch after a signal, 3 lost the latch, 1 could not join, 130 a second Ctrl-C.
+            Exit codes: 0 left the latch after a signal, 3 lost the latch, 1 could not join or listen, 130 a second \
+            Ctrl-C.
             """)
 
     @OptionGroup var latch: LatchOptions
@@ -35,6 +40,14 @@ struct Hold: AsyncParsableCommand {
     var ttl: TimeSpan = TimeSpan(.seconds(10))
 
     @OptionGroup var holding: HoldingOptions
+
+    @Option(
+        help: ArgumentHelp(
+            "An address to answer HTTP requests on, without encryption or a password.",
+            valueName: "host:port"),
+        transform: { try Endpoint(parsing: $0) })
+    var http: Endpoint?
+
     @OptionGroup var telling: TellingOptions
 
     mutating func validate() throws {
@@ -46,10 +59,14 @@ struct Hold: AsyncParsableCommand {
     func run() async throws {
         let interrupts = Interrupts()
         let participant = participant.makeName()
+        // A port that is in use must not cost another participant the latch, so listen first.
+        let site = try await listen()
         try await cluster.withCluster { cluster in
             let hold = try await cluster.hold(
                 latch.name, namespace: latch.namespace, participant: participant,
                 ttl: ttl.duration, slots: holding.slots)
+            let showing = site?.show(hold, on: cluster)
+            defer { showing?.cancel() }
             telling.say(
                 "joined \(printable(latch.name)) as \(printable(participant)), TTL \(ttl)",
                 ["event": "joined", "participant": participant])
@@ -60,6 +77,16 @@ struct Hold: AsyncParsableCommand {
             // The session of a lost hold ends after its TTL at the latest.
             try? await hold.leave()
             throw Exit.lost
+        }
+    }
+
+    private func listen() async throws -> HoldSite? {
+        guard let http else { return nil }
+        do {
+            return try await HoldSite(listeningOn: http)
+        } catch let failure as ListenFailure {
+            Console.complain("latchctl: --http: cannot listen on \(http): \(failure.reason)")
+            throw Exit.failure
         }
     }
 

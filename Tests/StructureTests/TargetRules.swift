@@ -68,7 +68,7 @@ enum TargetRules {
         TargetRule(name: "CommandGuard", targets: ["LatchClient", "CProcess"]),
         TargetRule(
             name: "latchctl", targets: ["LatchClient", "CommandGuard"],
-            products: ["ArgumentParser"]),
+            products: ["ArgumentParser", "NIOCore", "NIOPosix", "NIOHTTP1"]),
         TargetRule(
             name: "latchd",
             targets: [

@@ -1,0 +1,155 @@
+import CommandGuard
+import LatchClient
+import NIOCore
+import NIOHTTP1
+import NIOPosix
+import Synchronization
+
+/// The web server of `latchctl hold --http`. It answers from memory, and looks at the deadline of
+/// the grant for each request.
+final class HoldSite: Sendable {
+    private struct State {
+        var hold: LatchHold?
+        /// The newest observed state of the latch. Nil while no node reports it.
+        var latch: LatchInfo?
+        /// The open connections, oldest first.
+        var connections: [any Channel] = []
+    }
+
+    /// A further connection ends the oldest one, so that the lease never lacks descriptors.
+    private static let mostConnections: Int = 256
+    /// The longest life of a connection. Each has one request.
+    private static let patience: TimeAmount = .seconds(10)
+
+    private let endpoint: Endpoint
+    private let state: Mutex<State> = Mutex(State())
+
+    /// Listens until the process ends.
+    /// - Throws: `ListenFailure`.
+    init(listeningOn endpoint: Endpoint) async throws {
+        self.endpoint = endpoint
+        let group = MultiThreadedEventLoopGroup.singleton
+        _ = try await ServerBootstrap(group: group)
+            .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
+            .childChannelInitializer { channel in
+                channel.eventLoop.makeCompletedFuture { try self.admit(channel) }
+            }
+            .listen(on: endpoint, group: group)
+    }
+
+    private func admit(_ channel: any Channel) throws {
+        let oldest = state.withLock { state -> (any Channel)? in
+            state.connections.append(channel)
+            return state.connections.count > Self.mostConnections
+                ? state.connections.removeFirst() : nil
+        }
+        oldest?.close(promise: nil)
+        let limit = channel.eventLoop.scheduleTask(in: Self.patience) {
+            channel.close(promise: nil)
+        }
+        channel.closeFuture.whenComplete { _ in
+            limit.cancel()
+            self.state.withLock { $0.connections.removeAll { $0 === channel } }
+        }
+        try channel.pipeline.syncOperations.configureHTTPServerPipeline()
+        try channel.pipeline.syncOperations.addHandler(OneRequest(site: self))
+    }
+
+    /// Shows `hold` from now on, and observes its latch until the task is cancelled.
+    func show(_ hold: LatchHold, on cluster: LatchCluster) -> Task<Void, Never> {
+        state.withLock { $0.hold = hold }
+        return Task {
+            repeat {
+                do {
+                    for try await news in try cluster.observe(hold.name, namespace: hold.namespace)
+                    {
+                        state.withLock { $0.latch = news.interruption == nil ? news.latch : nil }
+                    }
+                } catch {
+                    state.withLock { $0.latch = nil }
+                }
+            } while (try? await Task.sleep(for: .seconds(1))) != nil
+        }
+    }
+
+    fileprivate func answer(_ request: HTTPRequestHead) -> (HTTPResponseStatus, JSONObject) {
+        // HAProxy checks with OPTIONS unless it is told otherwise.
+        guard [.GET, .HEAD, .OPTIONS].contains(request.method) else {
+            return (.methodNotAllowed, ["error": "only GET, HEAD and OPTIONS are answered"])
+        }
+        let path = request.uri.prefix { $0 != "?" }
+        guard path == "/" || path == "/leader" else {
+            return (.notFound, ["error": "the paths are / and /leader"])
+        }
+        let (hold, latch) = state.withLock { ($0.hold, $0.latch) }
+        let grant = hold?.grant
+        let status: HTTPResponseStatus = path == "/" || grant != nil ? .ok : .serviceUnavailable
+        guard let hold, !hasForeignHost(request) else { return (status, ["holding": grant != nil]) }
+        // The observed state may still name this participant after the end of its grant.
+        let other = latch?.holders.first { $0.sessionID != hold.sessionID }
+        return (
+            status,
+            [
+                "holding": grant != nil, "participant": hold.participant,
+                "holder": grant == nil ? other?.name : hold.participant,
+                "fencing_token": grant.map { String($0.fencingToken) }, "term": grant?.term,
+                "slot": grant?.slot, "remaining_ms": grant.map { milliseconds($0.remaining) },
+                "latch": latch?.json,
+            ]
+        )
+    }
+
+    /// Whether the request may come from a web page that has pointed its own host name at the
+    /// loopback address (DNS rebinding).
+    private func hasForeignHost(_ request: HTTPRequestHead) -> Bool {
+        guard endpoint.isLoopback, let text = request.headers.first(name: "host"),
+            let named = Endpoint(text) ?? Endpoint(host: text, port: 80)
+        else { return false }
+        return named.port == endpoint.port && named.socketAddress == nil
+            && named.host.contains(".") && !named.host.hasSuffix(".localhost")
+    }
+}
+
+/// Answers the first request of a connection, and closes it.
+private final class OneRequest: ChannelInboundHandler {
+    typealias InboundIn = HTTPServerRequestPart
+    typealias OutboundOut = HTTPServerResponsePart
+
+    private let site: HoldSite
+    private var request: HTTPRequestHead?
+    private var isAnswered: Bool = false
+
+    init(site: HoldSite) {
+        self.site = site
+    }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        switch unwrapInboundIn(data) {
+        case .head(let head): request = head
+        case .body: break
+        case .end: if let request, !isAnswered { answer(request, context) }
+        }
+    }
+
+    private func answer(_ request: HTTPRequestHead, _ context: ChannelHandlerContext) {
+        isAnswered = true
+        let (status, json) = site.answer(request)
+        let body = ByteBuffer(string: json.text(pretty: false) + "\n")
+        let headers: HTTPHeaders = [
+            "content-type": "application/json", "content-length": "\(body.readableBytes)",
+            "cache-control": "no-store", "allow": "GET, HEAD, OPTIONS", "connection": "close",
+        ]
+        let head = HTTPResponseHead(version: .http1_1, status: status, headers: headers)
+        context.write(wrapOutboundOut(.head(head)), promise: nil)
+        if request.method != .HEAD {
+            context.write(wrapOutboundOut(.body(.byteBuffer(body))), promise: nil)
+        }
+        let channel = context.channel
+        context.writeAndFlush(wrapOutboundOut(.end(nil)))
+            .whenComplete { _ in channel.close(promise: nil) }
+    }
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        context.close(promise: nil)
+    }
+}
