@@ -72,6 +72,19 @@ class Forks(Case):
                 print(grant.valid, state.holder.token == grant.token, state.waiting)
             waiter.join()"""), "True True ('waiter',)\n")
 
+    def test_a_fork_waits_until_grpc_has_shut_down(self):
+        self.python("""if True:
+            import os, signal, sys, threading, latchd
+            with latchd.Client() as client:
+                client.get(sys.argv[1])
+                # As a cancelled call does that ends late.
+                kept = [one._channel for one in client._core.runtime.connections]
+                threading.Timer(0.1, kept.clear).start()
+                if not (child := os.fork()):
+                    signal.alarm(20)
+                    os._exit(len(client.get(sys.argv[1]).holders))
+                assert os.waitpid(child, 0)[1] == 0""")
+
     def test_forks_without_a_pause_cost_no_latch(self):
         self.assertEqual(self.python("""if True:
             import os, sys, time, latchd
@@ -175,11 +188,18 @@ class Tasks(Case):
 
     def test_no_moment_of_a_cancellation_leaves_a_latch_held(self):
         async def hold(client):
-            async with client.latch(self.name, ttl=600):
+            async with client.latch(self.name, ttl=600, participant="a"):
                 await asyncio.sleep(0)
 
         async def work(client):
-            await hold(client)
+            # This grant comes while the loop is blocked, so its task never sees it.
+            task = asyncio.create_task(hold(client))
+            await asyncio.sleep(0)
+            self.queue_is("a")
+            self.client.latch(self.name + "-later").release()
+            task.cancel()
+            await asyncio.wait([task])
+            self.queue_is()
             for step in range(60):
                 task = asyncio.create_task(hold(client))
                 await asyncio.sleep(step / 3000)

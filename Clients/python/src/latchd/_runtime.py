@@ -53,6 +53,8 @@ class Runtime:
         self.is_inherited = False
         self._tasks: set[asyncio.Task[Any]] = set()
         self._has_used_grpc = False
+        #: Whether other code kept gRPC running at the last fork. Waiting for its end would only delay renewals.
+        self._is_grpc_shared = False
         self._thread = threading.Thread(target=self.loop.run_forever, name="latchd", daemon=True)
         self._thread.start()
 
@@ -105,16 +107,24 @@ class Runtime:
         self.gate.clear()
         for connection in list(self.connections):
             await connection.close()
-        if self._has_used_grpc:
-            self._has_used_grpc = False
-            # The cancelled calls need some turns to end. gRPC shuts down when the last of its objects is freed.
-            await asyncio.sleep(0.01)
-            for _ in range(10):
-                await asyncio.sleep(0)
+        if not self._has_used_grpc:
+            return
+        self._has_used_grpc = False
+        # gRPC shuts down when the cancelled calls have ended, and the last of its objects is freed.
+        for turn in range(1 if self._is_grpc_shared else 8):
+            await asyncio.sleep(0.005 * 2**turn)
             gc.collect()
+            if not _is_grpc_running():
+                break
+        self._is_grpc_shared = _is_grpc_running()
 
     async def close(self) -> None:
         await asyncio.gather(*(tenant.close() for tenant in list(self.tenants)))
+
+
+def _is_grpc_running() -> bool:
+    """gRPC tells this only by the thread that grpc.aio has while any of its objects lives."""
+    return any("_poll_wrapper" in thread.name for thread in threading.enumerate())
 
 
 class Job(Generic[T]):
