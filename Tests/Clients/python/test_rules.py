@@ -1,4 +1,5 @@
 """The Python package against a scripted node, for orders of events that real nodes give only by chance."""
+import asyncio
 import collections
 import pickle
 import queue
@@ -35,11 +36,12 @@ class Node(latch_pb2_grpc.LatchServiceServicer, cluster_pb2_grpc.ClusterServicer
     """Grants everything, and reports losses only with renewals. A test replaces the functions `on_…`."""
 
     def __init__(self, name="test"):
-        self.name, self.life, self.has_leases = name, 1, True
+        self.name, self.life, self.has_leases, self.members = name, 1, True, []
+        self.on_join = lambda: wire.JoinResponse(state=wire.JOIN_STATE_HOLDING, fencing_token=5, index=5)
         self.seen = collections.defaultdict(list)
         self.news = {}
         self.on_acquire = lambda request, context: [holding(request.request_id)]
-        self.on_release = self.on_beat = self.on_grant = lambda context: None
+        self.on_release = self.on_beat = self.on_grant = self.on_status = lambda context: None
         self.server = grpc.server(ThreadPoolExecutor(32))
         latch_pb2_grpc.add_LatchServiceServicer_to_server(self, self.server)
         cluster_pb2_grpc.add_ClusterServicer_to_server(self, self.server)
@@ -53,8 +55,11 @@ class Node(latch_pb2_grpc.LatchServiceServicer, cluster_pb2_grpc.ClusterServicer
         return iter(())
 
     def Status(self, request, context):
+        self.on_status(context)
         identity = {"life": self.life, "disks": {1: 0xA0 + self.life}}
-        return cluster_pb2.StatusResponse(cluster=self.name, node={"id": 1, "ready": True}, identity=identity)
+        return cluster_pb2.StatusResponse(
+            cluster=self.name, node={"id": 1, "ready": True}, identity=identity,
+            members=[{"client_address": address} for address in self.members])
 
     def GrantLease(self, request, context):
         if not self.has_leases:
@@ -88,12 +93,15 @@ class Node(latch_pb2_grpc.LatchServiceServicer, cluster_pb2_grpc.ClusterServicer
         self.on_release(context)
         return wire.ReleaseResponse()
 
+    def Observe(self, request, context):
+        yield from self.on_observe(request, context)
+
     def OpenSession(self, request, context):
         self.valid = request.ttl_ms
         return wire.OpenSessionResponse(session={"id": 9}, life={"valid_for_ms": self.valid})
 
     def Join(self, request, context):
-        yield wire.JoinResponse(state=wire.JOIN_STATE_HOLDING, fencing_token=5, index=5)
+        yield self.on_join()
         self.stay(context)
 
     def CloseSession(self, request, context):
@@ -141,6 +149,7 @@ class Rules(unittest.TestCase):
         gate = self.hold_back_beats()
         grant = self.client.latch("a", ttl=0.6)
         self.assert_lost(grant, "deadline")
+        self.assertFalse(grant.in_jeopardy)
         self.node.on_beat = lambda _: None
         gate.put(None)
         until("the release", lambda: self.node.seen["release"] == [1])
@@ -251,6 +260,73 @@ class Rules(unittest.TestCase):
             with latchd.Client(**{"endpoints": self.node.address, "tls": "", **options}) as client:
                 self.assertRaises(latchd.MixedClusters, client.latch, "a")
         self.assertFalse(self.node.seen or other.seen or namesake.seen)
+
+    def test_an_endpoint_of_another_cluster_counts_while_it_is_silent(self):
+        other = self.start("other")
+        with latchd.Client([self.node.address, other.address], tls="", cluster="test") as client:
+            self.assertRaises(latchd.MixedClusters, client.latch, "a")
+            other.server.stop(0).wait()
+            self.assertRaises(latchd.MixedClusters, client.latch, "a")
+
+    def test_behind_a_tunnel_no_member_is_learned(self):
+        local = self.start()
+        local.life, self.node.members = 2, [local.address]
+        with latchd.Client(self.node.address, tls="", call_timeout=1) as client:
+            client.latch("a").release()
+            self.node.server.stop(0).wait()
+            self.assertRaises(latchd.Unavailable, client.latch, "a")
+        self.assertFalse(local.seen)
+
+    def test_a_denial_is_final_beside_a_dead_node(self):
+        dead = self.start()
+        dead.server.stop(0).wait()
+        self.node.on_status = lambda context: context.abort(grpc.StatusCode.UNAUTHENTICATED, "no certificate")
+        with latchd.Client([self.node.address, dead.address], tls="") as client:
+            self.assertRaisesRegex(latchd.Denied, "no certificate", client.latch, "a")
+
+    def test_jeopardy_comes_before_the_loss_and_passes(self):
+        grant = self.client.latch("a", ttl=2)
+        self.assertFalse(grant.in_jeopardy)
+        gate = self.hold_back_beats()
+        until("jeopardy", lambda: grant.in_jeopardy)
+        self.node.on_beat = lambda _: None
+        gate.put(None)
+        until("its end", lambda: grant.valid and not grant.in_jeopardy)
+
+    def test_an_evicted_waiter_of_level_1_stays_out(self):
+        self.node.has_leases = False
+        answers = [self.node.on_join(), wire.JoinResponse(state=wire.JOIN_STATE_OUT)]
+        self.node.on_join = answers.pop
+        self.assertRaises(latchd.Busy, self.client.latch, "a", timeout=2)
+
+    def test_an_election_goes_on_if_its_work_returns_because_of_a_loss(self):
+        async def work(grant):
+            if grant.token == 1:
+                self.node.news = {"loss_count": 1, "losses": [{"request_id": 1, "cause": wire.CAUSE_DELETED}]}
+                until("the loss", lambda: not grant.valid)
+            return grant.token
+
+        async def elect():
+            async with latchd.AsyncClient(self.node.address, tls="") as client:
+                return await client.elect("a", work, ttl=1)
+
+        self.assertEqual(asyncio.run(elect()), 2)
+
+    def test_a_loop_without_a_block_releases_at_its_end(self):
+        for _ in self.client.elect("a"):
+            break
+        self.assertEqual(self.node.seen["release"], [1])
+
+    def test_an_observer_logs_an_outage(self):
+        def observe(request, context):
+            yield wire.ObserveResponse()
+            self.node.on_observe = lambda _, context: refuse(context, grpc.StatusCode.UNAVAILABLE, "no-leader", "gone")
+
+        self.node.on_observe, states = observe, self.client.observe("a")
+        with self.assertLogs("latchd") as logs:
+            self.assertEqual(next(states), latchd.LatchState())
+            until("the warning", lambda: logs.output)
+        self.assertIn("gone", logs.output[0])
 
     def test_bad_arguments_fail_at_once_and_name_the_cause(self):
         for word, options in [

@@ -96,7 +96,7 @@ class AsyncClient(BaseClient):
     ) -> T:
         """Runs `work` under each grant, and cancels it at a loss. It goes on through losses and outages.
 
-        When `work` returns or raises, the latch is released, and this call does the same.
+        When `work` raises, or returns under a valid grant, the latch is released, and this call does the same.
         """
         core, wish = self._core, Wish(self._latch(name), None, ttl, slots, 0, participant, value)
         rejoin, last = Rejoin(), None
@@ -104,7 +104,10 @@ class AsyncClient(BaseClient):
             hold = _Hold(core, core.job(functools.partial(core.take_turn, wish, rejoin, last), give_back))
             try:
                 async with hold as grant:
-                    return await work(grant)
+                    result = await work(grant)
+                    # Work that looks at its grant may see the loss before the cancellation comes.
+                    grant.check()
+                    return result
             except GrantLost:
                 last = hold.grant._member if hold.grant else None
                 # Otherwise the error belongs to another grant of `work`.

@@ -1,5 +1,6 @@
 """What the clients and grants for threads and for asyncio have in common."""
 
+import math
 import os
 import time
 from pathlib import Path
@@ -102,6 +103,11 @@ class BaseGrant:
     def valid(self) -> bool:
         """Whether the latch is held now, by the clock and without the network. Once false, it stays false."""
         return self._member.fault() is None
+
+    @property
+    def in_jeopardy(self) -> bool:
+        """Whether the grant is valid, but the cluster does not confirm it. Finish the work, or prepare to stop."""
+        return self.valid and (self._member.cap < math.inf or self._member.lease.is_in_doubt())
 
     def check(self) -> None:
         """Raises `GrantLost` unless the grant is valid."""

@@ -204,7 +204,7 @@ class Core:
 
     async def observe(self, latch: wire.LatchName, show: Callable[[LatchState], None]) -> None:
         retry = Retry(self.nodes, self.nodes.settings.timeout)
-        index = era = 0
+        index = era = failures = 0
         while True:
             endpoint = await retry.next()
             if era != retry.era:
@@ -215,11 +215,14 @@ class Core:
                     response = await call.read(retry.patience)
                     while True:
                         retry.note_answer()
-                        index = response.index
+                        index, failures = response.index, 0
                         show(state_of(response.state))
                         response = await call.read(3)
             except Failure as failure:
                 retry.note(endpoint, failure)
+                failures += retry.is_failing
+                if retry.is_failing and failures == len(self.nodes.order) + 1:
+                    _log.warning("the observed state of %r may be out of date: %s", latch.name, retry.error())
 
     # What the runtime asks
 

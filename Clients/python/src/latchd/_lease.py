@@ -142,6 +142,9 @@ class Lease:
         """False if a renewal is late: a grant would then begin with little time before its deadline."""
         return not self.is_over and len(self.members) < self.capacity and now() - self.confirmed < self.ttl * 5 / 12
 
+    def is_in_doubt(self) -> bool:
+        return now() - self.confirmed > self.ttl * 3 / 5
+
     async def take(self, wish: Wish, limit: float) -> Participant:
         """Waits for a grant until `limit`. Raises `GrantLost` if the place is lost before."""
         self._check()
@@ -232,7 +235,7 @@ class Lease:
         """An outage must not look like a busy latch."""
         if retry.is_failing:
             self.end(member, retry.error())
-        elif now() - self.confirmed > self.ttl * 3 / 5:
+        elif self.is_in_doubt():
             self.end(member, Unavailable("no node has renewed the lease in time", "unreachable"))
         else:
             self.end(member, busy(member.wish, member.holder))

@@ -67,6 +67,8 @@ class Nodes:
         self._failures: dict[str, Failure] = {}
         #: The endpoints that have, or once had, the client's own log.
         self._members: set[str] = set()
+        #: The name of the cluster that each endpoint has told last. Silence does not change it.
+        self._names: dict[str, str] = {}
         self._round: asyncio.Task[None] | None = None
         self._verdict = asyncio.Event()
         self._timer: asyncio.TimerHandle | None = None
@@ -146,12 +148,13 @@ class Nodes:
             raise objection
         if self._answers:
             return {}
-        failures = list(self._failures.items())
-        if failures and all(one.final for _, one in failures):
-            raise (failures[0][1].final or Denied)(str(failures[0][1]), failures[0][1].reason)
-        if not self._members and failures and all(_TLS_MISFIT.search(str(one)) for _, one in failures):
-            raise Denied(f"the certificate in {str(self.settings.tls)!r} does not fit: {describe(self._failures)}")
-        return dict(failures)
+        for endpoint, failure in self._failures.items():
+            if failure.final:
+                raise failure.final(str(failure), failure.reason)
+            # A certificate that has worked before may be in the middle of a rotation.
+            if not self._members and _TLS_MISFIT.search(str(failure)):
+                raise Denied(f"the certificate in {str(self.settings.tls)!r} does not fit {endpoint}: {failure}")
+        return dict(self._failures)
 
     def _look_in(self, pause: float) -> None:
         if self._timer:
@@ -221,6 +224,7 @@ class Nodes:
 
     def _record(self, endpoint: str, answer: Answer) -> None:
         self._answers[endpoint] = answer
+        self._names[endpoint] = answer.status.cluster
         self._name = self._name or answer.status.cluster
         if not self._is_foreign(answer):
             self._members.add(endpoint)
@@ -231,20 +235,22 @@ class Nodes:
             if self._log:
                 disks = ",".join(f"{disk:x}" for disk in self._log.disks.values())
                 self._metadata += (("latchd-known-disks", disks),)
-            self._learn(answer)
+            self._learn(endpoint, answer)
         if objection := self._objection():
             self.is_settled = False
             if self._endangers_grants():
                 self._end_leases(GrantLost(str(objection), "mixed"))
 
-    def _learn(self, answer: Answer) -> None:
+    def _learn(self, asked: str, answer: Answer) -> None:
         """Takes the addresses of the members from a working node."""
-        if not answer.is_ready:
-            return
-        wanted = list(self.settings.endpoints)
+        addresses = []
         for member in answer.status.members:
             with contextlib.suppress(Invalid):
-                wanted += endpoints_of(member.client_address)
+                addresses += endpoints_of(member.client_address)
+        # Behind a tunnel or a port mapping, the members' own addresses may lead to another cluster.
+        if not answer.is_ready or asked not in addresses:
+            return
+        wanted = self.settings.endpoints + addresses
         self.order = [endpoint for endpoint in dict.fromkeys(self.order + wanted) if endpoint in wanted]
         for endpoint in self._connections.keys() - set(wanted):
             self._connections.pop(endpoint).retire()
@@ -265,8 +271,8 @@ class Nodes:
 
     def _objection(self) -> MixedClusters | None:
         answers, pairs = self._answers, self._pairs()
-        if any(one.status.cluster != self._name for one in answers.values()):
-            names = "; ".join(f"{endpoint} belongs to {one.status.cluster!r}" for endpoint, one in answers.items())
+        if any(name != self._name for name in self._names.values()):
+            names = "; ".join(f"{endpoint} belongs to {name!r}" for endpoint, name in self._names.items())
             return MixedClusters(f"not all endpoints belong to the cluster {self._name!r}: {names}")
         faults = [
             f"{endpoint} and {other} are not of one cluster"
@@ -300,7 +306,7 @@ class Nodes:
     def _adopt_successor(self) -> None:
         """Goes over to another log of the same name if only that one answers, as after a restore."""
         answers = self._answers
-        if self._pairs() or any(one.status.cluster != self._name for one in answers.values()):
+        if self._pairs() or any(name != self._name for name in self._names.values()):
             return
         if any(one.is_ready and self._is_foreign(one) for one in answers.values()):
             # The leases end first, because the new log may have given their ids to other clients.

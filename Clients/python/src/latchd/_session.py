@@ -12,6 +12,7 @@ from ._calls import Failure, Method
 from ._errors import LatchError
 from ._lease import Lease, Participant, loss, loss_by
 from ._nodes import PATIENCE, Nodes
+from ._runtime import now
 from ._settings import Wish
 from .v1 import latch_pb2 as wire
 
@@ -50,13 +51,15 @@ class Session(Lease):
         return _calls.JOIN, wire.JoinRequest(session=self._session, participant=member.wish.participant, request_id=1)
 
     def _place(self, response: wire.JoinResponse) -> wire.AcquireResponse:
+        # Join gives no cause to a participant that only waited. If its session cannot have expired, an operator acted.
+        cause = response.cause or (wire.CAUSE_EVICTED if now() < self.deadline else None)
         return wire.AcquireResponse(
             state=_STATES.get(response.state),
             heartbeat=response.heartbeat,
             fencing_token=response.fencing_token,
             holder=response.holder,
             index=response.index,
-            cause=response.cause,
+            cause=cause,
         )
 
     async def _follow(self, member: Participant) -> None:

@@ -2,7 +2,7 @@
 
 import asyncio
 import threading
-from collections.abc import Generator
+from collections.abc import Generator, Iterator
 from typing import Self
 
 from ._base import BaseClient, BaseGrant, give_back
@@ -42,18 +42,24 @@ class Grant(BaseGrant):
 class Election:
     """An iterator of grants. Each step releases the grant before, and waits for the next one.
 
-    It goes on through losses and outages, until `close` or the end of its `with` block.
+    It goes on through losses and outages, until `close` or the end of its `with` block. Without such a block, the
+    end of a `for` loop closes it.
     """
 
     def __init__(self, client: "Client", wish: Wish) -> None:
         self._core, self._wish, self._rejoin = client._core, wish, Rejoin()
-        self._is_closed = False
+        self._is_closed = self._has_block = False
         # Only the package's thread changes these.
         self._member: Participant | None = None
         self._turn: asyncio.Task[Participant | None] | None = None
 
-    def __iter__(self) -> Self:
-        return self
+    def __iter__(self) -> Iterator[Grant]:
+        try:
+            while grant := next(self, None):
+                yield grant
+        finally:
+            if not self._has_block:
+                self.close()
 
     def __next__(self) -> Grant:
         core = self._core
@@ -74,6 +80,7 @@ class Election:
             job.wait()
 
     def __enter__(self) -> Self:
+        self._has_block = True
         return self
 
     def __exit__(self, *_: object) -> None:
