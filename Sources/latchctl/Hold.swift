@@ -45,7 +45,7 @@ struct Hold: AsyncParsableCommand {
         help: ArgumentHelp(
             "An address to answer HTTP requests on, without encryption or a password.",
             valueName: "host:port"),
-        transform: { try Endpoint(parsing: $0) })
+        transform: { try Endpoint(parsing: $0, usualPort: 4040) })
     var http: Endpoint?
 
     @OptionGroup var telling: TellingOptions
