@@ -33,6 +33,9 @@ struct DamageTests {
         token=16 @18
         19 c3 n3 34ms..35ms revoke-lease lease=13 => closed
         20 c4 n3 36ms..37ms read "b" => state term=2 token=16 @19
+        21 c5 n1 38ms..39ms grant-lease ttl=4s => opened session=20 @20
+        22 c5 n1 40ms..41ms acquire "c" lease=20 request=1 participant="u" slots=2 interval=1s => \
+        holding session=21 term=1 token=21 @21
         """
 
     private func history() throws -> [ClientOperation] { try HistoryText.parse(Self.good) }

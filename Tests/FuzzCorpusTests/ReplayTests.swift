@@ -29,11 +29,11 @@ struct ReplayTests {
     }
 
     @Test(
-        "the corpus has snapshots of both layouts", arguments: [FuzzTarget.snapshot, .backup])
+        "the corpus has snapshots of every layout", arguments: [FuzzTarget.snapshot, .backup])
     func layout(target: FuzzTarget) throws {
         // A snapshot of another version is refused after these ten bytes, and tests nothing.
         let beginnings = Set(FuzzTarget.snapshot.seeds.map { Data($0.prefix(10)) })
-        #expect(beginnings.count == 2)
+        #expect(beginnings.count == 3)
         let files = try Self.cases(of: target).map { try Data(contentsOf: $0) }
         for beginning in beginnings {
             #expect(

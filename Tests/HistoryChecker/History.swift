@@ -72,12 +72,23 @@ package enum Call: Hashable, Sendable {
     /// the same participant. The wait is in milliseconds: nil has no limit, and 0 only tries.
     case acquire(
         latch: String, lease: UInt64, requestID: UInt64, participant: String, value: String,
-        wait: UInt64?)
+        wait: UInt64?, sharing: Sharing = Sharing())
     case release(lease: UInt64, requestID: UInt64)
     /// A hand-over by a holder that came by Acquire. Each attempt is a command of its own.
     case handOverUnderLease(latch: String, lease: UInt64, token: UInt64, to: String)
     /// A publish by a holder that came by Acquire. Each attempt is a command of its own.
     case publishUnderLease(latch: String, lease: UInt64, token: UInt64, value: String)
+}
+
+/// The number of slots and the minimum interval that an Acquire asks for.
+package struct Sharing: Hashable, Sendable {
+    package var slots: UInt64
+    package var intervalMilliseconds: UInt64
+
+    package init(slots: UInt64 = 1, intervalMilliseconds: UInt64 = 0) {
+        self.slots = slots
+        self.intervalMilliseconds = intervalMilliseconds
+    }
 }
 
 /// The answer to a client.
@@ -111,17 +122,19 @@ package enum Outcome: Hashable, Sendable {
 /// The checker compares a position and a holder only if they are not nil.
 package enum AcquireAnswer: Hashable, Sendable {
     case queued(session: UInt64, position: UInt64?, holder: String?)
-    case holding(session: UInt64, term: UInt64, token: UInt64)
+    case holding(session: UInt64, term: UInt64, token: UInt64, slot: UInt64 = 0)
     /// Another participant held the latch for the whole wait.
     case busy(holder: String?)
     /// The participant is not in the latch, and the request id is used up.
     case out
+    /// A term began less than the interval ago.
+    case skipped
 
     /// The participant's id, if it is in the latch.
     package var session: UInt64? {
         switch self {
-        case .queued(let session, _, _), .holding(let session, _, _): session
-        case .busy, .out: nil
+        case .queued(let session, _, _), .holding(let session, _, _, _): session
+        case .busy, .out, .skipped: nil
         }
     }
 }
@@ -202,7 +215,7 @@ extension Call {
             .deleteLatch(let latch), .join(let latch, _, _, _), .leave(let latch, _, _, _),
             .handOver(let latch, _, _, _, _), .publish(let latch, _, _, _, _),
             .evict(let latch, _, _, _), .read(let latch, _), .frame(let latch, _, _, _),
-            .acquire(let latch, _, _, _, _, _), .handOverUnderLease(let latch, _, _, _),
+            .acquire(let latch, _, _, _, _, _, _), .handOverUnderLease(let latch, _, _, _),
             .publishUnderLease(let latch, _, _, _):
             latch
         case .grantLease, .renewLease, .revokeLease, .release: ""
@@ -213,7 +226,7 @@ extension Call {
     package var lease: UInt64? {
         switch self {
         case .renewLease(let lease, _), .revokeLease(let lease), .release(let lease, _),
-            .acquire(_, let lease, _, _, _, _), .handOverUnderLease(_, let lease, _, _),
+            .acquire(_, let lease, _, _, _, _, _), .handOverUnderLease(_, let lease, _, _),
             .publishUnderLease(_, let lease, _, _):
             lease
         case .grantLease, .openSession, .keepAlive, .closeSession, .deleteLatch, .join, .leave,

@@ -15,7 +15,7 @@ package enum HistoryChecker {
         var statistics = Statistics()
         statistics.operations = history.count
         statistics.partitions = partitions.count
-        if let report = scan(history, partitions, leases) { return .violation(report) }
+        if let report = scan(history, partitions, leases, budget) { return .violation(report) }
 
         let times = TimeBounds(partitions)
         var undecided: [String] = []
@@ -38,7 +38,13 @@ package enum HistoryChecker {
     package static func scan(_ history: [ClientOperation], budget: Budget = .standard) -> Report? {
         let leases = Leases(history, tolerance: budget.expiryTolerance)
         let partitions = Partition.split(history, leases, tolerance: budget.expiryTolerance)
-        return scan(history, partitions, leases)
+        return scan(history, partitions, leases, budget)
+    }
+
+    /// Runs only the scans for slots and intervals. They hold across forgotten latches too.
+    package static func scanSlots(_ history: [ClientOperation], budget: Budget) -> Report? {
+        let tolerance = budget.expiryTolerance
+        return SlotScans(facts: Leases(history, tolerance: tolerance), tolerance: tolerance).run()
     }
 
     private enum Judgement {

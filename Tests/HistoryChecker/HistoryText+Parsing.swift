@@ -132,7 +132,10 @@ private struct LineParser {
             return .acquire(
                 latch: try quoted(), lease: try value("lease="), requestID: try value("request="),
                 participant: try text("participant="), value: try optionalText("value=") ?? "",
-                wait: skip("wait=") ? try milliseconds("") : nil)
+                wait: skip("wait=") ? try milliseconds("") : nil,
+                sharing: Sharing(
+                    slots: try optional("slots=") ?? 1,
+                    intervalMilliseconds: skip("interval=") ? try milliseconds("") : 0))
         case "release":
             return .release(lease: try value("lease="), requestID: try value("request="))
         default:  // default: open set (words of a file)
@@ -168,7 +171,8 @@ private struct LineParser {
             return .acquired(
                 .holding(
                     session: try value("session="), term: try value("term="),
-                    token: try value("token=")))
+                    token: try value("token="), slot: try optional("slot=") ?? 0))
+        case "skipped": return .acquired(.skipped)
         case "busy": return .acquired(.busy(holder: try optionalText("holder=")))
         case "out": return .acquired(.out)
         case "renewed": return .renewed(try renewal())

@@ -67,11 +67,15 @@ package enum HistoryText {
         case .renewLease(let lease, let known):
             return ["renew-lease", "lease=\(lease)", "known=\(known)"]
         case .revokeLease(let lease): return ["revoke-lease", "lease=\(lease)"]
-        case .acquire(_, let lease, let request, let participant, let value, let wait):
+        case .acquire(_, let lease, let request, let participant, let value, let wait, let sharing):
             var words = ["acquire", latch, "lease=\(lease)", "request=\(request)"]
             words.append("participant=\(quote(participant))")
             if !value.isEmpty { words.append("value=\(quote(value))") }
             if let wait { words.append("wait=\(length(wait))") }
+            if sharing.slots != 1 { words.append("slots=\(sharing.slots)") }
+            if sharing.intervalMilliseconds > 0 {
+                words.append("interval=\(length(sharing.intervalMilliseconds))")
+            }
             return words
         case .release(let lease, let request):
             return ["release", "lease=\(lease)", "request=\(request)"]
@@ -128,10 +132,12 @@ package enum HistoryText {
         switch answer {
         case .queued(let session, let position, let holder):
             return ["queued", "session=\(session)"] + optional("position", position) + named(holder)
-        case .holding(let session, let term, let token):
+        case .holding(let session, let term, let token, let slot):
             return ["holding", "session=\(session)", "term=\(term)", "token=\(token)"]
+                + optional("slot", slot > 0 ? slot : nil)
         case .busy(let holder): return ["busy"] + named(holder)
         case .out: return ["out"]
+        case .skipped: return ["skipped"]
         }
     }
 

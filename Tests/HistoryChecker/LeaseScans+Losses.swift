@@ -22,7 +22,9 @@ extension LeaseScans {
                 return fail("only an operator's call causes a loss: lease \(id)", [known.position])
             }
         }
-        return all.lazy.compactMap { [losses] in reportsLosses(of: $0, lease, losses) }.first
+        // Two slots can have one token, so a token names no grant of a shared latch.
+        let ordinary = all.filter { !facts.shared.contains($0.latch) }
+        return ordinary.lazy.compactMap { [losses] in reportsLosses(of: $0, lease, losses) }.first
     }
 
     private func lossCount(_ position: Int) -> UInt64 {

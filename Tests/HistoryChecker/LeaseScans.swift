@@ -15,7 +15,8 @@ struct LeaseScans {
         for position in history.indices.sorted(by: { arrival($0) < arrival($1) }) {
             guard let view = history[position].shownHead else { continue }
             let latch = history[position].call.latch
-            sights[latch, default: []].append(position)
+            // A later holder of a shared latch says nothing about an earlier one.
+            if !facts.shared.contains(latch) { sights[latch, default: []].append(position) }
             for participant in view.participants {
                 let name = Leases.Name(latch: latch, participant: participant)
                 appearances[name, default: []].append(position)

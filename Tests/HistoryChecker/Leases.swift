@@ -29,6 +29,7 @@ struct Leases: Sendable {
         let latch: String
         let participant: String
         let value: String
+        let sharing: Sharing
         /// The attempts that were not refused. There is at least one.
         var attempts: [Int] = []
         /// The time at which the first of them was sent.
@@ -67,6 +68,8 @@ struct Leases: Sendable {
     private(set) var deletes: [String: [Int]] = [:]
     /// For each latch, the hand-overs that may have taken effect.
     private(set) var handOvers: [String: [Int]] = [:]
+    /// The latches for which an Acquire has asked for several slots or an interval.
+    private(set) var shared: Set<String> = []
     private var names: [Name: [Key]] = [:]
     private var joined: Set<Name> = []
 
@@ -75,12 +78,17 @@ struct Leases: Sendable {
         guard history.contains(where: { $0.call.lease != nil }) else { return }
         for position in history.indices {
             noteLife(at: position)
+            if case .acquire(let latch, _, _, _, _, _, let sharing) = history[position].call,
+                sharing != Sharing()
+            {
+                shared.insert(latch)
+            }
             if history[position].mayHaveEffect { noteCall(at: position) }
         }
         for (position, operation) in history.enumerated() {
             if case .release(let lease, let request) = operation.call, operation.mayHaveEffect {
                 acquisitions[Key(lease: lease, request: request)]?.releases.append(position)
-            } else if case .acquire(_, let lease, let request, _, _, _) = operation.call,
+            } else if case .acquire(_, let lease, let request, _, _, _, _) = operation.call,
                 operation.outcome == .refused(reason: "limit")
             {
                 let key = Key(lease: lease, request: request)
@@ -155,9 +163,10 @@ struct Leases: Sendable {
         let call = history[position].call
         if let session = call.session { sessions.insert(session) }
         switch call {
-        case .acquire(let latch, let lease, let request, let participant, let value, let wait):
-            let key = Key(lease: lease, request: request)
-            let new = Acquisition(key: key, latch: latch, participant: participant, value: value)
+        case .acquire(let latch, let lease, let id, let name, let value, let wait, let sharing):
+            let key = Key(lease: lease, request: id)
+            let new = Acquisition(
+                key: key, latch: latch, participant: name, value: value, sharing: sharing)
             note(attemptAt: position, wait: wait, of: acquisitions[key] ?? new)
         case .join(let latch, _, _, let participant):
             joined.insert(Name(latch: latch, participant: participant))

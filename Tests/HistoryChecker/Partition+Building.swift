@@ -1,5 +1,5 @@
 extension Partition {
-    /// Splits the history into latches, in the order of their first use.
+    /// Splits the history into latches, in the order of their first use. Leaves out shared ones.
     static func split(
         _ history: [ClientOperation], _ leases: Leases, tolerance: UInt64
     ) -> [Partition] {
@@ -7,6 +7,7 @@ extension Partition {
         var builders: [PartitionBuilder] = []
         for (position, operation) in history.enumerated() where !operation.call.namesOnlyLease {
             let latch = operation.call.latch
+            guard !leases.shared.contains(latch) else { continue }
             let number = numbers[latch] ?? builders.count
             if number == builders.count {
                 numbers[latch] = number
@@ -94,7 +95,7 @@ private struct PartitionBuilder {
             read(id.map { session($0) }, operation, position)
         case .frame(_, let id, _, _):
             frame(session(id), operation, position)
-        case .acquire(_, let id, let request, _, _, _):
+        case .acquire(_, let id, let request, _, _, _, _):
             let key = Leases.Key(lease: id, request: request)
             if let facts = leases.acquisitions[key], facts.attempts.first == position { add(facts) }
         case .handOverUnderLease(_, let id, let token, let target):
@@ -273,7 +274,7 @@ private struct PartitionBuilder {
             guard case .acquired(let answer) = operation.outcome else { continue }
             var reply: Reply?
             switch answer {
-            case .holding(_, let term, let token):
+            case .holding(_, let term, let token, _):
                 append(.standing(session, .holding(term: term, token: token)), operation, position)
                 reply = .done
             case .queued(_, let place, let holder):
@@ -282,7 +283,7 @@ private struct PartitionBuilder {
                 reply = .done
             case .busy(let holder) where facts.isTry && facts.id == nil:
                 reply = .busy(holder: holder.map { number($0) })
-            case .busy, .out:
+            case .busy, .out, .skipped:
                 append(.standing(session, .gone), operation, position)
             }
             if answer.session == nil {

@@ -1,16 +1,20 @@
 // Layer 3: checks of single promises. Each one reads the history once and gives a clear report.
 extension HistoryChecker {
     static func scan(
-        _ history: [ClientOperation], _ partitions: [Partition], _ leases: Leases
+        _ history: [ClientOperation], _ partitions: [Partition], _ leases: Leases, _ budget: Budget
     ) -> Report? {
-        answersFitCalls(history)
+        let ordinary =
+            leases.shared.isEmpty
+            ? history : history.filter { !leases.shared.contains($0.call.latch) }
+        return answersFitCalls(history)
             ?? sessionsEndOnce(history, partitions)
             ?? sessionsOpenOnce(history)
-            ?? scanCommands(history)
+            ?? scanCommands(ordinary)
             ?? indexesFollowTime(history)
             ?? streamsHaveNoGaps(history)
-            ?? streamsMissNothing(history)
+            ?? streamsMissNothing(ordinary)
             ?? LeaseScans(leases).run()
+            ?? SlotScans(facts: leases, tolerance: budget.expiryTolerance).run()
     }
 
     private static func scanCommands(_ history: [ClientOperation]) -> Report? {
@@ -346,8 +350,8 @@ extension ClientOperation {
     /// The latch in the answer. An Acquire that holds shows only the head of the queue.
     var shownHead: LatchView? {
         if case .state(let view) = outcome { return view }
-        guard case .acquire(_, _, _, let name, _, _) = call,
-            case .acquired(.holding(_, let term, let token)) = outcome
+        guard case .acquire(_, _, _, let name, _, _, _) = call,
+            case .acquired(.holding(_, let term, let token, _)) = outcome
         else { return nil }
         return LatchView(term: term, token: token, holder: name, participants: [name])
     }

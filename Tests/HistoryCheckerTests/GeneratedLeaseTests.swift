@@ -20,7 +20,7 @@ struct GeneratedLeaseTests {
         for seed in 1...500 as ClosedRange<UInt64> {
             var history = GeneratedLeases.make(seed: seed)
             for (position, operation) in history.enumerated() {
-                guard case .acquired(.holding(let session, _, _)) = operation.outcome,
+                guard case .acquired(.holding(let session, _, _, _)) = operation.outcome,
                     operation.index != nil
                 else { continue }
                 history.insert(operation, at: position)

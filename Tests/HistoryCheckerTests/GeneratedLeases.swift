@@ -174,7 +174,8 @@ struct GeneratedLeases {
     }
 
     private mutating func acquire(_ call: Call, _ invoked: UInt64) {
-        guard case .acquire(let latch, let id, let request, let name, let value, let wait) = call,
+        guard
+            case .acquire(let latch, let id, let request, let name, let value, let wait, _) = call,
             let lease = leases.firstIndex(where: { $0.id == id })
         else { return }
         if draw(10) == 0 {

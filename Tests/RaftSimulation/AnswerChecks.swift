@@ -45,7 +45,7 @@ extension Simulation {
             try require(
                 report.index >= commit, "I18 no stale answer",
                 "a watch begins at \(report.index), \(commit) was committed before it")
-            try truth.queues.check(report, of: lease)
+            try truth.models.check(report, of: lease)
         case (.read(let query), _):
             try checkRead(result, of: query, as: call)
         case (.localView(let name), .view(let view, let index)):
@@ -127,7 +127,8 @@ extension Simulation {
         switch (query, result) {
         case (.get(let name, let id, let requestID), .latch(let state, let index)):
             mark(.readInSession)
-            try checkRead(name, state, index, commit)
+            try checkRead(of: name, at: index, after: commit)
+            try expect(at: index) { $0.latches[name]?.state == state }
             try expect(at: index) { $0.sessions[id].map { $0.decided >= requestID } == true }
         case (.get(_, let session, _), .unknownSession):
             mark(.readOfUnknownSession)
@@ -151,7 +152,7 @@ extension Simulation {
             if failure == .noLeader { mark(.readExpired) }
         case (.view(let name), .view(let view, let index)):
             mark(.readOfLedger)
-            try checkRead(name, view?.state, index, commit)
+            try checkRead(of: name, at: index, after: commit)
             try truth.check(view, of: name, at: index)
         case (.primitives(let namespace), .primitives(let names)):
             try expect { $0.names(in: namespace, for: call.caller) == names }
@@ -164,7 +165,7 @@ extension Simulation {
     }
 
     private func checkRead(
-        _ name: PrimitiveName, _ state: LatchState?, _ index: UInt64, _ commit: UInt64
+        of name: PrimitiveName, at index: UInt64, after commit: UInt64
     ) throws(Violation) {
         try require(
             index >= commit, "I18 no stale answer",
@@ -172,10 +173,5 @@ extension Simulation {
         try require(
             index <= observer.commitIndex.rawValue, "I18 no stale answer",
             "a read of \(name) shows \(index), which nobody has committed")
-        let truth = truth.state(of: name, at: index)
-        try require(
-            truth == state, "I18 no stale answer",
-            "a read of \(name) at \(index) shows \(String(describing: state)), it was "
-                + String(describing: truth))
     }
 }

@@ -17,7 +17,7 @@ extension Simulation {
         guard process.turns.isMultiple(of: 64) else { return }
         let counts = [
             status.sessions, status.leases, status.acquisitions, status.primitives,
-            status.renewalsPerSecond,
+            status.renewalsPerSecond, status.holders,
         ]
         try require(
             process.hasDiverged || counts == truth.models[status.lastApplied].counts, "I42 model",

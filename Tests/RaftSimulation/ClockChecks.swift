@@ -18,7 +18,7 @@ struct LeaderClock {
     var expiryDueAt: UInt64?
     var stampDueAt: UInt64?
     /// The work of the model at an index, kept from turn to turn.
-    var work = (index: UInt64(0), nextExpiry: UInt64.max, hasSessions: false)
+    var work = (index: UInt64(0), nextExpiry: UInt64.max, needsLogTime: false)
 }
 
 // I45: nothing ends late. Log time keeps pace with the leader's clock, is in the log once a second,
@@ -63,7 +63,7 @@ extension Simulation {
         guard var leading = record.leading, !options.hasSmallLog else { return }
         if leading.work.index != record.applied {
             let model = truth.models[record.applied]
-            leading.work = (record.applied, model.nextExpiry, !model.sessions.isEmpty)
+            leading.work = (record.applied, model.nextExpiry, model.needsLogTime)
         }
         let (next, logTime) = (leading.work.nextExpiry, leading.logTime.lowerBound)
         if record.applied < leading.awaited || next == .max {
@@ -73,7 +73,7 @@ extension Simulation {
         } else {
             leading.expiryDueAt = clock + next + 1 - logTime
         }
-        let isIdle = leading.work.hasSessions && record.applied == raft.log.lastIndex.rawValue
+        let isIdle = leading.work.needsLogTime && record.applied == raft.log.lastIndex.rawValue
         leading.stampDueAt =
             isIdle ? leading.stampDueAt ?? max(clock, leading.stampedAt + Self.stampInterval) : nil
         record.leading = leading

@@ -70,9 +70,11 @@ extension NodeFailure {
 }
 
 extension Command {
-    /// The command without its caller, and in the full form. A node may choose either form.
+    /// The command without its caller and its slot, in the full form.
+    /// A node may choose either form.
     var plain: Command {
         if case .by(_, let command) = self { return command.plain }
+        if case .inSlot(_, let command) = self { return command.plain }
         guard case .brief(let name, let session, let requestID, let command) = self else {
             return self
         }

@@ -91,7 +91,7 @@ final class GivenCall: @unchecked Sendable {
         case (.command(let command, _), .answer(_, let index)),
             (.command(let command, _), .view(_, let index)):
             expect(
-                !command.hasAuthor || log[index].caller == caller ?? "", "I43 rights",
+                !command.plain.hasAuthor || log[index].caller == caller ?? "", "I43 rights",
                 "writes entry \(index) in the name of \"\(log[index].caller)\"")
             guard case .grantLease = command, canAskElsewhere else { return }
             expect(
@@ -179,7 +179,9 @@ final class GivenCall: @unchecked Sendable {
             guard let caller else { return false }
             return log.rules(in: window).contains { lacking(caller, under: $0) == denial }
         case .notUnderstood:
-            guard let command = purpose.command?.plain else { return false }
+            guard var command = purpose.command else { return false }
+            // A node leaves out the brief form at level 1, but never a slot.
+            if case .brief = command { command = command.plain }
             let level = command == NextRelease.command ? NextRelease.level : command.documentedLevel
             return simulation.members.configuration(at: applied).level < level
         // No second cluster runs here.

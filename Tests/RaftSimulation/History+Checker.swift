@@ -35,6 +35,11 @@ extension History {
         budget.searchedOperations = searched
         budget.searchBytes = 64 << 20
         budget.search = .seconds(3)
+        let granted = Self.beginning(
+            of: hasLeases ? history : [], before: withdrawnAt.map { $0 * Self.nanoseconds } ?? .max)
+        if let report = HistoryChecker.scanSlots(granted, budget: budget) {
+            throw Violation("I50 slots and intervals", report.description)
+        }
         // A lease links its latches, so their histories end together.
         let crowdedAt = unknownCommandTimes.dropFirst(Self.unknownCommandsWithLeases).first
         if hasLeases, let end = (ends.values + [withdrawnAt, crowdedAt].compactMap { $0 }).min() {
@@ -214,11 +219,11 @@ extension History.Operation {
         case .refused(.alreadyAcknowledged): nil
         case .refused(.gap): .refused(reason: "gap")
         case .refused(.requestMismatch): .refused(reason: "mismatch")
+        case .refused(.slotsMismatch): .refused(reason: "slots-mismatch")
         case .refused(.invalid): .refused(reason: "invalid")
         case .refused(.limit(let text)): .refused(reason: text)
         case .refused(.tooManyEarly): .refused(reason: "too many early")
         case .done, .renewed, .early, .streamOpened, .refused(.rulesMoved),
-            .refused(.slotsMismatch),
             .placed:
             nil
         }

@@ -101,24 +101,25 @@ final class JoinSink: PlaceSink, @unchecked Sendable {
     }
 
     private func truePlace(at index: UInt64) -> Place? {
-        simulation.truth.queues.place(
-            of: interest.key, named: interest.participant, in: interest.latch,
-            term: simulation.truth.state(of: interest.latch, at: index)?.term ?? 0, at: index)
+        guard let latch = simulation.truth.models[index].latches[interest.latch] else { return nil }
+        return latch.position(of: interest.key, named: interest.participant).map(latch.place)
     }
 
     private func check(_ place: Place, at index: UInt64) {
         if let truth = truePlace(at: index) {
             return expect(place == truth, "is shown \(place) at \(index), not \(truth)")
         }
-        let stay = simulation.truth.queues.stays[interest.key]
+        let (facts, key) = (simulation.truth.leases, interest.key)
         // A snapshot does not say why an acquisition is gone. A hand-over in the same turn may hide
         // the reason too.
-        let isCauseKnown = stay?.wasHandedOver == false && process.restoredAt <= joined?.index ?? 0
+        let isCauseKnown =
+            key.isOfLease && !facts.handedOver.contains(key)
+            && process.restoredAt <= joined?.index ?? 0
         let isOut = if case .out = place.standing { !isCauseKnown } else { false }
-        let isOver = simulation.truth.queues.ends[interest.key.owner] ?? .max <= index
+        let isOver = simulation.truth.models[index].sessions[key.owner] == nil
         expect(
-            (isOut || place.standing == stay?.end) && place.isOwnerOver == isOver,
-            "is gone at \(index) as \(String(describing: stay?.end)), and is shown \(place)")
+            (isOut || place.standing == facts.ends[key]) && place.isOwnerOver == isOver,
+            "is gone at \(index) as \(String(describing: facts.ends[key])), and is shown \(place)")
     }
 
     /// The node has applied `applied`. Checks later that it has told the participant what it must.
@@ -135,11 +136,12 @@ final class JoinSink: PlaceSink, @unchecked Sendable {
         simulation.after(delay, ifUndisturbed: process) { [self] in
             guard !isEnded, let shown else { return }
             // A position may have returned to the one that was shown.
-            let changes = simulation.truth.queues.changes(of: interest.latch, after: applied)
-            let later = delay == Self.positionDelay ? changes : []
+            let last = delay == Self.positionDelay ? simulation.truth.models.lastIndex : applied
             expect(
                 shown.index >= applied || shown.place.standing == standing
-                    || later.contains { truePlace(at: $0)?.standing == shown.place.standing },
+                    || (applied...last).contains {
+                        truePlace(at: $0)?.standing == shown.place.standing
+                    },
                 "is \(String(describing: standing)) at \(applied), and after \(delay) ms still "
                     + "knows \(shown)")
         }

@@ -24,9 +24,10 @@ struct LatchObserver: Sendable {
             case .applied(let index): self = .state(nil, index: index)
             case .refused(let rejection):
                 switch rejection {
-                case .tokenMoved, .noSuchParticipant, .limit, .invalid: self = .denied(rejection)
+                case .tokenMoved, .noSuchParticipant, .limit, .invalid, .slotsMismatch:
+                    self = .denied(rejection)
                 case .unknownSession, .alreadyAcknowledged, .gap, .requestMismatch,
-                    .tooManyEarly, .noSuchPrimitive, .rulesMoved, .slotsMismatch:
+                    .tooManyEarly, .noSuchPrimitive, .rulesMoved:
                     return nil
                 }
             case .done, .sessionOpened, .renewed, .closed, .deleted, .streamOpened, .early,

@@ -39,7 +39,7 @@ extension LeaseClient {
             var isVoid =
                 simulation.history.operations[number].result == nil && !accepted.contains(command)
             if case .acquire(let request) = command {
-                isVoid = isVoid || simulation.truth.queues.refused.contains(request.key)
+                isVoid = isVoid || simulation.truth.leases.refused.contains(request.key)
             }
             if isVoid { simulation.history.drop(number) }
         }
@@ -122,7 +122,7 @@ extension LeaseClient {
 
     func revoke(_ lease: Lease) {
         for wish in lease.wishes.values {
-            simulation.truth.queues.beliefs.noteDoubt(of: wish.request.key)
+            simulation.truth.leases.beliefs.noteDoubt(of: wish.request.key)
         }
         forgetLease()
         send(.revokeLease(lease.id), as: .ofLease(.revokeLease(lease: lease.id)))
@@ -156,7 +156,8 @@ extension LeaseClient {
                 end(operation, .unknownSession)
                 if lease?.id == key.owner { forgetLease() }
             } else {
-                end(operation, .refused(reason: "limit"))
+                let isMismatch = if case .slotsMismatch = rejection { true } else { false }
+                end(operation, .refused(reason: isMismatch ? "slots-mismatch" : "limit"))
                 finish(key)
             }
         }
@@ -173,23 +174,28 @@ extension LeaseClient {
     func release(_ key: ParticipantKey) {
         self[key]?.retryAt = nextRetry
         let operation = begin(.release(lease: key.owner, requestID: key.requestID))
-        send(.command(.release(key)), operation: operation) { [self] result in
+        let status = simulation.options.clients.slots > 0 ? UInt8(clamping: key.requestID) : nil
+        send(.command(.release(key, exitStatus: status)), operation: operation) { [self] result in
             guard case .answer(.closed, let index) = result else { return }
             end(operation, .done, index: index)
             finish(key)
         }
     }
 
-    func publish(_ value: String, in name: PrimitiveName, under id: LeaseID, token: UInt64) {
+    func publish(_ value: String, as wish: Wish, token: UInt64) {
+        let (name, id) = (wish.request.latch, wish.request.key.owner)
         send(
-            Command.publish(name, id, requestID: 0, fencingToken: token, value: value).briefly,
+            Command.publish(name, id, requestID: 0, fencingToken: token, value: value).briefly
+                .addressed(toSlot: wish.slot),
             as: .ofLease(
                 .publishUnderLease(latch: "\(name)", lease: id, token: token, value: value)))
     }
 
-    func handOver(_ name: PrimitiveName, under id: LeaseID, token: UInt64, to target: String) {
+    func handOver(as wish: Wish, token: UInt64, to target: String) {
+        let (name, id) = (wish.request.latch, wish.request.key.owner)
         send(
-            Command.handOver(name, id, requestID: 0, fencingToken: token, to: target).briefly,
+            Command.handOver(name, id, requestID: 0, fencingToken: token, to: target).briefly
+                .addressed(toSlot: wish.slot),
             as: .ofLease(
                 .handOverUnderLease(latch: "\(name)", lease: id, token: token, to: target)))
     }
@@ -233,7 +239,9 @@ extension Call {
         self = .acquire(
             latch: "\(request.latch)", lease: request.key.owner, requestID: request.key.requestID,
             participant: request.participant, value: request.value,
-            wait: wait == Acquisition.withoutLimit ? nil : wait)
+            wait: wait == Acquisition.withoutLimit ? nil : wait,
+            sharing: Sharing(
+                slots: UInt64(request.slots), intervalMilliseconds: request.intervalMilliseconds))
     }
 }
 
@@ -243,11 +251,12 @@ extension AcquireAnswer {
         self =
             switch place.standing {
             case .holding(let token, let term):
-                .holding(session: place.session, term: term, token: token)
+                .holding(session: place.session, term: term, token: token, slot: UInt64(place.slot))
             case .queued(let position):
                 .queued(session: place.session, position: UInt64(position), holder: place.holder)
             case .busy: .busy(holder: isFirst ? place.holder : nil)
-            case .skipped, .out: .out
+            case .skipped: .skipped
+            case .out: .out
             }
     }
 }

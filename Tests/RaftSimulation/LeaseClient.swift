@@ -15,6 +15,7 @@ final class LeaseClient {
         var isPlaced = false
         /// The token of the grant that the client believes in.
         var token: UInt64?
+        var slot = 0
         /// The tokens of grants that were handed over.
         var spentTokens: [UInt64] = []
         /// The time at which the client learned that its right was withdrawn.
@@ -98,7 +99,7 @@ final class LeaseClient {
         case 58..<64: if !finished.isEmpty { acquire(simulation.generator.pick(finished)) }
         case 64..<67: if let some { acquire(some.request) }
         case 67..<69: if let some, some.isPlaced { misuseRequestID(of: some.request) }
-        case 69..<77: if let some, let token = some.token { use(some.request, token: token) }
+        case 69..<77: if let some, let token = some.token { use(some, token: token) }
         case 77..<87: if let some { operate(on: some.request.latch) }
         case 87..<91: watch(lease.id)
         case 91: flood(lease.id)
@@ -115,12 +116,20 @@ final class LeaseClient {
         let requestID = lease.nextRequestID + (happens(100) ? 1 : 0)
         let endless = Acquisition.withoutLimit
         let waits: [UInt64] = [0, draw(1...60), draw(60...600), endless, endless]
+        let isShared = options.slots > 0 && happens(800)
+        var (slots, interval) = (1, UInt64(0))
+        if isShared {
+            slots = happens(100) ? Int(draw(1...4)) : options.slots
+            let halves: [UInt64] = [0, 1, 2, 2, 2]
+            interval = options.intervalMilliseconds / 2 * simulation.generator.pick(halves)
+        }
         let request = Acquisition(
-            SimulatedClient.names[simulation.generator.below(options.latchNames)],
+            SimulatedClient.names[isShared ? 2 : simulation.generator.below(options.latchNames)],
             lease: lease.id, requestID: requestID,
             participant: happens(50) ? "shared" : "a\(lease.id)-\(requestID)",
             value: happens(300) ? "w\(requestID)" : "",
-            waitMilliseconds: simulation.generator.pick(waits))
+            waitMilliseconds: simulation.generator.pick(waits),
+            slots: slots, intervalMilliseconds: interval)
         self.lease?.nextRequestID = requestID + 1
         self.lease?.wishes[requestID] = Wish(request: request)
         acquire(request)
@@ -129,26 +138,31 @@ final class LeaseClient {
     }
 
     /// Publishes a value, or hands the latch over.
-    private func use(_ request: Acquisition, token: UInt64) {
-        let (name, key) = (request.latch, request.key)
-        let waiting = simulation.truth.machine.latchState(name)?.participants.dropFirst() ?? []
+    private func use(_ wish: Wish, token: UInt64) {
+        let view = simulation.truth.machine.view(wish.request.latch)
+        let waiting = view.map { Array($0.state.participants.dropFirst($0.holders.count)) } ?? []
         guard !waiting.isEmpty, happens(500) else {
-            return publish("v\(simulation.now)", in: name, under: key.owner, token: token)
+            return publish("v\(simulation.now)", as: wish, token: token)
         }
-        lose(key, token: token)
-        handOver(
-            name, under: key.owner, token: token, to: simulation.generator.pick(Array(waiting)))
+        lose(wish.request.key, token: token)
+        handOver(as: wish, token: token, to: simulation.generator.pick(waiting))
     }
 
     /// Acts as an operator who has just looked at the latch.
     private func operate(on name: PrimitiveName) {
         guard let view = simulation.truth.machine.view(name), view.state.holder != nil
         else { return }
-        let (all, token) = (view.state.participants, view.state.fencingToken)
+        let (all, holders) = (view.state.participants, view.holders)
         let position = happens(600) ? 0 : simulation.generator.below(all.count)
+        let holder = holders[min(position, holders.count - 1)]
+        let token = holder.fencingToken
         switch simulation.generator.below(7) {
         case 0: command(.delete([name]))
-        case 1..<4: command(.handOverByOperator(name, fencingToken: token, to: all[all.count / 2]))
+        case 1..<4:
+            let target = all[(all.count + holders.count - 1) / 2]
+            command(
+                Command.handOverByOperator(name, fencingToken: token, to: target)
+                    .addressed(toSlot: holder.slot))
         default:  // default: open set (a draw)
             command(
                 .evict(
@@ -174,13 +188,13 @@ final class LeaseClient {
 
     func finish(_ key: ParticipantKey) {
         guard let wish = self[key] else { return }
-        simulation.truth.queues.beliefs.noteDoubt(of: key)
+        simulation.truth.leases.beliefs.noteDoubt(of: key)
         finished = finished.suffix(3) + [wish.request]
         self[key] = nil
     }
 
     private func giveUp(_ key: ParticipantKey) {
-        simulation.truth.queues.beliefs.noteDoubt(of: key)
+        simulation.truth.leases.beliefs.noteDoubt(of: key)
         self[key]?.token = nil
         self[key]?.isReleasing = true
         release(key)
@@ -190,7 +204,7 @@ final class LeaseClient {
     private func lose(_ key: ParticipantKey, token: UInt64) {
         self[key]?.spentTokens.append(token)
         guard self[key]?.token == token else { return }
-        simulation.truth.queues.beliefs.noteDoubt(of: key)
+        simulation.truth.leases.beliefs.noteDoubt(of: key)
         self[key]?.token = nil
     }
 
@@ -211,6 +225,7 @@ final class LeaseClient {
                 return
             }
             self[key]?.token = token
+            self[key]?.slot = place.slot
             believe(in: key)
         }
     }
@@ -251,7 +266,7 @@ final class LeaseClient {
         guard let lease, let wish = self[key], let token = wish.token, wish.withdrawnAt == nil
         else { return }
         simulation.check { () throws(Violation) in
-            try simulation.truth.queues.beliefs.noteBelief(
+            try simulation.truth.leases.beliefs.noteBelief(
                 of: key, token: token, until: lease.deadline, timeout: lease.timeoutMilliseconds)
         }
     }

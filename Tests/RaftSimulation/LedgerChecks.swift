@@ -20,6 +20,8 @@ struct LedgerChecks: Sendable {
     /// The lease of each acquisition, by the id that the ledger shows.
     private var leases: [SessionID: LeaseID] = [:]
     private(set) var isFull = false
+    /// The latches that have had several slots. Only the model judges their ledgers.
+    private(set) var semaphores: Set<PrimitiveName> = []
     /// All versions of each shown record, by latch and token: first open, then closed.
     private var shown: [PrimitiveName: [UInt64: [TermRecord]]] = [:]
 
@@ -40,6 +42,8 @@ struct LedgerChecks: Sendable {
                 books[name] = nil
                 continue
             }
+            if view.slotCount > 1 { semaphores.insert(name) }
+            guard !semaphores.contains(name) else { continue }
             if books[name] == nil {
                 // An Acquire creates a latch and holds it at once.
                 books[name] = Book(firstTerm: view.state.term - (view.state.holder == nil ? 0 : 1))

@@ -74,6 +74,9 @@ package enum Mark: Int, CaseIterable, Sendable {
     case withdrawnWaiter, withdrawalEnded, withdrawalTakenBack
     case renewalReportedLoss, watchedLoss, watchedEnd
     case leaseAtLevelOne, leaseAfterUpgrade, snapshotAfterUpgrade
+    // Slots and intervals
+    case grantedFurtherSlot, filledSeveralSlots, changedSlotCount, slotsMismatch, joinedSemaphore
+    case skippedAtOnce, skippedAtTurn, ranAfterInterval, ranAfterOutage
     // Observers
     case observed, observedElsewhere, observedWhenApplied, observedAfterInstall, observedDeletion
     case observedAtStart, observedAfterJoin, shownWithAnswer, toldNext, toldPosition

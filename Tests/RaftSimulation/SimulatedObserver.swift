@@ -121,6 +121,7 @@ final class SimulatedObserver {
     /// Checks that all terms after the newest known one are in the view, unless the ledger has
     /// dropped them because there were too many.
     private func checkTerms(_ view: LatchView, _ index: UInt64) throws(Violation) {
+        guard !simulation.truth.ledgers.semaphores.contains(name) else { return }
         let known = simulation.truth.ledgers.tokens(of: name, after: lastToken, at: index)
         let shown = view.ledger.map(\.fencingToken).filter { $0 > lastToken }
         try require(

@@ -78,7 +78,7 @@ extension Simulation {
         let entry = Entry(index: index, term: Term(1), payload: record?.encoded() ?? [])
         observer.noteOld(entry)
         let applied = try truth.apply(entry, at: now)
-        for reached in truth.queues.marks { mark(reached) }
+        for reached in truth.marks { mark(reached) }
         try observer.noteDigest(truth.machine.digest, at: index, of: ServerID(1))
         guard let command, case .answer(let answer)? = applied?.outcomes.last else { return nil }
         if let client {

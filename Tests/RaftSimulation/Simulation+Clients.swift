@@ -153,9 +153,6 @@ extension Simulation {
             break
         }
         if truth.ledgers.isFull { mark(.ledgerFull) }
-        if truth.uses.forgottenCount > 0 { mark(.forgotLatch) }
-        if truth.uses.replacedCount > 0 { mark(.replacedLatch) }
-        if truth.uses.returnedCount > 0 { mark(.forgottenLatchReturned) }
         for outcome in outcomes { note(outcome, of: record.command) }
     }
 

@@ -16,7 +16,7 @@ struct Judgement {
     var isReadAnswered = false
     var isCommandAnswered = false
     var agreedAt: UInt64?
-    /// Whether the cluster has come to rest. Only a divergence or two last calls follow.
+    /// Whether the cluster has come to rest. Only a job, a divergence or two calls follow.
     var isCalm = false
     var isDone = false
 }
@@ -69,7 +69,7 @@ extension Simulation {
         if judgement.ledSince == nil { judgement.ledSince = now }
         // The expiry entry may wait behind a long log.
         let isLogApplied = leader.node?.raft.log.lastIndex.rawValue == truth.machine.lastApplied
-        if isLogApplied, let since = truth.queues.overdueSince {
+        if isLogApplied, let since = truth.leases.overdueSince {
             let overdue = now - max(since, judgement.ledSince ?? now)
             try require(
                 overdue < timeout + 100, "I39 leases",
@@ -214,7 +214,7 @@ extension Simulation {
                     + String(describing: watcher.lastState))
         }
         judgement.isCalm = true
-        if !beginDivergence(under: leader) { examine(server()) }
+        if !beginJob(), !beginDivergence(under: leader) { examine(server()) }
     }
 
     /// I45: a cluster at rest answers a command and then a read without waiting for a heartbeat.

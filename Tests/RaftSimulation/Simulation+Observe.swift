@@ -160,7 +160,7 @@ extension Simulation: TurnObserver {
         let (record, outcomes) = (applied.record, applied.outcomes)
         try checkLevel(applied.level, of: record.command, at: entry.index)
         if case .sequenced = record.command, applied.level == 2 { mark(.briefCommand) }
-        for reached in truth.queues.marks { mark(reached) }
+        for reached in truth.marks { mark(reached) }
         trace.note("          entry \(entry.index): \(record.command) gives \(outcomes)")
         note(record, outcomes)
     }

@@ -57,6 +57,7 @@ extension Simulation {
             return
         }
         let unused = names.dropFirst(options.clients.latchNames)
+            .dropLast(min(options.clients.slots, 1))
         let rule = generator.pick(all.filter { !unused.contains($0.latch) })
         // The client may keep a lesser right.
         let lesser = generator.pick([[], [], [Right.observe], [Right.hold]]).map {
@@ -71,7 +72,7 @@ extension Simulation {
         return AccessRule(identity: "guest", right: right, namespace: "sim", latch: "a")
     }
 
-    /// Sends calls of every kind for which the guest never has the right, and reads.
+    /// Sends calls of every kind for which the caller never has the right, and reads.
     func scheduleGuest() {
         time.after(generator.draw(from: 10...150)) { [self] in
             guard !areClientsStopped else { return }
@@ -80,6 +81,12 @@ extension Simulation {
             switch generator.below(12) {
             case 0: askForCopy(as: guest)
             case 1: change(.resize(1), as: guest)
+            case 2:
+                // The right to the first latch does not cover the second.
+                let names = [
+                    SimulatedClient.names[0], PrimitiveName(namespace: "other", name: "a"),
+                ]
+                submit(to: server(), .command(.delete(names)), as: caller(ofClient: 0))
             default: submit(to: server(), generator.pick(requests), as: guest)  // default: open set
             }
         }

@@ -129,15 +129,15 @@ extension Simulation {
         if case .grantLease = command, wasUsedAtLevelOne { mark(.leaseAfterUpgrade) }
     }
 
-    /// I37: a snapshot has layout 6, which level 1 reads, until the log has a command of level 2.
+    /// I37: a snapshot has layout 6, which level 1 reads, until a command needs a later one.
     func checkLayout(of snapshot: Snapshot) throws(Violation) {
         let index = snapshot.lastIncludedIndex
-        let expected: UInt8 = truth.firstIndexOfLevelTwo ?? .max <= index.rawValue ? 7 : 6
+        let expected = truth.firstIndexes.filter { $1 <= index.rawValue }.keys.max() ?? 6
         let layout = snapshot.data.dropFirst(8).prefix(2)
         try require(
             layout == [0, expected], "I37 levels",
             "the snapshot at \(index) has the layout \(Array(layout)), not \(expected)")
-        if expected == 7, wasUsedAtLevelOne { mark(.snapshotAfterUpgrade) }
+        if expected > 6, wasUsedAtLevelOne { mark(.snapshotAfterUpgrade) }
     }
 }
 
@@ -151,6 +151,18 @@ extension Command {
             .closeGap, .expire, .handOverByOperator, .evict, .changeRules:
             1
         }
+    }
+
+    /// The layout of a snapshot that the command needs, by the documentation.
+    var documentedLayout: UInt8 {
+        if case .by(_, let command) = self { return command.documentedLayout }
+        if case .acquire(let request) = self, request.slots != 1 || request.intervalMilliseconds > 0
+        {
+            return 8
+        }
+        if case .release(_, .some) = self { return 8 }
+        if case .inSlot = self { return 8 }
+        return 5 + documentedLevel
     }
 }
 

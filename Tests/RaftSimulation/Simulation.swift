@@ -167,10 +167,12 @@ package final class Simulation: @unchecked Sendable {
         for client in leaseClients { client.dropLostCalls() }
         try history.check()
         // The leader's clock may be up to 5 % fast.
-        let longest = options.clients.sessionTimeoutMilliseconds.upperBound
+        let longest = max(
+            options.clients.sessionTimeoutMilliseconds.upperBound,
+            options.clients.intervalMilliseconds)
         try history.checkLinearizability(
             tolerance: options.areClocksDrifting ? longest / 20 + 1 : 0,
-            until: truth.uses.explicableUntil, withdrawnAt: truth.queues.firstWithdrawal, &marks)
+            until: truth.uses.explicableUntil, withdrawnAt: truth.leases.firstWithdrawal, &marks)
     }
 
     /// Breaks the reference cycles between the simulation and its waiting tasks.

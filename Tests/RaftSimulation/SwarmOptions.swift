@@ -82,6 +82,11 @@ package struct SwarmOptions: Sendable {
         package var identities = 0
         /// The number of further clients, which use leases.
         package var leases = 0
+        /// The number of slots that they mostly ask for on the last latch. 0: that latch is
+        /// ordinary too.
+        package var slots = 0
+        /// The longest minimum interval that they ask for there.
+        package var intervalMilliseconds: UInt64 = 0
     }
 
     /// The wishes of people about the members.
@@ -197,6 +202,11 @@ package struct SwarmOptions: Sendable {
         network.hasEchoes = !network.isStream && own.happens(permille: 600)
         maximumContenders = own.pick([2, 1_000, 1_000, 1_000, 1_000])
         maximumRenewalsPerSecond = own.pick([10, 30_000, 30_000, 30_000, 30_000])
+        if clients.leases > 0, own.happens(permille: 500) {
+            clients.slots = own.pick([1, 2, 2, 3])
+            clients.intervalMilliseconds = own.pick(
+                clients.slots == 1 ? [40, 150, 600] : [0, 0, 40])
+        }
     }
 
     /// Whether the servers tell each other their disks, as real ones do. A cluster whose servers do

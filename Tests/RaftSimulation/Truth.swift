@@ -9,11 +9,11 @@ struct Truth {
     private var restored = RestoredMachines()
     var latches = LatchObserver()
     private(set) var ledgers = LedgerChecks()
-    private(set) var uses: UseChecks
-    var queues: QueueModel
+    private(set) var uses = UseChecks()
+    var leases = LeaseFacts()
     private(set) var models: ModelLog
-    /// The first entry with a command of level 2.
-    private(set) var firstIndexOfLevelTwo: UInt64?
+    /// The first entry whose command needs each layout of a snapshot.
+    private(set) var firstIndexes: [UInt8: UInt64] = [:]
     private var times: SessionTimes
     /// The copies of clients' commands that the log may hold (I28).
     var copies = CommandCopies()
@@ -52,8 +52,6 @@ struct Truth {
     init(limits: Limits, graceMilliseconds: UInt64) {
         times = SessionTimes(graceMilliseconds: graceMilliseconds)
         machine = LatchMachine(limits: limits)
-        uses = UseChecks(limits: limits)
-        queues = QueueModel(limits: limits)
         models = ModelLog(limits: limits)
     }
 
@@ -65,7 +63,7 @@ struct Truth {
         guard !entry.payload.isEmpty, !entry.isConfiguration else {
             machine.skip(to: index)
             noteTold(nil, at: now)
-            try models.apply(nil, in: entry.term.rawValue, giving: [], by: machine)
+            models.apply(nil, in: entry.term.rawValue)
             try restored.apply(nil, term: entry.term.rawValue, truth: machine)
             return nil
         }
@@ -83,8 +81,9 @@ struct Truth {
         let given = outcomes
         simplifyOutcomes()
         let level = whole.command.documentedLevel
-        if level == 2, firstIndexOfLevelTwo == nil { firstIndexOfLevelTwo = index }
-        let isOfStranger = try noteOwner(whole.command, at: index)
+        let layout = whole.command.documentedLayout
+        if firstIndexes[layout] == nil { firstIndexes[layout] = index }
+        try checkOwner(whole.command, at: index)
         noteTold(record.command, at: now)
         try copies.noteApplied(record)
         try latches.note(record, at: index, outcomes: outcomes, machine: machine, now: now)
@@ -92,10 +91,11 @@ struct Truth {
             record.command, outcomes, at: machine.logTimeMilliseconds, in: entry.term.rawValue)
         let applied = Applied(
             record: record, index: index, outcomes: outcomes, machine: machine, times: times,
-            now: now, level: level, isOfStranger: isOfStranger)
+            now: now, level: level)
         try ledgers.note(applied) { latches.safeUntil($0) }
-        try queues.apply(applied)
-        try uses.note(applied) { queues.hasAcquisition(of: $0) }
+        models.apply(whole, in: entry.term.rawValue)
+        try leases.note(record.command, models.newest, at: now)
+        try uses.note(applied)
         if case .sequenced(_, let session, let stream, .openStream(let seen)) = record.command {
             seenIndexes[StreamKey(session: session, stream: stream)] = seen
         }
@@ -104,10 +104,13 @@ struct Truth {
             views[name, default: []].append((index, machine.view(name)))
         }
         try restored.apply(whole, term: entry.term.rawValue, truth: machine)
-        try queues.compare(with: machine)
-        try models.apply(whole, in: entry.term.rawValue, giving: given, by: machine)
+        try models.newest.compare(given, of: whole.command, by: machine)
+        if index.isMultiple(of: 32) { try models.newest.compare(with: machine) }
         return applied
     }
+
+    /// The rare states that the last entry reached.
+    var marks: [Mark] { models.newest.marks + uses.marks }
 
     /// Lets the end of a lease look like that of a session, and keeps one change of each latch.
     private mutating func simplifyOutcomes() {
@@ -132,16 +135,13 @@ struct Truth {
             "\(record.command) of node \(record.origin) is applied again at \(index)")
     }
 
-    /// I36: a command for a session or lease of another caller changes nothing. Returns whether it
-    /// is such a command.
-    private mutating func noteOwner(
-        _ command: Command, at index: UInt64
-    ) throws(Violation) -> Bool {
-        guard case .by(let caller, let command) = command else { return false }
+    /// I36: a command for a session or lease of another caller changes nothing.
+    private mutating func checkOwner(_ command: Command, at index: UInt64) throws(Violation) {
+        guard case .by(let caller, let command) = command else { return }
         if case .answer(.sessionOpened(let session))? = outcomes.last { owners[session] = caller }
         if case .answer(.leaseGranted(let lease))? = outcomes.last { owners[lease] = caller }
         let session: SessionID
-        switch command {
+        switch command.plain {
         case .closeSession(_, let id), .sequenced(_, let id, _, _), .brief(_, let id, _, _):
             session = id
         case .renew(let renewals): session = renewals.first?.session ?? 0
@@ -149,14 +149,13 @@ struct Truth {
         case .release(let key, _): session = key.owner
         case .leaderElected, .restore, .openSession, .delete, .closeGap, .expire,
             .handOverByOperator, .evict, .changeRules, .by, .grantLease, .withdraw, .inSlot:
-            return false
+            return
         }
-        guard let owner = owners[session], owner != caller else { return false }
+        guard let owner = owners[session], owner != caller else { return }
         try require(
             outcomes.count == 1, "I36 owners",
             "\(caller) uses session \(session) of \(owner) at \(index), with the outcomes \(outcomes)"
         )
-        return true
     }
 
     /// I12, before the commit: a leader appends a call only once in its term.
@@ -188,7 +187,8 @@ struct Truth {
     ) throws(Violation) {
         // If the same entry changed the latch, the state at the opening is unknown.
         guard let name = machine.primitive(of: key.session), let history = views[name],
-            let newest = history.last, let latch = newest.view, !outcomes.contains(.changed(name))
+            let newest = history.last, let latch = newest.view, !outcomes.contains(.changed(name)),
+            latch.slotCount == 1
         else { return }
         let isCreation = history.dropLast().last?.view == nil && latch.state.holder == nil
         let isNews = !isCreation && newest.index > seenIndexes[key] ?? 0
@@ -329,7 +329,7 @@ struct Truth {
             report.index > commit && renews(lease, at: report.index) == (report.losses != nil),
             "I27 answers",
             "a renewal of lease \(lease) gets \(report), \(commit) was committed before it")
-        try queues.check(report, of: lease)
+        try models.check(report, of: lease)
     }
 
     /// Whether the entry at `index` has renewed the session or lease.
@@ -363,9 +363,9 @@ struct Truth {
                 + "\(view.logTimeMilliseconds)")
     }
 
-    /// Returns the state of the latch directly after the entry at `index`.
+    /// Returns the state of the latch directly after the entry at `index`, as sessions get it.
     func state(of name: PrimitiveName, at index: UInt64) -> LatchState? {
-        view(of: name, at: index)?.state
+        models[index].latches[name]?.state
     }
 
     /// The index of the last entry up to `index` that changed the latch. 0 if there is none.
@@ -398,8 +398,6 @@ struct Applied {
     let now: UInt64
     /// The level that brought the command, in the form that the log has.
     let level: UInt8
-    /// Whether the command names the session or lease of another caller.
-    let isOfStranger: Bool
 
     /// Whether the entry also decided commands that had waited for it.
     var hasReleased: Bool {

@@ -46,7 +46,7 @@ final class WatchSink: ReplySink, LeaseSink, @unchecked Sendable {
             try require(
                 shown.map { report.index >= $0.index } == true, "I40 losses",
                 "\(process.id) shows \(report) after \(String(describing: shown))")
-            try simulation.truth.queues.check(report, of: lease)
+            try simulation.truth.models.check(report, of: lease)
         }
         isEnded = report.losses == nil
         if isEnded || report.losses?.count != shown?.losses?.count {
@@ -68,7 +68,7 @@ final class WatchSink: ReplySink, LeaseSink, @unchecked Sendable {
     }
 
     private func expectNews(upTo applied: UInt64) {
-        let count = simulation.truth.queues.losses(of: lease, at: applied).map { UInt64($0.count) }
+        let count = simulation.truth.models.losses(of: lease, at: applied).map { UInt64($0.count) }
         guard shown?.losses?.count != count else { return }
         simulation.after(Simulation.deliveryDelay, ifUndisturbed: process) { [self] in
             guard !isEnded, shown?.losses?.count ?? 0 < count ?? .max else { return }

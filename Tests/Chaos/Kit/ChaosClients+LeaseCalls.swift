@@ -35,6 +35,7 @@ struct OwnAcquisition: Sendable {
     let participant: String
     let value: String
     let wait: UInt64?
+    var sharing = Sharing()
 }
 
 // The calls of leases. Each attempt is recorded.
@@ -161,7 +162,8 @@ extension ChaosClients {
         let node = pickNode()
         let call = Call.acquire(
             latch: acquisition.latch, lease: lease.id, requestID: acquisition.requestID,
-            participant: acquisition.participant, value: acquisition.value, wait: acquisition.wait)
+            participant: acquisition.participant, value: acquisition.value, wait: acquisition.wait,
+            sharing: acquisition.sharing)
         let request = Latchd_V1_AcquireRequest.with {
             $0.leaseID = lease.id
             $0.requestID = acquisition.requestID
@@ -169,6 +171,8 @@ extension ChaosClients {
             $0.participant = acquisition.participant
             $0.value = acquisition.value
             if let wait = acquisition.wait { $0.waitMs = wait }
+            $0.slots = UInt32(acquisition.sharing.slots)
+            $0.minIntervalMs = acquisition.sharing.intervalMilliseconds
             $0.reportPosition = random(below: 2) == 0
         }
         var options = attempt(at: node).options
@@ -248,10 +252,12 @@ extension AcquireAnswer {
                 holder: response.holder)
         case .holding:
             self = .holding(
-                session: response.sessionID, term: response.term, token: response.fencingToken)
+                session: response.sessionID, term: response.term, token: response.fencingToken,
+                slot: UInt64(response.slot))
         case .busy: self = .busy(holder: response.holder.isEmpty ? nil : response.holder)
         case .out: self = .out
-        case .skipped, .unspecified, .UNRECOGNIZED: throw HarnessError("an unexpected state")
+        case .skipped: self = .skipped
+        case .unspecified, .UNRECOGNIZED: throw HarnessError("an unexpected state")
         }
     }
 }

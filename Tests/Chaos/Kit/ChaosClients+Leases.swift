@@ -94,7 +94,8 @@ extension ChaosClients {
 
     private func count(_ answer: AcquireAnswer?, to acquisition: OwnAcquisition) {
         switch answer {
-        case .holding: recorder.count(.grant)
+        case .holding(_, _, _, let slot): recorder.count(slot == 0 ? .grant : .secondSlot)
+        case .skipped: recorder.count(.skip)
         case .busy: recorder.count(acquisition.wait == 0 ? .failedTry : .timeout)
         case .queued, .out, nil: break
         }
@@ -165,7 +166,9 @@ extension ChaosClients {
                 let limit = UInt64(50 + random(below: 1_000))
                 let wait: UInt64? = [nil, nil, nil, limit, 0][random(below: 5)]
                 let acquisition = lease.next(shared, wait: wait, hasValue: random(below: 2) == 0)
-                await takeTurn(acquisition, &lease)
+                if case .holding = await takeTurn(acquisition, &lease), random(below: 2) == 0 {
+                    await actAsHolder(of: shared, lease)
+                }
                 // The end of the lease frees the last one.
                 guard turn < last else { break }
                 await release(acquisition, lease)
@@ -175,8 +178,44 @@ extension ChaosClients {
         }
     }
 
+    /// Takes turns at a latch with two slots. Now and then the client asks for three.
+    func workInPool(client: Int) async {
+        await takeTurns(at: "pool", client: client) {
+            Sharing(slots: random(below: 8) == 0 ? 3 : 2)
+        }
+    }
+
+    /// Starts a job far more often than its interval allows, as cron does on several machines.
+    func runJob(client: Int) async {
+        await takeTurns(at: "job", client: client) { Sharing(intervalMilliseconds: 400) }
+    }
+
+    /// A holder sometimes dies. The others then wait, and the next one's term skips the rest.
+    private func takeTurns(at latch: String, client: Int, _ sharing: () -> Sharing) async {
+        var wasSkipped = false
+        while continues {
+            guard var lease = await grantLease(client: client) else { return }
+            while continues, !lease.isOver {
+                var acquisition = lease.next(
+                    latch, wait: random(below: 4) == 0 ? 0 : nil, hasValue: false)
+                acquisition.sharing = sharing()
+                let answer = await takeTurn(acquisition, &lease)
+                if answer == .skipped { wasSkipped = true }
+                guard case .holding = answer else { continue }
+                if wasSkipped { recorder.count(.runAfterSkip) }
+                wasSkipped = false
+                if random(below: 12) == 0 { break }
+                await release(acquisition, lease)
+                await pause(times: 3)
+            }
+            if random(below: 2) == 0 { await revoke(lease) }
+        }
+    }
+
     /// Waits on one node after another until the participant holds or is out, and holds a moment.
-    private func takeTurn(_ acquisition: OwnAcquisition, _ lease: inout OwnLease) async {
+    private func takeTurn(_ acquisition: OwnAcquisition, _ lease: inout OwnLease) async
+        -> AcquireAnswer?
+    {
         var answer: AcquireAnswer?
         var hasWaited = false
         while continues, !lease.isOver {
@@ -194,10 +233,10 @@ extension ChaosClients {
             }
         }
         count(answer, to: acquisition)
-        guard case .holding = answer else { return await pause(times: 3) }
-        if hasWaited { recorder.count(.grantAfterWait) }
         await pause(times: 3)
-        if random(below: 2) == 0 { await actAsHolder(of: acquisition.latch, lease) }
+        guard case .holding = answer else { return answer }
+        if hasWaited { recorder.count(.grantAfterWait) }
         await renew(&lease)
+        return answer
     }
 }

@@ -15,6 +15,8 @@ package final class ChaosClients: Sendable {
         package var watchersPerLatch = 1
         package var leaseWorkers = 8
         package var leaseContendersPerLatch = 2
+        /// The number of clients of a semaphore, and of jobs with an interval.
+        package var sharers = 4
         /// The pause between two calls of one client.
         package var pause: Duration = .milliseconds(20)
 
@@ -74,6 +76,10 @@ package final class ChaosClients: Sendable {
             }
             for worker in 0..<mix.leaseWorkers {
                 group.addTask { await self.leaseAlone(client: 4_000 + worker) }
+            }
+            for worker in 0..<mix.sharers {
+                group.addTask { await self.workInPool(client: 6_000 + worker) }
+                group.addTask { await self.runJob(client: 7_000 + worker) }
             }
             for number in 0..<mix.sharedLatches {
                 for contender in 0..<mix.leaseContendersPerLatch {

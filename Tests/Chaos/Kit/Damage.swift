@@ -23,6 +23,10 @@ package enum Damage: String, CaseIterable, Sendable {
     case concealedLoss = "a concealed loss"
     /// A holder is still in its latch after its lease was revoked.
     case outlivesLease = "held after its lease"
+    /// A second participant gets a slot while its holder has it.
+    case slotGivenTwice = "a slot given twice"
+    /// A job begins at once after its last run.
+    case runsTwice = "twice within the interval"
 
     /// Returns the operations of one latch and its leases with this damage, or nil if the history
     /// does not allow it.
@@ -33,6 +37,8 @@ package enum Damage: String, CaseIterable, Sendable {
         for latch in latches.keys.sorted().reversed() {
             // After a delete the terms start again, so some of these errors could be true.
             guard let own = latches[latch], !own.contains(where: \.isDelete) else { continue }
+            guard own.contains(where: \.isSharing) == [.slotGivenTwice, .runsTwice].contains(self)
+            else { continue }
             let ids = Set(own.compactMap(\.call.lease)).sorted()
             if let damaged = damage(own + ids.flatMap { leases[$0] ?? [] }) { return damaged }
         }
@@ -53,6 +59,8 @@ package enum Damage: String, CaseIterable, Sendable {
         case .holdsAfterRelease: holdsAfterRelease(operations)
         case .concealedLoss: concealedLoss(operations)
         case .outlivesLease: outlivesLease(operations)
+        case .slotGivenTwice: grantAgain(operations, isReleased: false) { $0.slots > 1 }
+        case .runsTwice: grantAgain(operations, isReleased: true) { $0.intervalMilliseconds > 100 }
         }
     }
 
@@ -148,7 +156,7 @@ package enum Damage: String, CaseIterable, Sendable {
     private func holdsAfterRelease(_ operations: [ClientOperation]) -> [ClientOperation]? {
         let released = Set(operations.filter { $0.outcome == .done }.map(\.call))
         for held in operations {
-            guard case .acquire(_, let lease, let request, _, _, _) = held.call,
+            guard case .acquire(_, let lease, let request, _, _, _, _) = held.call,
                 let outcome = held.outcome, case .acquired(.holding) = outcome,
                 released.contains(.release(lease: lease, requestID: request))
             else { continue }
@@ -159,8 +167,8 @@ package enum Damage: String, CaseIterable, Sendable {
 
     private func concealedLoss(_ operations: [ClientOperation]) -> [ClientOperation]? {
         for held in operations {
-            guard case .acquire(_, let lease, let request, let name, _, _) = held.call,
-                case .acquired(.holding(_, _, let token)) = held.outcome,
+            guard case .acquire(_, let lease, let request, let name, _, _, _) = held.call,
+                case .acquired(.holding(_, _, let token, _)) = held.outcome,
                 let evicted = operations.first(where: {
                     $0.call
                         == .evict(
@@ -185,7 +193,7 @@ package enum Damage: String, CaseIterable, Sendable {
     private func outlivesLease(_ operations: [ClientOperation]) -> [ClientOperation]? {
         let revoked = Set(operations.filter { $0.outcome == .closed }.compactMap(\.call.lease))
         for held in operations.reversed() {
-            guard case .acquire(let latch, let lease, _, let name, _, _) = held.call,
+            guard case .acquire(let latch, let lease, _, let name, _, _, _) = held.call,
                 case .acquired(.holding) = held.outcome, revoked.contains(lease),
                 var view = operations.last(where: { $0.isRead && $0.view?.token != nil })?.view
             else { continue }
@@ -193,6 +201,34 @@ package enum Damage: String, CaseIterable, Sendable {
             view.holder = view.participants.first
             let read = Call.read(latch: latch, session: nil)
             return operations + [operations.next(read, .state(view), index: nil)]
+        }
+        return nil
+    }
+
+    /// Ends the history with a grant that came at once, and adds the next term of its slot.
+    private func grantAgain(
+        _ operations: [ClientOperation], isReleased: Bool, where isFit: (Sharing) -> Bool
+    ) -> [ClientOperation]? {
+        for held in operations {
+            guard case .acquire(let latch, let lease, let id, _, _, _, let sharing) = held.call,
+                case .acquired(.holding(let session, let term, let token, let slot)) = held.outcome,
+                isFit(sharing), session == token, let seen = held.returned,
+                !isReleased || seen - held.invoked < sharing.intervalMilliseconds * 900_000,
+                operations.first(where: { $0.call == held.call })?.id == held.id
+            else { continue }
+            var damaged = operations.filter { $0.lease == lease && $0.returned ?? .max <= seen }
+            let renewal = Call.renewLease(lease: lease, knownLosses: 0)
+            damaged.append(damaged.next(renewal, .renewed(RenewalAnswer()), index: nil))
+            if isReleased {
+                damaged.append(
+                    damaged.next(.release(lease: lease, requestID: id), .done, index: nil))
+            }
+            let call = Call.acquire(
+                latch: latch, lease: lease, requestID: id + 1, participant: "twin", value: "",
+                wait: nil, sharing: sharing)
+            let again = AcquireAnswer.holding(
+                session: token + 2, term: term + 1, token: token + 2, slot: slot)
+            return damaged + [damaged.next(call, .acquired(again), index: nil)]
         }
         return nil
     }
@@ -235,6 +271,14 @@ extension ClientOperation {
 
     fileprivate var isRead: Bool {
         if case .read = call { true } else { false }
+    }
+
+    fileprivate var isSharing: Bool {
+        if case .acquire(_, _, _, _, _, _, let sharing) = call {
+            sharing != Sharing()
+        } else {
+            false
+        }
     }
 
     fileprivate var isDelete: Bool {

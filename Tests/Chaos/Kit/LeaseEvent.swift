@@ -16,4 +16,11 @@ package enum LeaseEvent: String, CaseIterable, Sendable {
     case loss
     case revoke
     case expiry
+    /// A grant of another slot than the first.
+    case secondSlot = "second slot"
+    /// A refusal for another number of slots.
+    case mismatch
+    case skip
+    /// A grant with an interval, after the same client was skipped.
+    case runAfterSkip = "run after a skip"
 }

@@ -61,7 +61,8 @@ package final class Recorder: Sendable {
             case "unknown-session": .outcome(.unknownSession)
             case "token-moved": .outcome(.denied(.tokenMoved))
             case "no-such-participant", "no-such-latch": .outcome(.denied(.noSuchParticipant))
-            case "no-leader", "overloaded", "gap", "invalid": .outcome(.refused(reason: reason))
+            case "no-leader", "overloaded", "gap", "invalid", "slots-mismatch":
+                .outcome(.refused(reason: reason))
             default: .unknown  // default: open set (reasons that leave the outcome open)
             }
         }
@@ -133,7 +134,7 @@ package final class Recorder: Sendable {
                     index: index == 0 ? nil : index))
             if case .state(let view) = outcome {
                 state.highestToken = max(state.highestToken, view.token ?? 0)
-            } else if case .acquired(.holding(_, _, let token)) = outcome {
+            } else if case .acquired(.holding(_, _, let token, _)) = outcome {
                 state.highestToken = max(state.highestToken, token)
             }
         }
@@ -187,6 +188,9 @@ extension Recorder.State {
             recentFailures += 1
         case .denied:
             refused += 1
+        case .refused(reason: "slots-mismatch"):
+            refused += 1
+            leaseEvents[.mismatch, default: 0] += 1
         case .refused, .unknownSession:
             refused += 1
             recentFailures += 1

@@ -22,7 +22,7 @@ enum ClusterAnswer {
         ].map(Self.refused)
         + [
             .noLeader, .overloaded("full"), .outcomeUnknown, .notUnderstood, .gap, .shuttingDown,
-        ].map(Self.failed)
+        ].map(Self.failed) + [.refused(.slotsMismatch("it has 2 slots"))]
 
     init(_ byte: UInt8) { self = Self.all[Int(byte) % Self.all.count] }
 
@@ -107,14 +107,14 @@ enum ClusterAnswer {
         case .openSession: .answer(.sessionOpened(Self.session), index: index)
         case .closeSession, .release: .answer(.closed, index: index)
         case .grantLease: .answer(.leaseGranted(Self.session), index: index)
+        case .inSlot(_, let command): decidedResult(command)
         case .brief: .answer(.applied(index: 5), index: index)
         case .acquire(let request): .answer(.placed(Self.place(of: request.key)), index: index)
         case .delete(let names, _):
             .answer(.deleted(names.map { _ in view == nil ? .missing : .spared }), index: index)
         case .sequenced, .handOverByOperator, .evict:
             .answer(.latched(Self.view.state, index: 5), index: index)
-        case .leaderElected, .restore, .renew, .closeGap, .expire, .changeRules, .by, .withdraw,
-            .inSlot:
+        case .leaderElected, .restore, .renew, .closeGap, .expire, .changeRules, .by, .withdraw:
             .answer(.done, index: index)
         }
     }
@@ -166,9 +166,11 @@ enum ClusterAnswer {
     private static func place(of key: ParticipantKey) -> Place {
         let standings: [Place.Standing] = [
             .holding(token: 9, term: 4), .queued(position: 2), .busy, .out(.evicted), .out(nil),
+            .skipped(sinceMilliseconds: 8),
         ]
-        var place = Place(standings[Int(key.requestID % 5)])
-        (place.session, place.holder) = (key.requestID % 5 < 2 ? 7 : 0, "beta")
+        var place = Place(standings[Int(key.requestID % 6)])
+        (place.session, place.holder) = (key.requestID % 6 < 2 ? 7 : 0, "beta")
+        if case .holding = place.standing { place.slot = 2 }
         return place
     }
 

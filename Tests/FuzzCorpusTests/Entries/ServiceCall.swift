@@ -155,6 +155,12 @@ enum ServiceCall: UInt8, CaseIterable {
         /// Sets the command. Nil if the request lacks a part of it.
         mutating func ask(_ command: Command?) { question = command.map { Question($0.briefly) } }
 
+        /// Sets a command for the grant of a slot. A session has only slot 0.
+        mutating func ask(_ command: Command, in slot: UInt32, hasSession: Bool) {
+            guard slot < (hasSession ? 1 : 1_000) else { return }
+            ask(slot == 0 ? command : .inSlot(Int(slot), command.briefly))
+        }
+
         mutating func number(
             _ session: (name: PrimitiveName, id: SessionID)?, _ requestID: UInt64
         ) {
@@ -274,7 +280,8 @@ enum ServiceCall: UInt8, CaseIterable {
         read.ask(
             .publish(
                 party.name, party.id, requestID: request.requestID,
-                fencingToken: request.fencingToken, value: request.value))
+                fencingToken: request.fencingToken, value: request.value),
+            in: request.slot, hasSession: request.hasSession)
     }
 
     private static func readHandOver(_ bytes: [UInt8], _ read: inout Request) throws(FuzzFinding) {
@@ -296,7 +303,8 @@ enum ServiceCall: UInt8, CaseIterable {
                     party.name, fencingToken: request.fencingToken, to: request.to)
                 : .handOver(
                     party.name, party.id, requestID: request.requestID,
-                    fencingToken: request.fencingToken, to: request.to))
+                    fencingToken: request.fencingToken, to: request.to),
+            in: request.slot, hasSession: request.hasSession)
     }
 
     private func readQuestion(_ bytes: [UInt8], _ read: inout Request) throws(FuzzFinding) {

@@ -28,7 +28,9 @@ extension ServiceCall {
         if self == .release, let request = try message(Latchd_V1_ReleaseRequest.self, bytes) {
             read.isMessage = true
             let key = ParticipantKey(lease: request.leaseID, requestID: request.requestID)
-            if key.owner != 0, key.requestID != 0 { read.ask(.release(key)) }
+            if key.owner != 0, key.requestID != 0, let status = UInt8(exactly: request.exitStatus) {
+                read.ask(.release(key, exitStatus: request.hasExitStatus ? status : nil))
+            }
         }
         if self == .acquire, let request = try message(Latchd_V1_AcquireRequest.self, bytes) {
             Self.read(request, &read)
@@ -38,12 +40,14 @@ extension ServiceCall {
     private static func read(_ request: Latchd_V1_AcquireRequest, _ read: inout Request) {
         read.isMessage = true
         guard request.leaseID != 0, request.requestID != 0, fits(request.participant),
-            fits(request.value, from: 0), let name = name(request.latch, request.hasLatch)
+            fits(request.value, from: 0), let name = name(request.latch, request.hasLatch),
+            request.slots <= 1_000, request.minIntervalMs <= 400 * 86_400_000
         else { return }
         let acquisition = Acquisition(
             name, lease: request.leaseID, requestID: request.requestID,
             participant: request.participant, value: request.value,
-            waitMilliseconds: request.hasWaitMs ? request.waitMs : .max)
+            waitMilliseconds: request.hasWaitMs ? request.waitMs : .max,
+            slots: max(1, Int(request.slots)), intervalMilliseconds: request.minIntervalMs)
         read.key = acquisition.key
         read.ask(.acquire(acquisition))
         read.follows = {
@@ -84,14 +88,17 @@ extension ServiceCall {
     ) throws(FuzzFinding) {
         let replies = try messages(Latchd_V1_AcquireResponse.self, stage)
         let places: [(inout Latchd_V1_AcquireResponse) -> Void] = [
-            { ($0.state, $0.fencingToken, $0.term, $0.sessionID) = (.holding, 9, 4, 7) },
+            {
+                ($0.state, $0.fencingToken, $0.term, $0.sessionID, $0.slot) = (.holding, 9, 4, 7, 2)
+            },
             { ($0.state, $0.position, $0.holder, $0.sessionID) = (.queued, 2, "beta", 7) },
             { ($0.state, $0.holder) = (.busy, "beta") },
             { ($0.state, $0.cause) = (.out, .evicted) },
             { $0.state = .out },
+            { ($0.state, $0.sinceLastTermMs) = (.skipped, 8) },
             { ($0.state, $0.cause) = (.out, .deleted) },
         ]
-        var expected = Latchd_V1_AcquireResponse.with(places[isOver ? 5 : Int(key.requestID % 5)])
+        var expected = Latchd_V1_AcquireResponse.with(places[isOver ? 6 : Int(key.requestID % 6)])
         expected.index = ClusterAnswer.view.index
         guard replies == [expected] else {
             throw FuzzFinding("an Acquire gets \(replies), not \(expected)")

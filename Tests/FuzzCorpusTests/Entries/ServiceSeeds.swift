@@ -132,11 +132,13 @@ extension ServiceCall {
 
     private static var leaseSeeds: [[UInt8]] {
         // The request id chooses the place.
-        let acquires = (1...5).map { (number: UInt64) in
+        let acquires = (1...6).map { (number: UInt64) in
             Latchd_V1_AcquireRequest.with {
                 ($0.leaseID, $0.requestID, $0.latch) = (3, number, latch)
                 ($0.participant, $0.value, $0.reportPosition) = ("beta", "host:1", number == 1)
                 if number < 3 { $0.waitMs = 200 * (2 - number) }
+                if number > 4 { ($0.slots, $0.minIntervalMs) = (1_000, 400 * 86_400_000) }
+                if number == 4 { $0.slots = 3 }
             }
         }
         let watch = Latchd_V1_WatchLeaseRequest.with { ($0.leaseID, $0.knownLosses) = (3, 1) }
@@ -156,7 +158,21 @@ extension ServiceCall {
                 .with { ($0.leaseID, $0.knownLosses) = (id, id / 6) }
             }
         }
-        return acquires.map { acquire.seed(0, $0) } + [
+        var (tooMany, tooLong) = (acquires[5], acquires[5])
+        tooMany.slots += 1
+        tooLong.minIntervalMs += 1
+        let inSlots = [999, 1_000].flatMap { (slot: UInt32) -> [[UInt8]] in
+            var (handOver, publish) = (handOver, publish)
+            (handOver.slot, publish.slot) = (slot, slot)
+            let ended = Latchd_V1_ReleaseRequest.with {
+                ($0.leaseID, $0.requestID, $0.exitStatus) = (3, 1, slot - 744)
+            }
+            return [
+                self.handOver.seed(0, handOver), self.publish.seed(0, publish),
+                release.seed(0, ended),
+            ]
+        }
+        return (acquires + [tooMany, tooLong]).map { acquire.seed(0, $0) } + inSlots + [
             acquire.seed(1, acquires[0]), acquire.seed(3, acquires[0]),
             grantLease.seed(0, grant), grantLease.seed(17, grant),
             revokeLease.seed(0, Latchd_V1_RevokeLeaseRequest.with { $0.leaseID = 3 }),

@@ -121,6 +121,7 @@ private func expectSound(_ machine: LatchMachine, _ circumstance: String) throws
 // MARK: - Seeds
 
 private let name = PrimitiveName(namespace: "apps", name: "demo")
+private let pool = PrimitiveName(namespace: "apps", name: "pool")
 
 private func commands(_ session: UInt64) -> [Command] {
     [
@@ -156,12 +157,12 @@ private func number(_ index: UInt64) -> UInt64 { 1 << 48 | index }
 
 private func acquire(
     _ latch: PrimitiveName, _ lease: LeaseID, _ requestID: UInt64, _ participant: String,
-    wait: UInt64 = Acquisition.withoutLimit
+    wait: UInt64 = Acquisition.withoutLimit, slots: Int = 1, interval: UInt64 = 0
 ) -> Command {
     .acquire(
         Acquisition(
             latch, lease: lease, requestID: requestID, participant: participant, value: "v",
-            waitMilliseconds: wait))
+            waitMilliseconds: wait, slots: slots, intervalMilliseconds: interval))
 }
 
 private func leaseCommands(_ lease: LeaseID) -> [Command] {
@@ -169,6 +170,9 @@ private func leaseCommands(_ lease: LeaseID) -> [Command] {
         acquire(name, lease, 1, "alpha"), acquire(name, lease, 6, "late", wait: 1),
         .release(ParticipantKey(lease: lease, requestID: 1)), .withdraw(lease, requestIDs: [3, 5]),
         .renew([Renewal(lease: lease)]), .expire([]),
+        acquire(pool, lease, 8, "more", slots: 3),
+        acquire(pool, lease, 9, "job", slots: 3, interval: 5),
+        .release(ParticipantKey(lease: lease, requestID: 2), exitStatus: 1),
     ]
 }
 
@@ -193,6 +197,26 @@ private let leaseStory: [Command] = {
     ]
 }()
 
+/// Two leases on a latch with three slots: waiters with and without an interval, a mismatch, and
+/// commands for a further slot.
+private let slotStory: [Command] = {
+    let (first, second) = (number(2), number(3))
+    let publish = Command.publish(
+        pool, second, requestID: 0, fencingToken: number(5), value: "here")
+    return [
+        .leaderElected(graceMilliseconds: 50), .grantLease(timeoutMilliseconds: 90_000),
+        .grantLease(timeoutMilliseconds: 90_000),
+        acquire(pool, first, 1, "alpha", slots: 3), acquire(pool, second, 1, "beta", slots: 3),
+        acquire(pool, first, 2, "gamma", slots: 3), acquire(pool, second, 2, "delta", slots: 3),
+        acquire(pool, second, 3, "job", slots: 3, interval: 1_500), acquire(pool, first, 3, "one"),
+        publish.briefly.addressed(toSlot: 1),
+        .inSlot(1, .handOverByOperator(pool, fencingToken: number(5), to: "delta")),
+        .release(ParticipantKey(lease: first, requestID: 1), exitStatus: 3),
+        acquire(name, second, 4, "daily", interval: 86_400_000),
+        .release(ParticipantKey(lease: second, requestID: 4), exitStatus: 0),
+    ]
+}()
+
 private func record(_ command: Command, at time: UInt64) -> [UInt8] {
     LogRecord(origin: 1, number: 1, logTimeMilliseconds: time, command: command).encoded()
 }
@@ -206,7 +230,13 @@ let logRecordSeeds: [[UInt8]] = {
         .delete([name]), .revokeLease(number(3)), .expire([]), .restore(incarnation: 2),
         .expire([Expiry(session: number(2), deadlineMilliseconds: 16_000)]),
     ]
-    return (ends.map { story + [$0] } + endsOfLeases.map { leaseStory + [$0] }).map { commands in
+    let endsOfSlots: [Command] = [
+        .delete([pool]), .revokeLease(number(2)), .restore(incarnation: 2),
+    ]
+    let stories: [[Command]] =
+        ends.map { story + [$0] } + endsOfLeases.map { leaseStory + [$0] }
+        + endsOfSlots.map { slotStory + [$0] }
+    return stories.map { commands in
         commands.enumerated().flatMap { number, command in
             let bytes = record(command, at: UInt64(number) * 1_000)
             return bigEndianBytes(UInt16(bytes.count)) + bytes
@@ -214,8 +244,10 @@ let logRecordSeeds: [[UInt8]] = {
     }
 }()
 
-/// The state after each step of two short histories. The first has layout 6, the second layout 7.
-let snapshotSeeds: [[UInt8]] = states(of: story) + states(of: leaseStory).dropFirst(2)
+/// The state after each step of three short histories, with the layouts 6, 7 and 8.
+let snapshotSeeds: [[UInt8]] =
+    states(of: story) + Array(states(of: leaseStory).dropFirst(2))
+    + Array(states(of: slotStory).dropFirst(4))
 
 private func states(of story: [Command]) -> [[UInt8]] {
     var machine = LatchMachine(incarnation: 1)

@@ -22,8 +22,16 @@ extension MachineDrill {
         return queue.isEmpty || seldom() ? "p" : generator.pick(queue).name
     }
 
-    private mutating func token(of name: PrimitiveName) -> UInt64 {
-        let tokens = model.latches[name]?.ledger.suffix(2).map(\.token) ?? []
+    private mutating func slot(of name: PrimitiveName) -> Int {
+        guard isSharing, entriesAtLevelOne <= 0 else { return 0 }
+        let held = model.latches[name]?.heldSlots ?? []
+        return held.isEmpty || seldom() ? generator.pick([0, 0, 1, 999]) : generator.pick(held)
+    }
+
+    private mutating func token(of name: PrimitiveName, in slot: Int = 0) -> UInt64 {
+        let slots = model.latches[name]?.slots ?? []
+        let tokens =
+            (slots.dropFirst(slot).first ?? slots.last)?.ledger.suffix(2).map(\.token) ?? []
         return (generator.happens(permille: 150) ? tokens.first : tokens.last) ?? 1
     }
 
@@ -69,13 +77,16 @@ extension MachineDrill {
         case 0, 1: return .leaderElected(graceMilliseconds: generator.pick([0, 15, 60, 400]))
         case 2: return .delete([name, self.name()], evenIfHeld: generator.happens(permille: 400))
         case 3..<7:
-            return .handOverByOperator(
-                name, fencingToken: token(of: name), to: participant(in: name))
+            let slot = slot(of: name)
+            return Command.handOverByOperator(
+                name, fencingToken: token(of: name, in: slot), to: participant(in: name)
+            ).addressed(toSlot: slot)
         case 7..<11:
             let ids = model.latches[name]?.queue.map(\.id) ?? []
+            let slot = slot(of: name)
             return .evict(
                 name, participant: participant(in: name), session: generator.pick([0, 0] + ids),
-                fencingToken: generator.happens(permille: 500) ? token(of: name) : 0)
+                fencingToken: generator.happens(permille: 500) ? token(of: name, in: slot) : 0)
         default:  // default: open set (a draw)
             let known = model.rules.rules.sorted()
             return .changeRules(
@@ -139,10 +150,12 @@ extension MachineDrill {
         }
     }
 
-    private mutating func holderCommand(on name: PrimitiveName) -> SessionCommand {
+    private mutating func holderCommand(on name: PrimitiveName, in slot: Int = 0) -> SessionCommand
+    {
         generator.happens(permille: 500)
-            ? .handOver(token: token(of: name), to: ExactText(participant(in: name)))
-            : .publish(token: token(of: name), value: ExactText(generator.pick(["", "v", "w"])))
+            ? .handOver(token: token(of: name, in: slot), to: ExactText(participant(in: name)))
+            : .publish(
+                token: token(of: name, in: slot), value: ExactText(generator.pick(["", "v", "w"])))
     }
 
     private mutating func command(ofLease id: LeaseID, _ lease: MachineModel.Session) -> Command {
@@ -155,9 +168,15 @@ extension MachineDrill {
         switch generator.below(40) {
         case 0: return .revokeLease(id)
         case 1..<6: return .renew([Renewal(lease: id)])
-        case 6..<11: return .release(key)
+        case 6..<11:
+            return .release(key, exitStatus: isSharing ? generator.pick([nil, 0, 255]) : nil)
         case 11..<15: return .withdraw(id, requestIDs: [requestID, any])
         case 15..<21:
+            let slot = slot(of: name)
+            guard slot == 0 else {
+                return .inSlot(
+                    slot, .brief(name, id, requestID: 0, holderCommand(on: name, in: slot)))
+            }
             let command = Command.sequenced(
                 name, id, requestID: seldom() ? 1 : 0,
                 seldom() ? sessionCommand(on: name) : holderCommand(on: name))
@@ -168,13 +187,31 @@ extension MachineDrill {
             return .acquire(
                 Acquisition(name, lease: id, requestID: requestID, participant: participant))
         default:  // default: open set (a draw)
+            let name = self.name()
             return .acquire(
                 Acquisition(
-                    self.name(), lease: id, requestID: newest + generator.pick([1, 1, 1, 2, 3]),
+                    name, lease: id, requestID: newest + generator.pick([1, 1, 1, 2, 3]),
                     participant: generator.pick(Self.participants),
                     value: generator.pick(["", "u"]),
-                    waitMilliseconds: generator.pick([0, 1, 10, 40, .max, .max])))
+                    waitMilliseconds: generator.pick([0, 1, 10, 40, .max, .max]),
+                    slots: slotCount(for: name), intervalMilliseconds: interval()))
         }
+    }
+
+    /// Mostly the number that the participants have, and seldom one at or beyond a limit.
+    private mutating func slotCount(for name: PrimitiveName) -> Int {
+        guard isSharing else { return 1 }
+        if seldom() { return generator.pick([0, 1, 2, 300, 1_000, 1_001]) }
+        guard let latch = model.latches[name], !latch.isEmpty else {
+            return generator.pick([1, 2, 2, 3, 4])
+        }
+        return latch.slotCount
+    }
+
+    private mutating func interval() -> UInt64 {
+        guard isSharing, generator.happens(permille: 400) else { return 0 }
+        let longest: UInt64 = 400 * 86_400_000
+        return generator.pick(seldom() ? [longest, longest + 1] : [1, 3, 8, 20, 60])
     }
 }
 
@@ -182,9 +219,9 @@ extension Command {
     /// Nodes make some commands themselves, which name no caller.
     fileprivate var mayBeSigned: Bool {
         switch self {
-        case .leaderElected, .restore, .closeGap, .expire, .withdraw, .inSlot, .by: false
+        case .leaderElected, .restore, .closeGap, .expire, .withdraw, .by: false
         case .openSession, .renew, .closeSession, .delete, .sequenced, .handOverByOperator, .evict,
-            .changeRules, .brief, .grantLease, .acquire, .release:
+            .changeRules, .brief, .grantLease, .acquire, .release, .inSlot:
             true
         }
     }

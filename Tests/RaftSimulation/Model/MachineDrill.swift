@@ -16,6 +16,8 @@ struct MachineDrill {
     var recent: [Command] = []
     /// The number of entries before commands of level 2 come.
     var entriesAtLevelOne = 0
+    /// Whether acquisitions ask for several slots and for minimum intervals.
+    private(set) var isSharing = true
     /// The wall clock in milliseconds since 1970, some time after 1 January 2026.
     private var wallTime = MachineDrill.epoch
     /// A machine with the same digest, and another state.
@@ -51,6 +53,7 @@ struct MachineDrill {
         }
         self.init(LatchMachine(limits: limits), MachineModel(limits: limits), seed: ~seed)
         entriesAtLevelOne = generator.pick([0, 0, 40, 1_000])
+        isSharing = generator.happens(permille: 600)
     }
 
     mutating func run(entries: Int) throws(Violation) {
@@ -116,7 +119,8 @@ struct MachineDrill {
         let expected = model.names(
             in: namespace, prefix: prefix, after: after, limit: limit, for: reader)
         try require(listed == expected, "I42 model", "a list has \(listed), not \(expected)")
-        guard let record = model.latches[name]?.ledger.suffix(2).first, let end = record.ended
+        guard let record = model.latches[name]?.slots[0].ledger.suffix(2).first,
+            let end = record.ended
         else { return }
         try model.compareAbsence(
             of: record.holder, record.session, from: name,
@@ -280,8 +284,10 @@ extension Answer {
             return .streamOpened(key, replay: replay.map(\.numbers))
         case .placed(var place):
             place.holder = ""
+            if case .skipped = place.standing { place.standing = .skipped(sinceMilliseconds: 0) }
             return .placed(place)
         case .refused(.limit): return .refused(.limit(""))
+        case .refused(.slotsMismatch): return .refused(.slotsMismatch(""))
         case .done, .sessionOpened, .renewed, .closed, .deleted, .applied, .leaseGranted, .early,
             .refused:
             return self

@@ -14,7 +14,7 @@ extension MachineModel {
     func compare(
         _ actual: [Outcome], of command: Command, by machine: LatchMachine
     ) throws(Violation) {
-        let actual = actual.map(\.withoutLimitText)
+        let actual = actual.map(\.withoutProse)
         if actual != outcomes {
             try expect(actual.filter(\.isAnswer), outcomes.filter(\.isAnswer), "\(command)")
             try expect(Set(actual), Set(outcomes), "\(command)")
@@ -24,14 +24,25 @@ extension MachineModel {
     }
 
     private func compare(_ view: LatchView?, of name: PrimitiveName) throws(Violation) {
-        try expect(view?.state, latches[name]?.state, "\(name)")
+        try expect(view?.state, latches[name]?.shownState, "\(name)")
         guard let view, let latch = latches[name] else { return }
-        let ledger = view.ledger
         try expect(view.participantSessions, latch.queue.map(\.id), "the ids in \(name)")
-        try expect(ledger.map(Record.init), latch.ledger, "the ledger of \(name)")
-        try expect(view.newestTerm, ledger.last, "the newest term of \(name)")
+        let ledgers = view.ledgers
         try expect(
-            ledger.first?.beginsLedger ?? true, !latch.hasDroppedRecords, "the chain of \(name)")
+            [view.slotCount, ledgers.count] + view.holders.map(\.slot),
+            [latch.slotCount, latch.slots.count] + latch.heldSlots, "the slots of \(name)")
+        for (number, slot) in latch.slots.enumerated() {
+            let ledger = ledgers[number]
+            try expect(ledger.map(Record.init), slot.ledger, "the ledger of \(name)")
+            try expect(view.newestTerm(of: number), ledger.last, "the newest term of \(name)")
+            try expect(
+                ledger.first?.beginsLedger ?? true, !slot.hasDroppedRecords, "the chain of \(name)")
+        }
+        for holder in view.holders {
+            let slot = latch.slots[holder.slot]
+            try expect([holder.fencingToken, holder.term], [slot.token, slot.term], "\(holder)")
+            try expect(holder.value, slot.holder?.value, "\(holder)")
+        }
     }
 
     /// Compares everything that a node can read from a machine.
@@ -42,7 +53,7 @@ extension MachineModel {
         try expect(
             [
                 machine.sessionCount, machine.leaseCount, machine.acquisitionCount,
-                machine.primitiveCount, machine.renewalsPerSecond,
+                machine.primitiveCount, machine.renewalsPerSecond, machine.holderCount,
             ], counts, "the counts")
         try expect(rules.matches(machine.access), true, "the rules \(machine.access.rules)")
         for (name, latch) in latches.sorted(by: { $0.key < $1.key }) {
@@ -58,12 +69,13 @@ extension MachineModel {
         }
     }
 
-    /// The numbers of sessions as clients see them, leases, acquisitions, latches, and renewals.
+    /// The numbers of sessions as clients see them, leases, acquisitions, latches, renewals
+    /// and holders.
     var counts: [Int] {
         let (leases, acquisitions) = (sessions.values.count(where: \.isLease), acquisitionCount)
         return [
             sessions.count - leases + acquisitions, leases, acquisitions, latches.count,
-            renewalsPerSecond,
+            renewalsPerSecond, latches.values.reduce(0) { $0 + $1.heldSlots.count },
         ]
     }
 
@@ -72,7 +84,8 @@ extension MachineModel {
     ) throws(Violation) {
         let keys = latch.queue.map(\.key)
         try expect(machine.owners(in: name, all: true), keys, "the owners in \(name)")
-        try expect(machine.owners(in: name, all: false), Array(keys.prefix(2)), "the first two")
+        let first = [latch.slots[0].holder?.key, latch.waiters.first?.key].compactMap { $0 }
+        try expect(machine.owners(in: name, all: false), first, "the holder and the next one")
         for (position, one) in latch.queue.enumerated() {
             try expect(
                 machine.place(of: one.key, named: one.name, in: name), latch.place(at: position),
@@ -108,11 +121,7 @@ extension MachineModel {
         let losses = machine.losses(of: id)
         try expect(losses?.count, UInt64(lease.losses.count), "the losses of \(id)")
         for known in [0, index % 4] {
-            let news = losses?.after(known).losses.map {
-                QueueModel.KnownLoss(
-                    requestID: $0.requestID, token: $0.fencingToken, cause: $0.cause,
-                    index: $0.index)
-            }
+            let news = losses?.after(known).losses.map(KnownLoss.init)
             let expected = lease.losses.dropFirst(Int(known)).suffix(256)
             try expect(news, Array(expected), "the losses of \(id) after \(known)")
         }
@@ -131,6 +140,7 @@ extension MachineModel {
             found.count <= limits.sessionsPerExpiry && found.allSatisfy(due.contains), true,
             "the expiry of \(found) by \(time)")
         try expect(machine.hasOverdueWork(at: time), nextTimeLimit < time, "work by \(time)")
+        try expect(machine.needsLogTime, needsLogTime, "the need for log time")
         let next = machine.nextExpiryMilliseconds ?? .max
         try expect(min(next, nextExpiry), next, "the next expiry")
     }
@@ -145,7 +155,8 @@ extension MachineModel {
         else { return }
         var place = latch?.place(at: nil) ?? Place(.out(.deleted))
         place.isOwnerOver = sessions[id]?.latch != name
-        let end = latch?.ledger.last { $0.session == id && $0.holder == participant }?.ended
+        let end = latch?.slots[0].ledger.last { $0.session == id && $0.holder == participant }?
+            .ended
         if let end, end.index > joinedAt, end.cause != .handedOver {
             place.standing = .out(end.cause)
         }
@@ -178,22 +189,37 @@ extension MachineModel.Record {
                 logTime: edge.logTimeMilliseconds, wallTime: edge.wallTimeMilliseconds)
         }
         self.init(
-            holder: record.holder, term: record.term, token: record.fencingToken,
+            holder: record.holder, slot: record.slot, term: record.term, token: record.fencingToken,
             session: record.session, began: edge(record.began), ended: record.ended.map(edge),
-            endedBy: record.endedBy, gap: record.gapMilliseconds,
+            endedBy: record.endedBy, exitStatus: record.exitStatus, gap: record.gapMilliseconds,
             overlap: record.overlapBoundMilliseconds)
     }
 }
 
-extension Outcome {
-    /// The outcome with only the name of a limit, which stands before the colon of its text.
-    var withoutLimitText: Outcome {
-        func short(_ text: String) -> Answer { .refused(.limit(String(text.prefix { $0 != ":" }))) }
-        if case .answer(.refused(.limit(let text))) = self { return .answer(short(text)) }
-        guard case .earlyAnswer(let id, let requestID, .refused(.limit(let text))) = self else {
-            return self
+extension MachineModel.KnownLoss {
+    init(_ loss: Loss) {
+        self.init(
+            requestID: loss.requestID, token: loss.fencingToken, cause: loss.cause,
+            index: loss.index)
+    }
+}
+
+extension Answer {
+    /// A limit keeps only its name, which stands before the colon. A mismatch keeps its numbers.
+    fileprivate var withoutProse: Answer {
+        if case .refused(.limit(let text)) = self {
+            return .refused(.limit(String(text.prefix { $0 != ":" })))
         }
-        return .earlyAnswer(id, requestID: requestID, short(text))
+        guard case .refused(.slotsMismatch(let text)) = self else { return self }
+        return .refused(.slotsMismatch(text.split { !$0.isNumber }.joined(separator: " ")))
+    }
+}
+
+extension Outcome {
+    fileprivate var withoutProse: Outcome {
+        if case .answer(let answer) = self { return .answer(answer.withoutProse) }
+        guard case .earlyAnswer(let id, let requestID, let answer) = self else { return self }
+        return .earlyAnswer(id, requestID: requestID, answer.withoutProse)
     }
 
     fileprivate var isAnswer: Bool {

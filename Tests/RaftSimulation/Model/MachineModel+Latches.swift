@@ -1,120 +1,120 @@
 import LatchMachine
 
-// The model's latches: their queues, their ledgers, and the acquisitions of leases.
+// The model's latches: their slots, their queues and their ledgers.
 extension MachineModel {
-    struct Latch {
-        /// The holder comes first.
-        var queue: [QueueModel.Participant] = []
-        var term: UInt64
-        var token: UInt64 = 0
-        var changedAt: UInt64 = 0
-        var ledger: [Record] = []
-        var hasDroppedRecords = false
-        /// The log time from which the next gap counts.
-        var idleSince: UInt64 = 0
-        /// The log time until which the last holder may believe that it holds.
-        var believedUntil: UInt64 = 0
-        var unusedSince: UInt64?
-
-        var state: LatchState {
-            LatchState(
-                term: term, holder: queue.first?.name, participants: queue.map(\.name),
-                fencingToken: token, value: queue.first?.value ?? "")
-        }
-
-        func isHeld(under token: UInt64) -> Bool { !queue.isEmpty && token == self.token }
-
-        /// The place at a position of the queue. Nil stands for a participant that is not there.
-        func place(at position: Int?) -> Place {
-            var place = Place(.out(nil))
-            (place.holder, place.participants) = (queue.first?.name ?? "", queue.count)
-            guard let position else { return place }
-            place.session = queue[position].id
-            place.standing =
-                position == 0 ? .holding(token: token, term: term) : .queued(position: position)
-            return place
-        }
-    }
-
-    /// A ``TermRecord`` without its chain.
-    struct Record: Equatable {
-        let holder: String
-        let term, token, session: UInt64
-        let began: Edge
-        var ended: Edge?
-        var endedBy = ""
-        let gap, overlap: UInt64
-    }
-
-    struct Edge: Equatable {
-        let cause: Cause
-        let index, raftTerm, logTime, wallTime: UInt64
-    }
-
     // MARK: Terms
 
     private func edge(_ cause: Cause) -> Edge {
         Edge(cause: cause, index: index, raftTerm: raftTerm, logTime: logTime, wallTime: wallTime)
     }
 
-    /// Gives a latch a new queue, and ends and begins terms as its first participant changes.
-    /// Returns false if the entry would grant the latch a second time.
+    /// Ends the term of a slot's holder.
     ///
     /// - Parameter idleSince: The last sign of life of a holder that has expired.
-    @discardableResult
-    private mutating func setQueue(
-        of name: PrimitiveName, to queue: [QueueModel.Participant], _ cause: Cause,
-        byOperator: Bool = false, idleSince: UInt64? = nil
-    ) -> Bool {
-        guard var latch = latches[name] else { return false }
-        let (former, next) = (latch.queue.first, queue.first)
-        let passesOn = former?.key != next?.key || former?.name != next?.name
-        if passesOn, next != nil, latch.token == number { return false }
-        latch.queue = queue
-        if passesOn, let former {
-            latch.ledger[latch.ledger.count - 1].ended = edge(cause)
-            latch.ledger[latch.ledger.count - 1].endedBy = byOperator ? caller : ""
-            latch.idleSince = idleSince ?? logTime
-            let deceived = byOperator ? sessions[former.key.owner] : nil
-            latch.believedUntil = deceived.map(lastMoment) ?? 0
+    private mutating func vacate(
+        _ number: Int, of name: PrimitiveName, _ cause: Cause, byOperator: Bool = false,
+        idleSince: UInt64? = nil, exitStatus: UInt8? = nil
+    ) {
+        guard var slot = latches[name]?.slots[number], let former = slot.holder.take() else {
+            return
         }
-        if passesOn, let next { grant(&latch, to: next, cause) }
-        latches[name] = latch
-        announce(name)
-        return true
+        let last = slot.ledger.count - 1
+        slot.ledger[last].ended = edge(cause)
+        slot.ledger[last].endedBy = byOperator ? caller : ""
+        slot.ledger[last].exitStatus = exitStatus
+        slot.idleSince = idleSince ?? logTime
+        slot.believedUntil = (byOperator ? sessions[former.key.owner] : nil).map(lastMoment) ?? 0
+        latches[name]?.slots[number] = slot
+        endedGrants.append((former.key, slot.token, byOperator))
+        if number > 0 { outcomes.append(.slotChanged(name, number)) }
+        if byOperator { noteLoss(of: former.key, token: slot.token, cause) }
     }
 
-    private func grant(_ latch: inout Latch, to holder: QueueModel.Participant, _ cause: Cause) {
-        latch.term += 1
-        latch.token = number
-        latch.ledger.append(
+    /// Gives a free slot to the first waiter whose interval is over. Those before it depart.
+    private mutating func fill(_ slot: Int, of name: PrimitiveName, _ cause: Cause) {
+        while let next = latches[name]?.waiters.first {
+            latches[name]?.waiters.removeFirst()
+            guard let since = latches[name]?.tooSoon(for: next.interval, at: logTime) else {
+                if next.key.isOfLease { marks.append(.acquiredAfterWait) }
+                return grant(slot, of: name, to: next, cause)
+            }
+            marks.append(.skippedAtTurn)
+            latches[name]?.start(interval: next.interval)
+            depart(next.key, .skipped(sinceMilliseconds: since))
+        }
+    }
+
+    private mutating func grant(
+        _ number: Int, of name: PrimitiveName, to holder: Participant, _ cause: Cause
+    ) {
+        guard var latch = latches[name] else { return }
+        var slot = latch.slots[number]
+        noteMarks(ofGrant: number, in: latch, to: holder)
+        (slot.holder, slot.term, slot.token) = (holder, slot.term + 1, self.number)
+        slot.ledger.append(
             Record(
-                holder: holder.name, term: latch.term, token: number, session: holder.id,
-                began: edge(cause), gap: latch.ledger.isEmpty ? 0 : logTime - latch.idleSince,
-                overlap: max(latch.believedUntil, logTime) - logTime))
-        let kept = max(2, min(64, limits.termsInAllLedgers / latches.count))
-        guard latch.ledger.count > kept else { return }
-        latch.ledger.removeFirst(latch.ledger.count - kept)
-        latch.hasDroppedRecords = true
+                holder: holder.name, slot: number, term: slot.term, token: slot.token,
+                session: holder.id, began: edge(cause),
+                gap: slot.ledger.isEmpty ? 0 : logTime - slot.idleSince,
+                overlap: max(slot.believedUntil, logTime) - logTime))
+        let kept = max(2, min(64, limits.termsInAllLedgers / slotTotal, 1_024 / latch.slotCount))
+        if slot.ledger.count > kept {
+            slot.ledger.removeFirst(slot.ledger.count - kept)
+            slot.hasDroppedRecords = true
+        }
+        (latch.slots[number], latch.newestBeginning) = (slot, logTime)
+        latch.start(interval: holder.interval)
+        latches[name] = latch
+        if number > 0 { outcomes.append(.slotChanged(name, number)) }
     }
 
-    private func queue(of name: PrimitiveName) -> [QueueModel.Participant] {
-        latches[name]?.queue ?? []
+    private mutating func noteMarks(ofGrant slot: Int, in latch: Latch, to holder: Participant) {
+        if slot > 0 { marks.append(.grantedFurtherSlot) }
+        if latch.slots.contains(where: { $0.token == number }) { marks.append(.filledSeveralSlots) }
+        if holder.interval > 0, latch.newestBeginning != nil { marks.append(.ranAfterInterval) }
+        guard let former = endedGrants.last?.key, former.isOfLease != holder.key.isOfLease else {
+            return
+        }
+        marks.append(former.isOfLease ? .passedFromLeaseToSession : .passedFromSessionToLease)
+    }
+
+    /// Adds a participant: in the lowest free slot, or else behind the waiters.
+    mutating func add(_ new: Participant, to name: PrimitiveName, slots: Int) -> Rejection? {
+        if let slot = latches[name]?.freeSlot(among: slots) {
+            guard latches[name]?.slots[slot].token != number else { return .limit("grants") }
+            if latches[name]?.slotCount != slots { marks.append(.changedSlotCount) }
+            latches[name]?.slotCount = slots
+            if new.key.isOfLease { marks.append(.acquiredAtOnce) }
+            grant(slot, of: name, to: new, .joined)
+        } else {
+            latches[name]?.waiters.append(new)
+        }
+        announce(name)
+        return nil
     }
 
     /// Takes the participant at a position out. Returns false if that needs a second grant.
     @discardableResult
-    private mutating func remove(
-        at position: Int, from name: PrimitiveName, _ cause: Cause, as departure: Departure? = nil
+    mutating func remove(
+        at position: Int, from name: PrimitiveName, _ cause: Cause, as departure: Departure? = nil,
+        exitStatus: UInt8? = nil
     ) -> Bool {
-        var queue = queue(of: name)
-        let gone = queue.remove(at: position)
-        guard setQueue(of: name, to: queue, cause, byOperator: cause == .evicted) else {
-            return false
+        guard let latch = latches[name] else { return false }
+        if let slot = latch.slot(at: position) {
+            guard latch.waiters.isEmpty || latch.slots[slot].token != number else { return false }
+            vacate(slot, of: name, cause, byOperator: cause == .evicted, exitStatus: exitStatus)
+            fill(slot, of: name, cause)
+        } else {
+            latches[name]?.waiters.remove(at: position - latch.heldSlots.count)
         }
-        outcomes.append(.departed(gone.key, departure ?? .out(cause)))
-        sessions[gone.key.owner]?.stays[gone.key.requestID] = nil
+        announce(name)
+        depart(latch.queue[position].key, departure ?? .out(cause))
         return true
+    }
+
+    private mutating func depart(_ key: ParticipantKey, _ departure: Departure) {
+        outcomes.append(.departed(key, departure))
+        sessions[key.owner]?.stays[key.requestID] = nil
     }
 
     // MARK: Commands of sessions
@@ -135,31 +135,33 @@ extension MachineModel {
     private mutating func attempt(
         _ command: SessionCommand, of id: SessionID, on name: PrimitiveName, isBrief: Bool
     ) -> Rejection? {
-        let key = ParticipantKey(session: id)
-        var queue = queue(of: name)
-        func holds(_ token: UInt64) -> Bool {
-            latches[name]?.isHeld(under: token) == true && queue[0].key.owner == id
-        }
+        let (key, latch, slot) = (ParticipantKey(session: id), latches[name], namedSlot)
         switch command {
         case .join(let participant):
-            if participant.text.isEmpty { return .invalid }
-            if queue.contains(where: { $0.key == key && $0.name == participant.text }) {
-                return nil
+            guard let latch, !participant.text.isEmpty else { return .invalid }
+            if latch.position(of: key, named: participant.text) != nil { return nil }
+            if let mismatch = latch.mismatch(with: 1) {
+                marks.append(.joinedSemaphore)
+                return mismatch
             }
             let limit = isBrief ? limits.contendersPerLatch : limits.participantsPerLatch
-            guard queue.count < limit else { return .limit("participants") }
-            queue.append(QueueModel.Participant(key: key, id: id, name: participant.text))
-            return setQueue(of: name, to: queue, .joined) ? nil : .limit("grants")
+            guard latch.queue.count < limit else { return .limit("participants") }
+            return add(Participant(key: key, id: id, name: participant.text), to: name, slots: 1)
         case .leave(let participant):
-            let position = queue.firstIndex { $0.key == key && $0.name == participant.text }
-            guard let position else { return nil }
+            guard let position = latch?.position(of: key, named: participant.text) else {
+                return nil
+            }
             return remove(at: position, from: name, .resigned) ? nil : .limit("grants")
         case .handOver(let token, let target):
-            return holds(token) ? handOver(name, to: target.text, byOperator: false) : .tokenMoved
+            guard latch?.holder(of: slot, under: token)?.key.owner == id else { return .tokenMoved }
+            return handOver(name, to: target.text, byOperator: false)
         case .publish(let token, let value):
-            guard holds(token) else { return .tokenMoved }
-            guard queue[0].value != value.text else { return nil }
-            latches[name]?.queue[0].value = value.text
+            guard let holder = latch?.holder(of: slot, under: token), holder.key.owner == id else {
+                return .tokenMoved
+            }
+            if holder.key.isOfLease { marks.append(.publishedUnderLease) }
+            guard holder.value != value.text else { return nil }
+            latches[name]?.slots[slot].holder?.value = value.text
             announce(name)
             return nil
         case .openStream:
@@ -167,18 +169,26 @@ extension MachineModel {
         }
     }
 
+    /// Hands the slot that the command names to a waiter.
     private mutating func handOver(
         _ name: PrimitiveName, to target: String, byOperator: Bool
     ) -> Rejection? {
-        var queue = queue(of: name)
-        var former = queue.removeFirst()
-        former.value = ""
-        guard let position = queue.firstIndex(where: { $0.name == target }) else {
-            return .noSuchParticipant
+        let slot = namedSlot
+        guard let latch = latches[name], var former = latch.slots[slot].holder,
+            let position = latch.waiters.firstIndex(where: { $0.name == target })
+        else { return .noSuchParticipant }
+        let next = latch.waiters[position]
+        guard latch.slots[slot].token != number else { return .limit("grants") }
+        guard latch.tooSoon(for: next.interval, at: logTime) == nil else {
+            return .limit("interval")
         }
-        let next = queue.remove(at: position)
-        guard setQueue(of: name, to: [next] + queue + [former], .handedOver, byOperator: byOperator)
-        else { return .limit("grants") }
+        if former.key.isOfLease, !byOperator { marks.append(.handedOverUnderLease) }
+        vacate(slot, of: name, .handedOver, byOperator: byOperator)
+        former.value = ""
+        latches[name]?.waiters.remove(at: position)
+        latches[name]?.waiters.append(former)
+        grant(slot, of: name, to: next, .handedOver)
+        announce(name)
         outcomes.append(.departed(former.key, .handedOver))
         if stay(former.key)?.isWithdrawn == false {
             sessions[former.key.owner]?.stays[former.key.requestID]?.limit = nil
@@ -186,22 +196,34 @@ extension MachineModel {
         return nil
     }
 
-    /// Ends sessions and leases together. Each of their latches passes on once.
+    /// Ends sessions and leases together. Each of their slots passes on once, the lowest first.
     mutating func end(_ ids: [SessionID], _ cause: Cause) {
         var lastSigns: [SessionID: UInt64] = [:]
         for id in ids {
             guard let session = remove(session: id) else { continue }
             lastSigns[id] = session.deadline - session.timeout
             for requestID in session.stays.keys {
-                let key = ParticipantKey(lease: id, requestID: requestID)
-                outcomes.append(.departed(key, .out(cause)))
+                depart(ParticipantKey(lease: id, requestID: requestID), .out(cause))
+            }
+            guard session.isLease else { continue }
+            let causes: [Cause: Mark] = [.closed: .revokedLease, .expired: .expiredLease]
+            marks.append(causes[cause] ?? .restoredLease)
+            if Set(session.stays.values.map(\.latch)).count > 1 {
+                marks.append(.endedSeveralLatches)
             }
         }
-        for (name, latch) in latches {
-            let rest = latch.queue.filter { lastSigns[$0.key.owner] == nil }
-            guard rest.count < latch.queue.count else { continue }
-            let lastSign = cause == .expired ? lastSigns[latch.queue[0].key.owner] : nil
-            setQueue(of: name, to: rest, cause, idleSince: lastSign)
+        guard !lastSigns.isEmpty else { return }
+        for (name, latch) in latches
+        where latch.queue.contains(where: { lastSigns[$0.key.owner] != nil }) {
+            latches[name]?.waiters.removeAll { lastSigns[$0.key.owner] != nil }
+            for (number, slot) in latch.slots.enumerated() {
+                guard let holder = slot.holder, let lastSign = lastSigns[holder.key.owner] else {
+                    continue
+                }
+                vacate(number, of: name, cause, idleSince: cause == .expired ? lastSign : nil)
+                fill(number, of: name, cause)
+            }
+            announce(name)
         }
     }
 
@@ -211,34 +233,39 @@ extension MachineModel {
         _ name: PrimitiveName, token: UInt64, to target: String
     ) -> Answer {
         guard let latch = latches[name] else { return .refused(.noSuchPrimitive) }
-        guard latch.isHeld(under: token) else { return .refused(.tokenMoved) }
-        if let rejection = handOver(name, to: target, byOperator: true) {
-            return .refused(rejection)
-        }
-        noteLoss(ofHolderIn: latch, .handedOver)
-        return fullAnswer(name)
+        guard latch.holder(of: namedSlot, under: token) != nil else { return .refused(.tokenMoved) }
+        return handOver(name, to: target, byOperator: true).map { .refused($0) } ?? fullAnswer(name)
     }
 
+    /// A holder of that name must have the token. For a waiter, any holder must have it.
     mutating func evict(
         _ participant: String, _ id: SessionID, from name: PrimitiveName, token: UInt64
     ) -> Answer {
         guard let latch = latches[name] else { return .refused(.noSuchPrimitive) }
-        guard token == 0 || latch.isHeld(under: token) else { return .refused(.tokenMoved) }
-        let position = latch.queue.firstIndex { $0.name == participant && (id == 0 || $0.id == id) }
-        guard let position else { return .refused(.noSuchParticipant) }
-        remove(at: position, from: name, .evicted)
-        if position == 0 { noteLoss(ofHolderIn: latch, .evicted) }
+        func fits(_ slot: Int) -> Bool { token == 0 || latch.slots[slot].token == token }
+        guard token == 0 || latch.heldSlots.contains(where: fits) else {
+            return .refused(.tokenMoved)
+        }
+        let queue = latch.queue
+        let named = queue.indices.filter {
+            queue[$0].name == participant && (id == 0 || queue[$0].id == id)
+        }
+        guard let first = named.first else { return .refused(.noSuchParticipant) }
+        let holding = named.first { latch.slot(at: $0).map(fits) == true }
+        guard holding != nil || latch.slot(at: first) == nil else { return .refused(.tokenMoved) }
+        remove(at: holding ?? first, from: name, .evicted)
         return fullAnswer(name)
     }
 
     mutating func delete(_ name: PrimitiveName, evenIfHeld: Bool) -> Deletion {
         guard let latch = latches[name] else { return .missing }
-        guard evenIfHeld || latch.queue.isEmpty else { return .spared }
-        noteLoss(ofHolderIn: latch, .deleted)
-        for key in latch.queue.map(\.key) where key.isOfLease {
-            outcomes.append(.departed(key, .out(.deleted)))
-            sessions[key.owner]?.stays[key.requestID] = nil
+        guard evenIfHeld || latch.isEmpty else { return .spared }
+        for slot in latch.slots {
+            guard let key = slot.holder?.key else { continue }
+            endedGrants.append((key, slot.token, true))
+            noteLoss(of: key, token: slot.token, .deleted)
         }
+        for key in latch.queue.map(\.key) where key.isOfLease { depart(key, .out(.deleted)) }
         for (id, session) in sessions where session.latch == name { _ = remove(session: id) }
         latches[name] = nil
         outcomes.append(.changed(name))
@@ -248,15 +275,24 @@ extension MachineModel {
 
     // MARK: Unused latches
 
-    /// Creates a latch if it is new. Returns false if all latches are in use and there is no room.
-    mutating func makeRoom(for name: PrimitiveName) -> Bool {
+    /// The slots of all latches. Each counts as a latch for the limits.
+    private var slotTotal: Int { latches.values.reduce(0) { $0 + $1.slots.count } }
+
+    /// Creates a latch if it is new. Returns false if there is no room.
+    mutating func use(_ name: PrimitiveName) -> Bool {
+        latches[name]?.unusedSince = nil
         guard latches[name] == nil else { return true }
-        if latches.count >= limits.primitives {
-            guard let oldest = unused.first else { return false }
-            forget(oldest.name)
-        }
-        latches[name] = Latch(term: highestForgottenTerm)
+        guard makeRoom() else { return false }
+        latches[name] = Latch(slots: [Slot(term: highestForgottenTerm)])
         outcomes.append(.changed(name))
+        return true
+    }
+
+    /// Makes room for a latch or a slot. Only an unused latch whose interval is over gives way.
+    mutating func makeRoom() -> Bool {
+        guard slotTotal >= limits.primitives else { return true }
+        guard let oldest = unused.first, oldest.since <= logTime else { return false }
+        forget(oldest.name)
         return true
     }
 
@@ -275,123 +311,8 @@ extension MachineModel {
     }
 
     private mutating func forget(_ name: PrimitiveName) {
-        let term = latches.removeValue(forKey: name)?.term ?? 0
-        highestForgottenTerm = max(highestForgottenTerm, term)
+        let terms = latches.removeValue(forKey: name)?.slots.map(\.term) ?? []
+        highestForgottenTerm = terms.reduce(highestForgottenTerm, max)
         outcomes.append(.changed(name))
-    }
-
-    // MARK: Leases
-
-    var acquisitionCount: Int { sessions.values.reduce(0) { $0 + $1.stays.count } }
-
-    /// Each lease needs three renewals for each TTL. Shorter TTLs than 100 ms count as that.
-    var renewalsPerSecond: Int {
-        let leases = sessions.values.lazy.filter(\.isLease)
-        return leases.reduce(0) { $0 + Int(3_000_000 / max($1.timeout, 100)) } / 1_000
-    }
-
-    func stay(_ key: ParticipantKey) -> Stay? { sessions[key.owner]?.stays[key.requestID] }
-
-    /// The latch of an acquisition, and its position there.
-    private func find(_ key: ParticipantKey) -> (name: PrimitiveName, position: Int)? {
-        guard let name = stay(key)?.latch else { return nil }
-        return queue(of: name).firstIndex { $0.key == key }.map { (name, $0) }
-    }
-
-    mutating func acquire(_ request: Acquisition) -> Answer {
-        let (key, name, wait) = (request.key, request.latch, request.waitMilliseconds)
-        guard key.requestID > 0, !request.participant.isEmpty else { return .refused(.invalid) }
-        guard let lease = session(key.owner), lease.isLease else {
-            return .refused(.unknownSession)
-        }
-        guard sessions[key.owner]?.usedRequestIDs.insert(key.requestID).inserted == true else {
-            return repeated(request)
-        }
-        guard lease.stays.count < limits.acquisitionsPerLease,
-            acquisitionCount < limits.acquisitions
-        else { return .refused(.limit("acquisitions")) }
-        guard makeRoom(for: name), let latch = latches[name] else {
-            return .refused(.limit("latches"))
-        }
-        let position = latch.queue.count
-        if position > 0, wait == 0 {
-            var place = latch.place(at: nil)
-            place.standing = .busy
-            return .placed(place)
-        }
-        guard position < limits.contendersPerLatch else { return .refused(.limit("participants")) }
-        let new = QueueModel.Participant(
-            key: key, id: number, name: request.participant, value: request.value)
-        setQueue(of: name, to: latch.queue + [new], .joined)
-        let limit = position > 0 && wait != .max ? logTime + wait : nil
-        sessions[key.owner]?.stays[key.requestID] = Stay(latch: name, since: index, limit: limit)
-        outcomes.append(.acquisitionBegan)
-        return .placed((latches[name] ?? latch).place(at: position))
-    }
-
-    private mutating func repeated(_ request: Acquisition) -> Answer {
-        let key = request.key
-        guard let (name, position) = find(key), let latch = latches[name] else {
-            return .placed(Place(.out(nil)))
-        }
-        guard name == request.latch, latch.queue[position].name == request.participant else {
-            return .refused(.requestMismatch)
-        }
-        if stay(key)?.isWithdrawn == true { setLimit(nil, of: key) }
-        return .placed(latch.place(at: position))
-    }
-
-    mutating func release(_ key: ParticipantKey) -> Answer {
-        guard key.requestID > 0 else { return .refused(.invalid) }
-        guard session(key.owner)?.isLease == true else { return .closed }
-        sessions[key.owner]?.usedRequestIDs.insert(key.requestID)
-        if let (name, position) = find(key) { remove(at: position, from: name, .closed) }
-        return .closed
-    }
-
-    mutating func withdraw(_ key: ParticipantKey) {
-        guard let (name, position) = find(key), stay(key)?.isWithdrawn == false,
-            let lease = sessions[key.owner], let latch = latches[name]
-        else { return }
-        if position > 0 {
-            remove(at: position, from: name, .expired)
-        } else {
-            noteLoss(ofHolderIn: latch, .expired)
-            setLimit(lastMoment(of: lease), of: key)
-        }
-    }
-
-    /// Sets the end of a withdrawn grant, or takes any time limit away.
-    private mutating func setLimit(_ limit: UInt64?, of key: ParticipantKey) {
-        sessions[key.owner]?.stays[key.requestID]?.limit = limit
-        sessions[key.owner]?.stays[key.requestID]?.isWithdrawn = limit != nil
-    }
-
-    mutating func endOverdueStays() {
-        var overdue: [(UInt64, ParticipantKey)] = []
-        for (id, session) in sessions {
-            for (requestID, stay) in session.stays {
-                guard let limit = stay.limit, limit < logTime else { continue }
-                overdue.append((limit, ParticipantKey(lease: id, requestID: requestID)))
-            }
-        }
-        for (_, key) in overdue.sorted(by: <).prefix(limits.sessionsPerExpiry) {
-            guard let (name, position) = find(key) else { continue }
-            if stay(key)?.isWithdrawn == true {
-                guard remove(at: position, from: name, .expired) else { return }
-            } else if position > 0 {
-                remove(at: position, from: name, .expired, as: .timedOut)
-            } else {
-                setLimit(nil, of: key)
-            }
-        }
-    }
-
-    private mutating func noteLoss(ofHolderIn latch: Latch, _ cause: Cause) {
-        guard let key = latch.queue.first?.key, key.isOfLease else { return }
-        let loss = QueueModel.KnownLoss(
-            requestID: key.requestID, token: latch.token, cause: cause, index: index)
-        sessions[key.owner]?.losses.append(loss)
-        outcomes.append(.leaseChanged(key.owner))
     }
 }

@@ -18,7 +18,7 @@ struct MachineModel: Sendable {
         var streams: [UInt64: Stream] = [:]
         var usedRequestIDs: Set<UInt64> = []
         var stays: [UInt64: Stay] = [:]
-        var losses: [QueueModel.KnownLoss] = []
+        var losses: [KnownLoss] = []
 
         var isLease: Bool { latch == .lease }
     }
@@ -55,8 +55,12 @@ struct MachineModel: Sendable {
     private(set) var wallTime: UInt64 = 0
     /// The name that the entry gives its caller; empty for none.
     private(set) var caller = ""
+    /// The slot whose grant its command names.
+    private(set) var namedSlot = 0
     /// Its outcomes, with the answer last. The text of a limit is only its first word.
     var outcomes: [Outcome] = []
+    var endedGrants: [(key: ParticipantKey, token: UInt64, isByOperator: Bool)] = []
+    var marks: [Mark] = []
     /// The stream that the entry's own command opens. Its frames are in the answer.
     var opening: StreamKey?
 
@@ -68,14 +72,15 @@ struct MachineModel: Sendable {
     /// Applies an entry. It has no record if it is a no-op or a configuration.
     mutating func apply(_ record: LogRecord?, at index: UInt64, in term: UInt64) {
         (self.index, raftTerm, caller, outcomes, opening) = (index, term, "", [], nil)
+        (namedSlot, endedGrants, marks) = (0, [], [])
         guard let record else { return }
         logTime = max(logTime, record.logTimeMilliseconds)
         wallTime = record.wallTimeMilliseconds
         let answer = perform(record.command)
         outcomes.append(.answer(answer))
         for (name, latch) in latches {
-            let isUsed = !latch.queue.isEmpty || sessions.values.contains { $0.latch == name }
-            let since = isUsed ? nil : latch.unusedSince ?? logTime
+            let isUsed = !latch.isEmpty || sessions.values.contains { $0.latch == name }
+            let since = isUsed ? nil : latch.unusedSince ?? max(logTime, latch.intervalEnd)
             if since != latch.unusedSince { latches[name]?.unusedSince = since }
         }
     }
@@ -114,8 +119,10 @@ struct MachineModel: Sendable {
         case .changeRules(let revision, let added, let removed):
             return rules.change(revision, adding: added, removing: removed, by: caller)
         case .acquire(let request): return acquire(request)
-        case .release(let key, _): return release(key)
-        case .inSlot: return .refused(.tokenMoved)
+        case .release(let key, let exitStatus): return release(key, exitStatus: exitStatus)
+        case .inSlot(let slot, let command):
+            namedSlot = slot
+            return perform(command)
         case .withdraw(let lease, let requestIDs):
             for id in requestIDs { withdraw(ParticipantKey(lease: lease, requestID: id)) }
         }
@@ -151,15 +158,21 @@ struct MachineModel: Sendable {
         return next
     }
 
+    /// Whether a leader must write log time: a session lives, or a minimum interval runs.
+    var needsLogTime: Bool {
+        !sessions.isEmpty || latches.values.contains { $0.intervalEnd > logTime }
+    }
+
     /// The log time after which an expiry entry has work.
     var nextExpiry: UInt64 { sessions.values.reduce(nextTimeLimit) { min($0, lastMoment(of: $1)) } }
 
     private mutating func open(on name: PrimitiveName, timeout: UInt64) -> Answer {
         guard sessions.count < limits.sessions else { return .refused(.limit("sessions")) }
-        guard name == .lease || makeRoom(for: name) else { return .refused(.limit("latches")) }
+        guard name == .lease || use(name) else { return .refused(.limit("latches")) }
         let timeout = min(max(timeout, 10), 86_400_000)
         sessions[number] = Session(
             latch: name, owner: caller, timeout: timeout, deadline: logTime + timeout)
+        if name == .lease { marks.append(.grantedLease) }
         return name == .lease ? .leaseGranted(number) : .sessionOpened(number)
     }
 

@@ -18,6 +18,8 @@ struct ModelLog {
     init(limits: Limits) { states = [MachineModel(limits: limits)] }
 
     subscript(index: UInt64) -> MachineModel { states[Int(index)] }
+    var newest: MachineModel { states[states.count - 1] }
+    var lastIndex: UInt64 { UInt64(states.count - 1) }
 
     /// The rules that were in force at some index of the range.
     func rules(in range: ClosedRange<UInt64>) -> [RuleModel] {
@@ -25,18 +27,11 @@ struct ModelLog {
         return revisions[first...].prefix { $0.index <= range.upperBound }.map(\.rules)
     }
 
-    /// Applies the entry that `machine` has just applied, and compares both.
-    mutating func apply(
-        _ record: LogRecord?, in term: UInt64, giving outcomes: [Outcome], by machine: LatchMachine
-    ) throws(Violation) {
-        var model = states[states.count - 1]
-        let index = model.index + 1
-        model.apply(record, at: index, in: term)
+    mutating func apply(_ record: LogRecord?, in term: UInt64) {
+        var model = newest
+        model.apply(record, at: model.index + 1, in: term)
         states.append(model)
-        guard let record else { return }
-        note(record, model)
-        try model.compare(outcomes, of: record.command, by: machine)
-        if index.isMultiple(of: 32) { try model.compare(with: machine) }
+        if let record { note(record, model) }
     }
 
     private mutating func note(_ record: LogRecord, _ model: MachineModel) {

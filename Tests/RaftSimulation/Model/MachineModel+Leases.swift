@@ -1,0 +1,161 @@
+import LatchMachine
+
+// The model's leases: their acquisitions (I39) and their losses (I40).
+extension MachineModel {
+    var acquisitionCount: Int { sessions.values.reduce(0) { $0 + $1.stays.count } }
+
+    /// Each lease needs three renewals for each TTL. Shorter TTLs than 100 ms count as that.
+    var renewalsPerSecond: Int {
+        let leases = sessions.values.lazy.filter(\.isLease)
+        return leases.reduce(0) { $0 + Int(3_000_000 / max($1.timeout, 100)) } / 1_000
+    }
+
+    func stay(_ key: ParticipantKey) -> Stay? { sessions[key.owner]?.stays[key.requestID] }
+
+    /// The latch of an acquisition, and its position there.
+    private func find(_ key: ParticipantKey) -> (name: PrimitiveName, latch: Latch, position: Int)?
+    {
+        guard let name = stay(key)?.latch, let latch = latches[name] else { return nil }
+        return latch.queue.firstIndex { $0.key == key }.map { (name, latch, $0) }
+    }
+
+    mutating func acquire(_ request: Acquisition) -> Answer {
+        let (key, name) = (request.key, request.latch)
+        guard key.requestID > 0, !request.participant.isEmpty, (1...1_000).contains(request.slots),
+            request.intervalMilliseconds <= 400 * 86_400_000
+        else { return .refused(.invalid) }
+        guard let lease = session(key.owner), lease.isLease else {
+            return .refused(.unknownSession)
+        }
+        guard sessions[key.owner]?.usedRequestIDs.insert(key.requestID).inserted == true else {
+            return repeated(request)
+        }
+        guard lease.stays.count < limits.acquisitionsPerLease,
+            acquisitionCount < limits.acquisitions
+        else {
+            marks.append(.acquisitionLimit)
+            return .refused(.limit("acquisitions"))
+        }
+        guard use(name), let latch = latches[name] else { return .refused(.limit("latches")) }
+        if let mismatch = latch.mismatch(with: request.slots) {
+            marks.append(.slotsMismatch)
+            return .refused(mismatch)
+        }
+        if latch.freeSlot(among: request.slots) == latch.slots.count {
+            guard makeRoom() else { return .refused(.limit("latches")) }
+            latches[name]?.slots.append(Slot(term: highestForgottenTerm))
+        }
+        return enter(latch, for: request)
+    }
+
+    private mutating func enter(_ latch: Latch, for request: Acquisition) -> Answer {
+        let (key, name, wait) = (request.key, request.latch, request.waitMilliseconds)
+        let (interval, isFull) = (
+            request.intervalMilliseconds, latch.freeSlot(among: request.slots) == nil
+        )
+        latches[name]?.start(interval: interval)
+        let since = latch.tooSoon(for: interval, at: logTime)
+        if since != nil || isFull && wait == 0 {
+            marks.append(since == nil ? .failedTry : .skippedAtOnce)
+            var place = latch.place(at: nil)
+            place.standing = since.map { .skipped(sinceMilliseconds: $0) } ?? .busy
+            return .placed(place)
+        }
+        guard latch.queue.count < limits.contendersPerLatch else {
+            return .refused(.limit("participants"))
+        }
+        let new = Participant(
+            key: key, id: number, name: request.participant, value: request.value,
+            interval: interval)
+        if let rejection = add(new, to: name, slots: request.slots) { return .refused(rejection) }
+        let limit = isFull && wait != .max ? logTime + wait : nil
+        sessions[key.owner]?.stays[key.requestID] = Stay(latch: name, since: index, limit: limit)
+        outcomes.append(.acquisitionBegan)
+        return .placed(find(key).map { $0.latch.place(at: $0.position) } ?? Place(.out(nil)))
+    }
+
+    private mutating func repeated(_ request: Acquisition) -> Answer {
+        let key = request.key
+        guard let (name, latch, position) = find(key) else {
+            marks.append(.lateAcquire)
+            return .placed(Place(.out(nil)))
+        }
+        guard name == request.latch, latch.queue[position].name == request.participant else {
+            return .refused(.requestMismatch)
+        }
+        let isWithdrawn = stay(key)?.isWithdrawn == true
+        marks.append(isWithdrawn ? .withdrawalTakenBack : .repeatedAcquire)
+        if isWithdrawn { setLimit(nil, of: key) }
+        return .placed(latch.place(at: position))
+    }
+
+    mutating func release(_ key: ParticipantKey, exitStatus: UInt8?) -> Answer {
+        guard key.requestID > 0 else { return .refused(.invalid) }
+        guard session(key.owner)?.isLease == true else { return .closed }
+        if sessions[key.owner]?.usedRequestIDs.insert(key.requestID).inserted == true {
+            marks.append(.releasedBeforeAcquire)
+        }
+        if let (name, _, position) = find(key) {
+            remove(at: position, from: name, .closed, exitStatus: exitStatus)
+        }
+        return .closed
+    }
+
+    mutating func withdraw(_ key: ParticipantKey) {
+        guard let (name, latch, position) = find(key), stay(key)?.isWithdrawn == false,
+            let lease = sessions[key.owner]
+        else { return }
+        if let slot = latch.slot(at: position) {
+            noteLoss(of: key, token: latch.slots[slot].token, .expired)
+            setLimit(lastMoment(of: lease), of: key)
+        } else {
+            marks.append(.withdrawnWaiter)
+            remove(at: position, from: name, .expired)
+        }
+    }
+
+    /// Sets the end of a withdrawn grant, or takes any time limit away.
+    private mutating func setLimit(_ limit: UInt64?, of key: ParticipantKey) {
+        sessions[key.owner]?.stays[key.requestID]?.limit = limit
+        sessions[key.owner]?.stays[key.requestID]?.isWithdrawn = limit != nil
+    }
+
+    /// The acquisition whose time has been over for longest.
+    private var mostOverdue: ParticipantKey? {
+        var overdue: [(UInt64, ParticipantKey)] = []
+        for (id, session) in sessions {
+            for (requestID, stay) in session.stays {
+                guard let limit = stay.limit, limit < logTime else { continue }
+                overdue.append((limit, ParticipantKey(lease: id, requestID: requestID)))
+            }
+        }
+        return overdue.min(by: <)?.1
+    }
+
+    mutating func endOverdueStays() {
+        for _ in 0..<limits.sessionsPerExpiry {
+            guard let key = mostOverdue, let (name, latch, position) = find(key) else { return }
+            if stay(key)?.isWithdrawn == true {
+                guard remove(at: position, from: name, .expired) else { return }
+                marks.append(.withdrawalEnded)
+            } else if latch.slot(at: position) == nil {
+                marks.append(.timedOut)
+                remove(at: position, from: name, .expired, as: .timedOut)
+            } else {
+                setLimit(nil, of: key)
+            }
+        }
+    }
+
+    /// Notes that a holder loses its grant without its consent.
+    mutating func noteLoss(of key: ParticipantKey, token: UInt64, _ cause: Cause) {
+        guard key.isOfLease else { return }
+        sessions[key.owner]?.losses.append(
+            KnownLoss(requestID: key.requestID, token: token, cause: cause, index: index))
+        outcomes.append(.leaseChanged(key.owner))
+        let causes: [Cause: Mark] = [
+            .evicted: .lostByEviction, .handedOver: .lostByHandOver, .deleted: .lostByDeletion,
+        ]
+        marks.append(causes[cause] ?? .lostByWithdrawal)
+    }
+}
