@@ -30,8 +30,20 @@ package struct LatchView: Sendable {
     /// The ledger of each slot that has one: the terms, oldest first, without a gap. The last one
     /// is open if the slot is held.
     package var ledgers: [[TermRecord]] {
-        (0..<primitive.value.ledgerCount).map(ledger(of:))
+        (0..<ledgerCount).map(ledger(of:))
     }
+
+    /// The ledger of slot 0, and those of the other slots whose newest term began or ended later.
+    package func ledgers(changedAfter index: UInt64) -> [[TermRecord]] {
+        let slots = primitive.value.extras?.value.slots.filter { _, slot in
+            max(Self.index(ofToken: slot.fencingToken), slot.ledger.closed.last?.ended?.index ?? 0)
+                > index
+        }
+        return ([0] + (slots ?? []).map(\.key)).map(ledger(of:))
+    }
+
+    /// The number of slots that have a ledger.
+    package var ledgerCount: Int { primitive.value.ledgerCount }
 
     package func ledger(of slot: Int) -> [TermRecord] { primitive.value.terms(of: slot) }
 

@@ -91,7 +91,8 @@ package enum Rejection: Hashable, Sendable {
     case tooManyEarly
     /// The fencing token is not the current one, or another session holds the latch.
     case tokenMoved
-    /// No participant of that name waits (hand over) or is in the latch with that session (evict).
+    /// No participant of that name waits and may hold now (hand over), or is in the latch with that
+    /// session (evict).
     case noSuchParticipant
     /// An operator named a latch that does not exist.
     case noSuchPrimitive

@@ -145,7 +145,7 @@ struct Primitive: Sendable {
     ) -> Effect {
         guard mayGrant(slot, at: moment) else { return .refused(.grantLimit) }
         guard tooSoon(for: queue[ticket]?.intervalMilliseconds ?? 0, at: moment) == nil else {
-            return .refused(.limit("interval: the participant's minimum interval has not passed"))
+            return .refused(.noSuchParticipant)
         }
         if var holder = queue.holder(of: slot) {
             holder.value = ""

@@ -129,7 +129,7 @@ struct Subject {
                 .noSuchParticipant,
                 "latch \(latch) has no participant \(quoted(participant)) that waits (for a hand-over) or "
                     + "belongs to the given session (for an eviction); nothing was done, GetLatch shows the "
-                    + "participants")
+                    + "participants; a waiter within its minimum interval cannot take the latch")
         case .alreadyAcknowledged:
             Failure(
                 .alreadyAcknowledged,

@@ -56,10 +56,10 @@ func listText(_ latches: [LatchInfo], _ paint: Paint = .none) -> String {
             table.add(names + cells, tones: latch.holder == nil ? [:] : [2: .good])
             continue
         }
-        for holder in latch.holders {
+        for (row, holder) in latch.holders.enumerated() {
             let cells = [
-                holder.name, waiting, String(holder.term), String(holder.fencingToken),
-                "\(holder.slot) of \(latch.slots)",
+                holder.name, row == 0 ? waiting : "", String(holder.term),
+                String(holder.fencingToken), "\(holder.slot) (of \(latch.slots) slots)",
             ]
             table.add(names + cells, tones: [2: .good])
         }

@@ -184,7 +184,8 @@ struct IntervalTests {
         replica.acquire(lease, 5, interval: 300)
         replica.release(lease, 1)
         replica.time = 2_400
-        replica.apply(.handOverByOperator(.demo, fencingToken: 7, to: "p3"))
+        let handOver = Command.handOverByOperator(.demo, fencingToken: 7, to: "p3")
+        #expect(replica.answer(handOver) == .refused(.noSuchParticipant))
         #expect(replica.state()?.holder == "p2")
         let outcomes = replica.apply(.release(ParticipantKey(lease: lease, requestID: 2)))
         for number in 3...4 as ClosedRange<UInt64> {

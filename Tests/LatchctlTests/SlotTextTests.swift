@@ -53,9 +53,9 @@ struct SlotTextTests {
         #expect(
             listText([latch]) == """
                 NAMESPACE  NAME    HOLDER  WAITING  TERM  TOKEN  SLOT
-                default    shards  a             1     1      7  0 of 3
-                default    shards  b             1     1      7  1 of 3
-                default    shards  b             1     1      9  2 of 3
+                default    shards  a             1     1      7  0 (of 3 slots)
+                default    shards  b                   1      7  1 (of 3 slots)
+                default    shards  b                   1      9  2 (of 3 slots)
                 """)
         #expect(
             queueText(latch) == """

@@ -25,7 +25,9 @@ struct ObserveProgress: Hashable {
 
     /// Returns the terms that began or ended since the last call. `isReset`: some are missing.
     mutating func advance(to view: LatchView?) -> (terms: [Latchd_V1_Term], isReset: Bool) {
-        let ledgers = view?.ledgers ?? []
+        let known = isFresh ? 0 : max(knownEndIndex, LatchView.index(ofToken: newestToken))
+        let ledgers = view?.ledgers(changedAfter: known) ?? []
+        let hasSlots = view?.ledgerCount ?? 0 > 1
         let ledger = ledgers.merged()
         let isFirst = isFresh
         isFresh = false
@@ -45,7 +47,7 @@ struct ObserveProgress: Hashable {
                 return record.ended.map { $0.index > knownIndex } ?? false
             }
             if record.fencingToken > newestToken { return true }
-            if ledgers.count > 1 { return record.ended?.index ?? 0 > knownEndIndex }
+            if hasSlots { return record.ended?.index ?? 0 > knownEndIndex }
             guard record.fencingToken == openToken, let ended = record.ended else { return false }
             return !isFirst || ended.index > sinceIndex
         }

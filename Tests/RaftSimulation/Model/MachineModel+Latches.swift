@@ -180,7 +180,7 @@ extension MachineModel {
         let next = latch.waiters[position]
         guard latch.slots[slot].token != number else { return .limit("grants") }
         guard latch.tooSoon(for: next.interval, at: logTime) == nil else {
-            return .limit("interval")
+            return .noSuchParticipant
         }
         if former.key.isOfLease, !byOperator { marks.append(.handedOverUnderLease) }
         vacate(slot, of: name, .handedOver, byOperator: byOperator)
