@@ -105,6 +105,12 @@ let package = Package(
             ],
             swiftSettings: strict),
         .target(
+            name: "EtcdService",
+            dependencies: [
+                "LatchNode", "LatchMachine", "RaftCore", "GRPCEdge", "Sockets", nioCore, protobuf,
+            ],
+            swiftSettings: strict),
+        .target(
             name: "StatusSite",
             dependencies: [
                 "LatchNode", "GRPCEdge", "LatchMachine", "RaftCore", "Sockets", nioCore, nioPosix,
@@ -136,7 +142,7 @@ let package = Package(
             name: "latchd",
             dependencies: [
                 "RaftCore", "RaftStorage", "PeerTransport", "LatchMachine", "LatchNode",
-                "LatchService", "GRPCEdge", "StatusSite", "Sockets",
+                "LatchService", "EtcdService", "GRPCEdge", "StatusSite", "Sockets",
                 arguments, logging, nioCore, nioPosix,
                 product("Yams", "Yams"), product("ServiceLifecycle", "swift-service-lifecycle"),
                 product("UnixSignals", "swift-service-lifecycle"),
@@ -247,7 +253,8 @@ let package = Package(
             dependencies: [
                 "BinaryCoding", "RaftCore", "LatchMachine", "RaftStorage", "PeerTransport",
                 "LatchNode", "GRPCEdge", "AtomixAPI", "LatchAPI", "LatchService", "latchd",
-                "Sockets", nioCore, protobuf, logging, product("NIOEmbedded", "swift-nio"),
+                "EtcdService", "Sockets", nioCore, protobuf, logging,
+                product("NIOEmbedded", "swift-nio"),
             ],
             swiftSettings: strict),
         .testTarget(
@@ -267,6 +274,14 @@ let package = Package(
                 "LatchService", "AtomixAPI", "LatchAPI", "LatchMachine", "LatchNode", "GRPCEdge",
                 nioCore,
                 protobuf, product("NIOEmbedded", "swift-nio"),
+            ],
+            swiftSettings: strict),
+        .testTarget(
+            name: "EtcdServiceTests",
+            dependencies: [
+                "EtcdService", "GRPCEdge", "LatchNode", "LatchMachine", "PeerTransport", "RaftCore",
+                "RaftStorage", "Sockets", nioCore, protobuf, logging,
+                product("NIOEmbedded", "swift-nio"),
             ],
             swiftSettings: strict),
         .testTarget(

@@ -3,6 +3,8 @@
 extension Call {
     /// Takes a part of the request's body. `isFinal` is true for the last DATA frame.
     func receive(_ chunk: UnsafeRawBufferPointer, isFinal: Bool) {
+        announcedBytes? -= chunk.count
+        if announcedBytes ?? 0 < 0 { reset(because: .malformed) }
         guard isOpen, let connection else {
             // The call is finished and discards the bytes, so the client gets its credit back.
             connection?.session?.credit(self, chunk.count)
@@ -35,6 +37,7 @@ extension Call {
     /// The client has sent its whole request.
     func requestEnded() {
         request.received()
+        if announcedBytes ?? 0 > 0 { reset(because: .malformed) }
         guard isOpen, let connection else { return }
         if method.kind == .bidirectional {
             endMessages()
@@ -117,7 +120,7 @@ extension Call {
         guard isOpen, !chunk.isEmpty else { return }
         guard connection.shared.reserveRequestBytes(chunk.count, for: connection.client) else {
             let message = "too many bytes of incomplete requests; try again later"
-            refuse(GRPCStatusFailure(.resourceExhausted, message))
+            refuse(GRPCStatusFailure(method.overload, message))
             return
         }
         request.kept.keep(chunk)

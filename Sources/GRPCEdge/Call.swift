@@ -39,7 +39,10 @@ package final class Call: @unchecked Sendable {
     package var isOpen: Bool { answer.isOpen }
 
     /// The party that has called.
-    package let caller: Caller
+    package internal(set) var caller: Caller
+
+    /// Whether the request has the metadata `hasleader: true`.
+    package internal(set) var needsLeader: Bool = false
 
     /// The certificates of the server and its clients. Nil if the server has none.
     package var certificates: CertificateReport? { connection?.shard.certificates }
@@ -62,6 +65,8 @@ package final class Call: @unchecked Sendable {
     var borrowed: UnsafeRawBufferPointer?
     /// Whether the request has announced a compression.
     var isCompressible = false
+    /// The bytes of the request that are still to come; nil if it has announced no length.
+    var announcedBytes: Int?
     /// Whether HTTP/2 has taken bytes of the answer.
     private(set) var isAnswered = false
     private var expiry: NIOScheduledCallback?
@@ -194,8 +199,19 @@ extension Call: NIOScheduledCallbackHandler {
         interrupt(with: GRPCStatus(.deadlineExceeded, "the call's deadline has passed"))
     }
 
-    /// Ends the call with a status of the server itself, and calls `onCancel` to tell the service.
-    func interrupt(
+    /// Ends a call that had no effect with REFUSED_STREAM. gRPC's clients repeat such a call by
+    /// themselves, at another server if they know one.
+    package func turnAway() { reset(because: .refused) }
+
+    func reset(because reason: ResetReason) {
+        guard isOpen, let connection else { return }
+        connection.session?.reset(streamID, because: reason)
+        cancel()
+        connection.setNeedsFlush()
+    }
+
+    /// Ends the call with a status, and calls `onCancel` to tell the service.
+    package func interrupt(
         with status: GRPCStatus, trailers: [(name: String, value: String)] = []
     ) {
         guard isOpen, let connection else { return }

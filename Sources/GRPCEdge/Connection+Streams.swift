@@ -30,10 +30,20 @@ extension Connection {
         return head.listBytes <= limit || head.isRequest && head.listBytes <= 4 * limit
     }
 
-    /// A header block is complete. A request opens a call or is refused.
-    func headersEnded(streamID: Int32) {
+    /// A header block is complete. Returns false if it is malformed, and its stream is reset.
+    func headersEnded(streamID: Int32, isFinal: Bool) -> Bool {
         liveness.headEnded()
-        guard head.isRequest, let session else { return }
+        guard !head.form.isMalformed(asRequest: head.isRequest, isFinal: isFinal) else {
+            session?.reset(streamID, because: .malformed)
+            setNeedsFlush()
+            return false
+        }
+        if head.isRequest, let session { requestBegan(streamID, session) }
+        return true
+    }
+
+    /// A request opens a call or is refused.
+    private func requestBegan(_ streamID: Int32, _ session: HTTP2Session) {
         earnIdleFrames()
         guard head.listBytes <= settings.maximumHeaderListBytes else {
             let message =
@@ -76,10 +86,12 @@ extension Connection {
         let call = Call(streamID: streamID, method: method, deadline: deadline, connection: self)
         guard link(call) else {
             let message = "too many calls are open on this server; try again later"
-            return refuse(streamID, GRPCStatusFailure(.resourceExhausted, message), session)
+            return refuse(streamID, GRPCStatusFailure(method.overload, message), session)
         }
         guard session.adopt(call) else { return unlink(call) }
         call.isCompressible = head.encoding == .zlib
+        call.announcedBytes = head.form.contentLength
+        call.needsLeader = head.needsLeader
         call.noteBegan(self, method: index)
         if deadline != nil { newDeadlines.append(call) }
         if method.kind == .bidirectional {

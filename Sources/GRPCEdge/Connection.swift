@@ -87,7 +87,7 @@ final class Connection: @unchecked Sendable {
 
     /// Resets a call whose client does not read the queued bytes.
     func dropSlowReader(_ call: Call) {
-        session?.resetSlowReader(call.streamID)
+        session?.reset(call.streamID, because: call.method.isResumable ? .refused : .slowReader)
         call.cancel()
         call.discardQueue()
         setNeedsFlush()

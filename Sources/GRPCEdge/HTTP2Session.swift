@@ -124,9 +124,8 @@ final class HTTP2Session {
         nghttp2_session_resume_data(session, call.streamID)
     }
 
-    /// Resets a stream whose client reads too slowly.
-    func resetSlowReader(_ streamID: Int32) {
-        let code = NGHTTP2_ENHANCE_YOUR_CALM.rawValue
+    func reset(_ streamID: Int32, because reason: ResetReason) {
+        let code = reason.code.rawValue
         nghttp2_submit_rst_stream(session, UInt8(NGHTTP2_FLAG_NONE.rawValue), streamID, code)
     }
 
@@ -224,6 +223,8 @@ nonisolated(unsafe) private let optionTable: OpaquePointer? = {
     nghttp2_option_set_max_settings(options, 32)
     http2_limit_continuations(options, ContinuationCounter.limit)
     nghttp2_option_set_no_closed_streams(options, 1)
+    // `RequestForm` does these checks.
+    nghttp2_option_set_no_http_messaging(options, 1)
     // `credit` returns flow-control credit after the bytes are processed.
     nghttp2_option_set_no_auto_window_update(options, 1)
     return options
@@ -324,7 +325,9 @@ private func frameReceived(
             connection.spendIdleFrame()
         }
     case NGHTTP2_HEADERS.rawValue:
-        connection.headersEnded(streamID: head.stream_id)
+        if !connection.headersEnded(streamID: head.stream_id, isFinal: isFinal) {
+            withCall(session, head.stream_id) { $0.cancel() }
+        }
         if isFinal { withCall(session, head.stream_id) { $0.requestEnded() } }
     case NGHTTP2_SETTINGS.rawValue where head.flags & acknowledgement != 0:
         break

@@ -38,6 +38,9 @@ package struct Method: Sendable {
     package let path: String
     package let kind: Kind
     private let access: Access
+    /// Whether clients repeat the call after UNAVAILABLE, and give up after RESOURCE_EXHAUSTED. The
+    /// server then tells of its own limits with the first.
+    let isResumable: Bool
     let handler: Handler
     /// Nil: the server sends its own status.
     let refusal: Refusal?
@@ -45,17 +48,21 @@ package struct Method: Sendable {
     private let wildcard: Int?
 
     package init(
-        _ path: String, kind: Kind, for access: Access = .clients, refusal: Refusal? = nil,
-        handler: @escaping Handler
+        _ path: String, kind: Kind, for access: Access = .clients, isResumable: Bool = false,
+        refusal: Refusal? = nil, handler: @escaping Handler
     ) {
         self.path = path
         self.kind = kind
         self.access = access
+        self.isResumable = isResumable
         self.handler = handler
         self.refusal = refusal
         pathBytes = Array(path.utf8)
         wildcard = pathBytes.firstIndex(of: UInt8(ascii: "*"))
     }
+
+    /// The code for a call that the server has no room for.
+    var overload: GRPCStatusCode { isResumable ? .unavailable : .resourceExhausted }
 
     /// Returns the answer to a caller that may not call this method, or nil if it may.
     func refusal(to caller: Caller) -> GRPCStatus? {

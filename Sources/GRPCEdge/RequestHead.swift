@@ -13,6 +13,9 @@ struct RequestHead {
     /// False for the trailers of a request.
     var isRequest = true
     private(set) var encoding = MessageEncoding.identity
+    /// See ``Call/needsLeader``.
+    private(set) var needsLeader: Bool = false
+    private(set) var form: RequestForm = RequestForm()
     private var isPost = false
     private var isGRPC = false
     private var takesTrailers = false
@@ -29,11 +32,13 @@ struct RequestHead {
         addressee: Addressee?
     ) {
         listBytes &+= name.count &+ value.count &+ 32
-        // The length of a name rules out most fields. Only these six and the addressee matter.
+        form.take(name: name, value: value)
+        // The length of a name rules out most fields. Only these seven and the addressee matter.
         switch name.count {
         case 2: if name.equals("te") { takesTrailers = value.equals("trailers") }
         case 5: if name.equals(":path") { methodIndex = methods.index(of: value) }
         case 7: if name.equals(":method") { isPost = value.equals("POST") }
+        case 9 where name.equals("hasleader"): needsLeader = value.equals("true")
         case 12:
             if name.equals("content-type") {
                 isGRPC = Self.isGRPCContentType(value)

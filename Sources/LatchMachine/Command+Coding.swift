@@ -1,7 +1,7 @@
 package import BinaryCoding
 
 /// The first byte of an encoded command. The numbers never change, because logs on disk contain
-/// them.
+/// them. ``KeyCommand/Code`` has those from 30 on.
 private enum CommandCode: UInt8 {
     case leaderElected = 1
     case openSession = 2
@@ -34,6 +34,7 @@ protocol FieldSink {
     mutating func write(_ number: UInt64)
     mutating func write(_ flag: Bool)
     mutating func write(_ text: String)
+    mutating func writeBlob(_ blob: [UInt8])
 }
 
 extension ByteWriter: FieldSink {}
@@ -140,6 +141,8 @@ extension Command {
             sink.write(CommandCode.inSlot.rawValue)
             sink.write(UInt16(clamping: slot))
             command.write(to: &sink)
+        case .keyed(let command):
+            command.write(to: &sink)
         case .withdraw(let lease, let requestIDs):
             sink.write(CommandCode.withdraw.rawValue)
             sink.write(lease)
@@ -156,6 +159,10 @@ extension Command {
     private init(from reader: inout ByteReader, inside outer: CommandCode?) throws(DecodingFailure)
     {
         let raw = try reader.read(UInt8.self, "command code")
+        if let code = KeyCommand.Code(rawValue: raw) {
+            self = .keyed(try KeyCommand(code, from: &reader))
+            return
+        }
         guard let code = CommandCode(rawValue: raw), code != .by || outer == nil,
             code != .inSlot || outer != .inSlot
         else {

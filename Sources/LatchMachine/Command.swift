@@ -52,6 +52,8 @@ package enum Command: Hashable, Sendable {
     /// A command that names a grant by its token, for another slot than 0: a hand-over by an
     /// operator, or a hand-over or a publication by a lease.
     indirect case inSlot(Int, Command)
+    /// A command of etcd's API.
+    case keyed(KeyCommand)
 
     /// The level that brought the command. A cluster below it must not get the command, because its
     /// older nodes could not apply it.
@@ -63,6 +65,7 @@ package enum Command: Hashable, Sendable {
         case .sequenced(_, _, _, let command): command.level
         case .brief(_, _, _, let command): max(2, command.level)
         case .grantLease, .acquire, .release, .withdraw, .inSlot: 2
+        case .keyed: 2
         case .by(_, let command): command.level
         }
     }
@@ -76,7 +79,7 @@ package enum Command: Hashable, Sendable {
         case .brief, .grantLease, .withdraw: 7
         case .acquire(let request): request.isPlain ? 7 : 8
         case .release(_, let exitStatus): exitStatus == nil ? 7 : 8
-        case .inSlot: 8
+        case .inSlot, .keyed: 8
         case .by(_, let command): command.layout
         }
     }

@@ -71,7 +71,7 @@ func equal(_ left: UnsafeRawBufferPointer, _ right: UnsafeRawBufferPointer) -> B
 
 /// Compares two regions in the order of a dictionary. Skips equal bytes eight at a time.
 @inline(__always)
-private func compare(_ left: UnsafeRawBufferPointer, _ right: UnsafeRawBufferPointer) -> Int {
+func compare(_ left: UnsafeRawBufferPointer, _ right: UnsafeRawBufferPointer) -> Int {
     let count = min(left.count, right.count)
     var offset = 0
     while offset + 8 <= count,

@@ -108,6 +108,16 @@ package struct Limits: Hashable, Sendable {
     /// The log time without a session after which a latch is forgotten. Eight days let the operator
     /// of a weekly job still see its last run.
     package var forgetAfterMilliseconds: UInt64 = 8 * 86_400_000
+    /// The keys of etcd's API. One request looks at no more.
+    package var keysInAll: Int = 100_000
+    package var keysPerLease: Int = 1_024
+    /// The keys that one transaction deletes.
+    package var keysPerDeletion: Int = 10_000
+    /// The bytes of the keys in one answer. Many clients accept at most 4 MiB.
+    package var keyAnswerBytes: Int = 3 << 20
+    /// The changes of keys that are kept for watches, and their bytes.
+    package var keyEvents: Int = 10_000
+    package var keyEventBytes: Int = 4 << 20
 
     package static let standard = Limits()
     package init() {}

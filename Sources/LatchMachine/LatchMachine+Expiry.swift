@@ -11,7 +11,7 @@ extension LatchMachine {
     }
 
     /// The sessions whose deadline and grace have passed, ascending, at most
-    /// `limits.sessionsPerExpiry`. A lease counts with its acquisitions.
+    /// `limits.sessionsPerExpiry`. A lease counts with its acquisitions and keys.
     ///
     /// They stay in the queue until an entry ends them, because the leader's proposal may be lost.
     /// One call looks at a limited number of sessions. If more remain, ``nextExpiryMilliseconds``
@@ -29,7 +29,8 @@ extension LatchMachine {
             let deadline = state.time.effectiveDeadline(of: session)
             if deadline < logTimeMilliseconds {
                 due.append(first)
-                weight += max(1, state.leases[first.session]?.latches.count ?? 0)
+                let keys = state.keySpace.value.attached(to: first.session).count
+                weight += max(1, keys + (state.leases[first.session]?.latches.count ?? 0))
                 expired.append(
                     Expiry(
                         session: first.session,

@@ -9,7 +9,14 @@ import HashTreeCollections
 extension LatchMachine {
     /// Notes that a session or an acquisition comes, and creates the latch if it is new. Returns
     /// the reason if it cannot.
-    mutating func use(_ name: PrimitiveName, _ step: inout Step) -> Rejection? {
+    mutating func use(
+        _ name: PrimitiveName, forKeys: Bool = false, _ step: inout Step
+    ) -> Rejection? {
+        if !forKeys, name.isInKeyNamespace,
+            state.primitives[name]?.value.showsKeys ?? state.keySpace.value.ownsNamespace
+        {
+            return .onlyForKeys
+        }
         if let unusedSince = state.change(name, { $0.beginUse() }) {
             if let unusedSince {
                 state.unused.remove(UnusedLatch(sinceMilliseconds: unusedSince, name: name))
@@ -17,7 +24,7 @@ extension LatchMachine {
             return nil
         }
         if let rejection = makeRoom(&step) { return rejection }
-        let latch = Primitive(firstSlot: Slot(term: state.highestForgottenTerm))
+        let latch = Primitive(firstSlot: Slot(term: state.highestForgottenTerm), showsKeys: forKeys)
         state.primitives.insert(Boxed(latch), for: name)
         step.latchChanged(name)
         return nil

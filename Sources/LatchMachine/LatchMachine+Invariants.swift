@@ -25,6 +25,7 @@ extension LatchMachine {
         if deadlines.count != state.sessions.count { broken.append("a session has no deadline") }
         do throws(DecodingFailure) {
             try state.checkLeases(limits)
+            try state.checkKeys(limits)
         } catch {
             broken.append("\(error) (I13)")
         }
@@ -50,7 +51,7 @@ extension LatchMachine {
             broken.append("\(name): it is unused and has sessions or participants, or neither")
         }
         for key in primitive.queue.map(\.key)
-        where !key.isOfLease && !isOpen(session: key.owner, of: name) {
+        where !key.isOfLease && !primitive.showsKeys && !isOpen(session: key.owner, of: name) {
             broken.append("\(name): a participant's session \(key.owner) is not live (I13)")
         }
         do throws(DecodingFailure) {

@@ -64,6 +64,11 @@ extension LatchMachine {
         }
         let ticket =
             held.map { Queue.Ticket($0.slot) } ?? primitive.queue.firstWaiter(where: matches)
+        if primitive.showsKeys, let shown = ticket.flatMap({ primitive.queue[$0] }) {
+            let rows = state.keySpace.value.rows(in: name).filter { $0.isShown(as: shown) }
+            revokeLeases(of: rows, &step)
+            return result(of: .unchanged, name, isBrief: false, &step)
+        }
         let end = throwingOut(held?.participant, .evicted, by: step.caller)
         let effect = ticket.flatMap { remove($0, from: name, end, &step) }
         if let held, let grants = primitive[slot: held.slot], case .changed = effect {
@@ -80,6 +85,7 @@ extension LatchMachine {
         guard let primitive = state.primitives[name]?.value else {
             return .refused(.noSuchPrimitive)
         }
+        guard !primitive.showsKeys else { return .refused(.onlyForKeys) }
         guard primitive.isCurrent(token: token, in: step.slot) else { return .refused(.tokenMoved) }
         let holder = primitive.queue.holder(of: step.slot)
         let end = throwingOut(holder, .handedOver, by: step.caller)
@@ -103,7 +109,9 @@ extension LatchMachine {
     private func holds(_ name: PrimitiveName, _ session: SessionID, _ token: UInt64, _ slot: Int)
         -> Bool
     {
-        guard let primitive = state.primitives[name]?.value else { return false }
+        guard let primitive = state.primitives[name]?.value, !primitive.showsKeys else {
+            return false
+        }
         return primitive.isCurrent(token: token, in: slot)
             && primitive.queue.holder(of: slot)?.key.owner == session
     }

@@ -20,13 +20,15 @@ extension LatchMachine {
                 + "nobody needs, or wait until those of dead programs expire")
     }
 
-    /// Adds the session of a latch, or without a name that of a lease.
+    /// Adds the session of a latch, or without a name that of a lease. The `margin` is added to a
+    /// timeout within its limits.
     mutating func addSession(
-        on name: PrimitiveName?, timeoutMilliseconds: UInt64, _ step: Step
+        on name: PrimitiveName?, timeoutMilliseconds: UInt64, margin: UInt64 = 0, _ step: Step
     ) -> SessionID {
-        let timeout = min(
-            max(timeoutMilliseconds, Limits.minimumTimeoutMilliseconds),
-            Limits.maximumTimeoutMilliseconds)
+        let timeout =
+            min(
+                max(timeoutMilliseconds, Limits.minimumTimeoutMilliseconds),
+                Limits.maximumTimeoutMilliseconds) + margin
         let deadline = state.time.deadline(timeout: timeout)
         let id: SessionID = state.entryNumber(at: step.index)
         state.sessions[id] = Session(
@@ -61,11 +63,13 @@ extension LatchMachine {
     /// on other streams.
     mutating func endSessions(_ ids: [SessionID], _ cause: Cause, _ step: inout Step) {
         var ended: [Ended] = []
+        var leases: [(lease: LeaseID, session: Session)] = []
         for id in ids {
             guard let session = remove(id, &step) else { continue }
             let lastSign = session.deadlineMilliseconds.subtractingToZero(
                 session.timeoutMilliseconds)
             guard !session.isLease else {
+                leases.append((id, session))
                 for (requestID, name) in removeLease(id, session) {
                     let key = ParticipantKey(lease: id, requestID: requestID)
                     ended.append(Ended(name: name, key: key, lastSignMilliseconds: lastSign))
@@ -89,6 +93,7 @@ extension LatchMachine {
         }
         ended.sort { $0.name < $1.name }
         removeParticipants(of: ended, cause, &step)
+        deleteKeys(of: leases, cause, &step)
     }
 
     /// A session or an acquisition that was removed.
@@ -128,6 +133,8 @@ extension LatchMachine {
     mutating func restore(_ incarnation: UInt16, _ step: inout Step) {
         state.incarnation = max(state.incarnation, incarnation)
         endSessions(state.sessions.keys.sorted(), .restored, &step)
+        // Watches may have seen changes after the backup, which this history does not have.
+        if state.layout >= 8 { state.keySpace.value.history = KeyHistory(droppedThrough: revision) }
     }
 
     /// Removes a latch and ends its sessions; any client may ask (AS10). A later latch of this name

@@ -118,6 +118,7 @@ package struct LatchMachine: Sendable {
             if state.session(session, of: name) != nil { endSessions([session], .closed, &step) }
             return .closed
         case .delete(let names, let evenIfHeld):
+            if evenIfHeld { revokeLeases(of: names.flatMap(state.keySpace.value.rows(in:)), &step) }
             return .deleted(names.map { delete($0, evenIfHeld: evenIfHeld, &step) })
         case .sequenced(let name, let session, let requestID, let command):
             return sequence(command, requestID, of: session, name, isBrief: false, &step)
@@ -129,6 +130,8 @@ package struct LatchMachine: Sendable {
             return acquire(request, &step)
         case .release(let key, let exitStatus):
             return release(key, exitStatus: exitStatus, &step)
+        case .keyed(let command):
+            return .keyed(perform(keys: command, &step), revision: revision)
         case .inSlot(let slot, let command):
             step.slot = slot
             return perform(command, &step)

@@ -29,6 +29,7 @@ extension RollingDigest {
         case .leaseChanged(let lease):
             write(7)
             write(lease)
+        case .keysChanged(let events): write(events: events)
         // They follow from the entry itself.
         case .changed, .acquisitionBegan, .slotChanged: break
         }
@@ -64,6 +65,7 @@ extension RollingDigest {
         case .placed(let place):
             write(21)
             write(place)
+        case .keyed(let answer, _): write(keyAnswer: answer)
         case .early: write(16)
         case .refused(let rejection):
             write(17)

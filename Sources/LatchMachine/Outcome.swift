@@ -24,6 +24,8 @@ package enum Outcome: Hashable, Sendable {
     case slotChanged(PrimitiveName, Int)
     /// The lease has a new loss, or has ended.
     case leaseChanged(LeaseID)
+    /// All changes of keys in this entry, at least one.
+    case keysChanged([KeyEvent])
 }
 
 /// The answer to one command.
@@ -48,6 +50,8 @@ package enum Answer: Hashable, Sendable {
     case leaseGranted(LeaseID)
     /// acquire: the place right after the command.
     case placed(Place)
+    /// keyed: the answer, and the revision of this entry.
+    case keyed(KeyAnswer, revision: Revision)
     /// openStream: the frames that are not yet acknowledged, in order, including OPEN_STREAM (AE4).
     case streamOpened(StreamKey, replay: [Frame])
     /// The command came early and waits for earlier request ids. Its answer comes as
@@ -100,6 +104,8 @@ package enum Rejection: Hashable, Sendable {
     case rulesMoved
     /// The participants of the latch have another number of slots. The text has both numbers.
     case slotsMismatch(String)
+    /// The latch or its namespace shows the keys of etcd's API.
+    case onlyForKeys
 }
 
 /// One frame of an Events stream. Response ids count from 1 in each stream (AE2).

@@ -11,6 +11,8 @@ struct Primitive: Sendable {
     /// The log time at which the last session or participant went; nil while there is one. The end
     /// of a minimum interval counts instead if it is later.
     private(set) var unusedSinceMilliseconds: UInt64?
+    /// Whether its participants are keys of etcd's API. No other participant can join it.
+    var showsKeys: Bool = false
 
     /// The sessions that were opened on a latch, their open streams, and the events for those.
     struct Audience {

@@ -31,6 +31,7 @@ struct ReplicatedState: Sendable {
     var highestForgottenTerm: UInt64 = 0
     var deletions = DeletionLog()
     var access = AccessRules()
+    var keySpace: Boxed<KeySpace> = Boxed(KeySpace())
 
     /// The highest level of any applied command.
     var level: UInt8 { layout == SnapshotLayout.versions.lowerBound ? 1 : 2 }

@@ -44,7 +44,9 @@ extension Session {
             streams.count <= limits.streamsPerSession
         else { throw .invalid(field: "session", reason: "\(id) is past a limit") }
         // `LatchMachine.deadlines` relies on this: a renewal never moves a deadline back.
-        let timeouts = Limits.minimumTimeoutMilliseconds...Limits.maximumTimeoutMilliseconds
+        let margin = isLease && state.layout >= 8 ? KeyCommand.marginMilliseconds : 0
+        let timeouts =
+            Limits.minimumTimeoutMilliseconds...Limits.maximumTimeoutMilliseconds + margin
         guard timeouts.contains(timeoutMilliseconds),
             deadlineMilliseconds <= state.time.deadline(timeout: timeoutMilliseconds)
         else { throw .invalid(field: "deadline", reason: "it is past a full timeout from now") }

@@ -74,6 +74,7 @@ private struct SnapshotDecoder {
         if hasLeases {
             deadlines += try state.readLeases(from: &reader, with: &acquisitions, limits)
         }
+        if state.layout >= 8 { try state.readKeys(from: &reader, limits) }
         guard state.ledgerCount <= limits.primitives else {
             throw .tooLong(
                 field: "slots", length: UInt64(state.ledgerCount), limit: limits.primitives)
@@ -127,8 +128,10 @@ private struct SnapshotDecoder {
         if newestNumber > 0 { primitive.changeAudience { $0.ring = ring } }
         let unusedSince = try reader.read(UInt64.self, "unused since")
         try readSessions(of: name, &primitive, &texts, from: &reader)
-        for key in queue.map(\.key) where !key.isOfLease && !primitive.sessions.contains(key.owner)
-        {
+        // The participants of such a latch are checked with the keys.
+        let mayShowKeys = state.layout >= 8 && name.isInKeyNamespace
+        for key in queue.map(\.key)
+        where !key.isOfLease && !mayShowKeys && !primitive.sessions.contains(key.owner) {
             throw .invalid(field: "participant session", reason: "session \(key.owner) is not open")
         }
         let since = primitive.endUseIfEmpty(at: min(unusedSince, state.time.nowMilliseconds))

@@ -33,6 +33,7 @@ package struct SnapshotImage: Sendable {
             write(primitive.value, name, &names, to: &writer)
         }
         if hasLeases { state.writeLeases(to: &writer) }
+        if state.layout >= 8 { state.writeKeys(to: &writer) }
         writer.isCompact = false
         writer.write(CRC32C.checksum(writer.bytes))
         return writer.bytes

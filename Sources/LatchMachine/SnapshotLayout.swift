@@ -6,7 +6,7 @@
 ///
 /// In layout 6, integers are big-endian. Layout 7 writes them compactly (``ByteWriter/isCompact``),
 /// and adds leases, the owners and values of participants, and brief commands and answers.
-/// Layout 8 adds slots, minimum intervals and exit statuses.
+/// Layout 8 adds slots, minimum intervals, exit statuses, and the keys of etcd's API.
 enum SnapshotLayout {
     static let magic: [UInt8] = Array("LATCHSNP".utf8)
 
@@ -35,6 +35,7 @@ extension Rejection {
         case .invalid: (9, "")
         case .rulesMoved: (10, "")
         case .slotsMismatch(let text): (11, text)
+        case .onlyForKeys: (30, "")
         }
     }
 

@@ -25,6 +25,9 @@ struct SortedChunks<Element: Comparable & Sendable>: Sendable, Sequence {
     /// Whether an equal element is here. Uses a binary search, unlike other sequences.
     func contains(_ element: Element) -> Bool { table[element] != nil }
 
+    /// The greatest element below `element`.
+    func last(below element: Element) -> Element? { table.last(below: element)?.key }
+
     /// Iterates in ascending order.
     func makeIterator() -> Iterator { Iterator(rows: table.makeIterator()) }
 

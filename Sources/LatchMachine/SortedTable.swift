@@ -68,6 +68,23 @@ struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendable, Seque
         return chunks.prefix(place.chunk).reduce(place.offset) { $0 + $1.count }
     }
 
+    /// The number of keys from `lower` on that are below `upper`. Takes one step for each chunk
+    /// between them.
+    func count(from lower: Key, below upper: Key?) -> Int {
+        let start = position(of: lower)
+        let end = upper.map(position) ?? Position(chunk: chunks.count, offset: 0)
+        guard start.chunk <= end.chunk else { return 0 }
+        let between = chunks[start.chunk..<end.chunk].reduce(0) { $0 + $1.count }
+        return Swift.max(0, between - start.offset + end.offset)
+    }
+
+    /// The row with the greatest key below `key`.
+    func last(below key: Key) -> Element? {
+        let place = position(of: key)
+        if place.offset > 0 { return chunks[place.chunk][place.offset - 1] }
+        return place.chunk > 0 ? chunks[place.chunk - 1].last : nil
+    }
+
     /// Iterates in ascending order.
     func makeIterator() -> Iterator {
         Iterator(chunks: chunks, place: Position(chunk: 0, offset: 0))

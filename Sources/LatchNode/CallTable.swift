@@ -253,10 +253,11 @@ extension Command {
     fileprivate var isUrgent: Bool {
         switch self {
         case .renew, .withdraw: true
+        case .keyed(.renew): true
         case .by(_, let command): command.isUrgent
         case .leaderElected, .openSession, .closeSession, .delete, .sequenced, .closeGap, .expire,
             .handOverByOperator, .evict, .restore, .changeRules, .brief, .grantLease, .acquire,
-            .release, .inSlot:
+            .release, .inSlot, .keyed:
             false
         }
     }

@@ -155,14 +155,17 @@ extension Inbox.State {
 
 extension NodeRequest {
     fileprivate var isRenewal: Bool {
-        if case .renew = self { true } else { false }
+        if case .keyed(.renew) = self { return true }
+        if case .renew = self { return true }
+        return false
     }
 
     fileprivate var frees: Bool {
         switch self {
-        case .unsubscribe, .stopObserving, .stopFollowing, .stopWatching: true
+        case .unsubscribe, .stopObserving, .stopFollowing, .stopWatching, .keyed(.stopWatching):
+            true
         case .command, .join, .subscribe, .renew, .read, .status, .observe, .localView,
-            .localCopy, .changeMembers:
+            .localCopy, .changeMembers, .keyed:
             false
         }
     }

@@ -109,7 +109,7 @@ struct AccessGate {
             case .observe(_, _, let waiting): waiting === sink
             case .subscribe(_, let waiting): waiting === sink
             case .command, .join, .renew, .read, .status, .unsubscribe, .stopObserving, .localView,
-                .localCopy, .changeMembers, .stopFollowing, .stopWatching:
+                .localCopy, .changeMembers, .stopFollowing, .stopWatching, .keyed:
                 false
             }
         }
@@ -177,6 +177,8 @@ extension LatchNode {
             return false
         // A node that is busy must not end sessions.
         case .renew: return false
+        case .keyed(.watch): return true
+        case .keyed(.renew), .keyed(.readLocally), .keyed(.stopWatching): return false
         case .command, .join, .subscribe, .read, .observe, .changeMembers: return true
         }
     }
@@ -189,7 +191,11 @@ extension LatchNode {
         case .command(let command, _), .join(let command, _), .subscribe(let command, _):
             return judge(command, of: who)
         case .renew(let renewal, _) where renewal.primitive == .lease:
-            return knowsRules ? refusal(who, ownerless: renewal.session) ?? .pass : .pass
+            return knowsRules ? refusal(who, renewing: renewal.session) ?? .pass : .pass
+        case .keyed(let request): return judge(request, of: who)
+        case .read(.keyed(let query), _): return judge(query, of: who)
+        // It is judged when it begins.
+        case .read(.watch, _): return .pass
         case .renew(let renewal, _):
             // A keep-alive may pass before the rules are known. The next one does not, and the
             // session then ends after its TTL.
@@ -229,6 +235,7 @@ extension LatchNode {
         case .handOverByOperator(let name, _, _), .evict(let name, _, _, _):
             operate(command, on: [name], by: who)
         case .inSlot(_, let command): judge(command, of: who)
+        case .keyed(let command): judge(command, of: who)
         case .changeRules: refusal(who, .admin, nil) ?? .sign
         // Only nodes make these.
         case .renew, .leaderElected, .restore, .closeGap, .expire, .by, .withdraw:
@@ -308,6 +315,7 @@ extension LatchNode {
                     "changed": "\(readable(age)) ago",
                 ])
         }
+        dismissWatches()
         let gone = gate.dismiss(by: machine.access)
         for (sink, denial) in gone {
             if report(denial) { continue }

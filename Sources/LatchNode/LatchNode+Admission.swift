@@ -67,7 +67,10 @@ extension LatchNode {
         let isCrowded = calls.renewals.noteArrival(of: renewal.session, at: now)
         // An overloaded node writes all the time, so waiting would save no write.
         let collects = isCrowded && calls.deadlineOfOldestBlocked() == nil
-        let delay = collects ? renewalDelay(of: ownership) : 0
+        var delay = collects ? renewalDelay(of: ownership) : 0
+        if type(of: sink) == KeyRenewal.self {
+            delay = min(delay, KeyRenewal.longestDelayMilliseconds)
+        }
         calls.renewals.add(renewal, sink, due: now.advanced(byMilliseconds: delay))
     }
 
@@ -113,11 +116,11 @@ extension Command {
 
     fileprivate var work: Work {
         switch self {
-        case .grantLease: .newLease
+        case .grantLease, .keyed(.grant): .newLease
         case .openSession, .acquire, .sequenced(_, _, _, .join), .brief(_, _, _, .join): .arrival
         case .by(_, let command): command.work
         case .sequenced, .brief, .release, .withdraw, .leaderElected, .renew, .closeSession,
-            .delete, .inSlot, .closeGap, .expire, .handOverByOperator, .evict, .restore,
+            .delete, .inSlot, .keyed, .closeGap, .expire, .handOverByOperator, .evict, .restore,
             .changeRules:
             .other
         }

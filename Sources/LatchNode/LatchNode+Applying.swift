@@ -74,7 +74,7 @@ extension LatchNode {
     func updateAwaitsCommit() {
         let isAwaited =
             !hasAppliedInTerm || !calls.isEmpty || !reads.isEmpty || !subscribers.isEmpty
-            || observers.count + contenders.count + leaseWatchers.count > 0
+            || observers.count + contenders.count + leaseWatchers.count + keyWatches.count > 0
         guard isAwaited != raft.awaitsCommit else { return }
         raft.step(.awaitsCommit(isAwaited), at: now, into: &effects)
     }
@@ -143,6 +143,7 @@ extension LatchNode {
         observers.machineRestored()
         contenders.machineRestored()
         leaseWatchers.machineRestored()
+        catchUpWatches(after: old.lastApplied)
         return true
     }
 

@@ -31,7 +31,7 @@ extension LatchNode {
         }
     }
 
-    private func accept(_ submission: Submission, at now: Instant, _ deadline: Instant) {
+    func accept(_ submission: Submission, at now: Instant, _ deadline: Instant) {
         let (request, caller) = (submission.request, submission.caller)
         if life.isStopping, let sink = request.caller {
             // A node that is stopping takes no more calls.
@@ -90,6 +90,8 @@ extension LatchNode {
             outbox.complete(reply, with: MachineCopy(of: self, at: now))
         case .changeMembers(let wish, let reply):
             change(wish, reply, at: now)
+        case .keyed(let request):
+            accept(request, of: caller, at: now, deadline)
         }
     }
 
@@ -198,13 +200,21 @@ extension LatchNode {
         for proposal in arrivals.proposals {
             guard var command = try? Command(decoding: proposal.command) else { return false }
             if case .by(_, let signed) = command { command = signed }
-            guard case .acquire(let request) = command, request.waitMilliseconds > 0,
-                view(of: request.latch)?.hasQueueThatMoved(since: logTime - min(logTime, patience))
+            guard let name = latch(queuedForBy: command),
+                view(of: name)?.hasQueueThatMoved(since: logTime - min(logTime, patience))
                     == true
             else { return false }
         }
         arrivals.awaitsReleaseUntil = until
         return true
+    }
+
+    private func latch(queuedForBy command: Command) -> PrimitiveName? {
+        if case .keyed(.transact(let transaction)) = command {
+            return ask { $0.latch(joinedBy: transaction) }
+        }
+        guard case .acquire(let request) = command, request.waitMilliseconds > 0 else { return nil }
+        return request.latch
     }
 
     /// Proposes all commands of this turn in one step, each with the leader's log time. If this

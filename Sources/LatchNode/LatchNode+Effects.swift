@@ -77,6 +77,11 @@ extension LatchNode {
             switch outcome {
             case .answer(let answer):
                 guard isOwn else { continue }
+                if case .keyed(.refused(.foreignKey(let name)), _) = answer,
+                    case .by(let who, _) = record.command
+                {
+                    report(Denial(caller: who, right: .operate, latch: name))
+                }
                 if !duties.applied(record.number, in: raft.currentTerm),
                     let call = calls.remove(record.number)
                 {
@@ -95,6 +100,8 @@ extension LatchNode {
                 contenders.noteDeparture(of: key, departure)
             case .leaseChanged(let lease):
                 leaseWatchers.leaseChanged(lease)
+            case .keysChanged(let events):
+                if keyWatches.count > 0 { keyWatches.show(events, into: &outbox) }
             case .acquisitionBegan:
                 break
             case .sessionEnded(let session):
@@ -214,6 +221,7 @@ extension LatchNode {
         for sink in leaseWatchers.removeAll() {
             outbox.run(on: sink.loop) { sink.end(.shuttingDown) }
         }
+        for watch in keyWatches.all { end(watch, with: .ended(.shuttingDown)) }
         for early in gate.takeEarly(limit: .max) { refuse(early.submission.request, .shuttingDown) }
         for reply in wishes.removeAll() { outbox.fail(reply, .outcomeUnknown) }
         outbox.flush()

@@ -8,6 +8,14 @@ extension LatchNode {
     func refusal(_ who: String, ownerless lease: LeaseID) -> Verdict? {
         guard withUnsafePointer(to: &machine, { $0.pointee.isOwnerless(lease) }) else { return nil }
         return forbidden(in: lease, for: who).first.flatMap { deny(who, .hold, $0) }
+            ?? refusal(who, keysOf: lease)
+    }
+
+    /// The refusal of a renewal. The lease of another caller is unknown instead.
+    func refusal(_ who: String, renewing lease: LeaseID) -> Verdict? {
+        if let refusal = refusal(who, ownerless: lease) { return refusal }
+        guard case .own = ownership(of: lease, for: who) else { return nil }
+        return refusal(who, keysOf: lease)
     }
 
     /// The commands that end the acquisitions of a renewed lease for which its owner has no right

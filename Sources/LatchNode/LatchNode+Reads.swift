@@ -30,7 +30,8 @@ extension LatchNode {
         }
     }
 
-    /// The answer from local state, or nil if the read must wait for its session's commands.
+    /// The answer from local state, or nil if the read must wait for its session's commands. A
+    /// watch answers by itself, before its events.
     private func answer(_ query: ReadQuery, for caller: Caller) -> NodeResult? {
         switch query {
         case .get(let primitive, let session, let requestID):
@@ -52,6 +53,10 @@ extension LatchNode {
                 in: sight(of: caller))
             return .latches(rows, index: machine.lastApplied)
         case .lease(let lease, let sink): return watch(lease, sink, for: caller.name)
+        case .keyed(let query): return answer(query, for: caller.name)
+        case .watch(let sink):
+            begin(sink, for: caller.name)
+            return nil
         case .access: return .access(machine.access, index: machine.lastApplied)
         case .primitives(let namespace):
             let most = NodeSettings.maximumNamesOfRead

@@ -37,6 +37,8 @@ extension LatchNode {
                 $0 != settings.server && transport.isConnected($0)
             },
             readiness: leadership.readiness, moment: now, members: members,
-            tuning: tuning, file: file, problems: problems(at: now), rivalry: rivalWatch.rivalry)
+            tuning: tuning, file: file, problems: problems(at: now), rivalry: rivalWatch.rivalry,
+            keys: machine.keyCount, keyWatches: keyWatches.count,
+            storedBytes: (raft.snapshot?.data.count ?? 0) + raft.log.payloadBytes)
     }
 }

@@ -21,6 +21,7 @@ package final class LatchNode: @unchecked Sendable {
     package let runInBackground: BackgroundRunner
     let inbox: Inbox
     let publication: StatusPublication
+    package let beacon: Beacon = Beacon()
     let publishedAccess: Mutex<(rules: AccessRules, areKnown: Bool)>
 
     // Everything below is used on `loop` only.
@@ -39,6 +40,7 @@ package final class LatchNode: @unchecked Sendable {
     var observers = Observers()
     var contenders = Contenders()
     var leaseWatchers = LeaseWatchers()
+    var keyWatches: KeyWatches = KeyWatches()
     var gate = AccessGate()
     /// The rules of `machine`. Swift would copy the whole machine for each look at them there.
     var rules: RuleTable
@@ -177,7 +179,7 @@ package final class LatchNode: @unchecked Sendable {
         case .localCopy(let reply): reply.loop.execute { reply.complete(.failure(failure)) }
         case .changeMembers(_, let reply): reply.loop.execute { reply.complete(.failure(failure)) }
         case .command, .join, .renew, .read, .subscribe, .unsubscribe, .stopObserving,
-            .stopFollowing, .stopWatching:
+            .stopFollowing, .stopWatching, .keyed:
             break
         }
     }
@@ -239,6 +241,9 @@ package final class LatchNode: @unchecked Sendable {
         connectToMembers()
         updateAwaitsCommit()
         transport.flush()
+        beacon.update(
+            term: raft.currentTerm, revision: machine.revision, hasLeader: raft.leader != nil,
+            at: now)
         outbox.flush()
         var next = nextDeadline(at: now)
         if publication.isDue(leadership, at: now) {

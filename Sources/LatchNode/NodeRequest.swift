@@ -151,6 +151,7 @@ package enum NodeRequest: Sendable {
     case localCopy(Reply<MachineCopy>)
     /// A change of the members. Only the leader fulfils it.
     case changeMembers(MemberRequest, Reply<MemberAnswer>)
+    case keyed(KeyRequest)
 }
 
 extension NodeRequest {
@@ -160,6 +161,7 @@ extension NodeRequest {
         case .command(_, let sink), .renew(_, let sink), .read(_, let sink): sink
         case .join(_, let sink): sink
         case .subscribe(_, let sink): sink
+        case .keyed(let request): request.caller
         case .status, .unsubscribe, .observe, .stopObserving, .localView, .localCopy,
             .changeMembers, .stopFollowing, .stopWatching:
             nil
@@ -183,6 +185,10 @@ package enum ReadQuery: Sendable {
     case access
     /// A lease. If it lives, the sink watches it from then on.
     case lease(LeaseID, any LeaseSink)
+    /// Keys of etcd's API, or their leases.
+    case keyed(KeyQuery)
+    /// Begins a watch of keys. The sink must also be that of the read.
+    case watch(any KeyWatchSink)
 }
 
 /// The result of a call.

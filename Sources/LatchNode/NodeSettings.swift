@@ -28,6 +28,8 @@ package struct NodeSettings: Sendable {
     /// The largest number of participants that follow their place on this node, and of watches of
     /// leases.
     package var maximumContenders = 50_000
+    /// The largest number of watches of etcd's API on this node.
+    package var maximumKeyWatches: Int = 100_000
     /// The longest time for which calls wait behind others before the node refuses new work.
     package var longestQueueMilliseconds: UInt64 = 500
     /// The node refuses a new lease while all leases together need so many renewals. Three nodes on

@@ -31,6 +31,11 @@ package struct NodeStatus: Sendable {
     package var file: FileStatus
     package var problems: [NodeProblem] = []
     package var rivalry: Rivalry = Rivalry()
+    /// The keys of etcd's API, and their watches on this node.
+    package var keys: Int = 0
+    package var keyWatches: Int = 0
+    /// The bytes of the snapshot, and of the commands in the log.
+    package var storedBytes: Int = 0
     /// This process, and those at the ends of its links. Only the answer to a request has them.
     package var sightings: [ProcessSighting] = []
 

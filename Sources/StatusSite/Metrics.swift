@@ -168,6 +168,9 @@ enum Metrics {
         page.counter(
             "latchd_acquisitions_skipped_total", "Acquisitions within their minimum interval.",
             meters.skips)
+        page.gauge("latchd_etcd_keys", "Keys of etcd's API.", status.keys)
+        page.gauge("latchd_etcd_keys_limit", "Limit of keys.", node.limits.keysInAll)
+        page.gauge("latchd_etcd_watches", "Watches of etcd's API on this node.", status.keyWatches)
         page.gauge("latchd_leases", "Leases.", status.leases)
         page.gauge("latchd_acquisitions", "Acquisitions that hold or wait.", status.acquisitions)
         page.gauge("latchd_acquisitions_limit", "Limit of acquisitions.", node.limits.acquisitions)

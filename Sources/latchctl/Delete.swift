@@ -69,7 +69,8 @@ struct Delete: AsyncParsableCommand {
                 }
             }
             let deletions = try await delete(wish.chosen, in: cluster)
-            change.telling.say(wish.result(deletions), wish.json(deletions))
+            let note = wish.chosen.map(\.revocationNote).first { !$0.isEmpty } ?? ""
+            change.telling.say(wish.result(deletions) + note, wish.json(deletions))
             if deletions.allSatisfy({ $0 == .spared }) { throw Exit.failure }
         }
     }

@@ -51,6 +51,9 @@ func latchText(_ latch: LatchInfo) -> String {
             "term       \(latch.term)",
             "index      \(latch.index)",
         ]
+        if let revision = latch.createRevision {
+            lines.append("revision   \(revision) (the create revision of the holder's key)")
+        }
         if !latch.value.isEmpty { lines.append("value      \(printable(latch.value))") }
     }
     let waiting = latch.waiting

@@ -1,3 +1,4 @@
+import EtcdService
 import Foundation
 import GRPCEdge
 import LatchMachine
@@ -91,7 +92,7 @@ struct Server: Service {
             methods: LatchService(
                 node: node, cluster: configuration.cluster, version: latchdVersion,
                 life: storage.identity.life
-            ).methods,
+            ).methods + EtcdService(node: node, life: storage.identity.life).methods,
             settings: edgeSettings(of: node), group: edgeGroup,
             onEvent: { [logger] in Self.report($0, logger, to: node) })
         do {

@@ -89,6 +89,12 @@ let package = Package(
                 "Sockets", nioCore, protobuf,
             ],
             swiftSettings: watched),
+        .target(
+            name: "EtcdService",
+            dependencies: [
+                "LatchNode", "LatchMachine", "RaftCore", "GRPCEdge", "Sockets", nioCore, protobuf,
+            ],
+            swiftSettings: watched),
         // Only the configuration of latchd, under the name that the entry points import.
         .target(
             name: "latchd",
@@ -100,7 +106,7 @@ let package = Package(
             dependencies: [
                 "BinaryCoding", "RaftCore", "LatchMachine", "RaftStorage", "PeerTransport",
                 "LatchNode", "GRPCEdge", "AtomixAPI", "LatchAPI", "LatchService", "latchd",
-                "Sockets", nioCore, nioEmbedded, protobuf, logging,
+                "EtcdService", "Sockets", nioCore, nioEmbedded, protobuf, logging,
             ],
             swiftSettings: watched),
         .target(name: "CFuzzer"),

@@ -130,6 +130,36 @@ extension GRPCEdgeTests {
             }
         }
 
+        @Test("Any :authority is served; other malformed header fields reset the stream")
+        func malformedFields() async throws {
+            try await withServer { test in
+                let client = try HTTP2Client(port: test.port)
+                let pseudo = [(":method", "POST"), (":scheme", "http"), (":path", "/t.T/Echo")]
+                let regular = [("content-type", "application/grpc"), ("te", "trailers")]
+                func call(_ fields: [(String, String)]) throws -> HTTP2Client.Answer {
+                    let id = client.openRaw(fields)
+                    client.send([5], on: id)
+                    client.end(id)
+                    return try client.finish(id)
+                }
+                for authority in ["http://127.0.0.1:1", "#initially=[a:1;b:2]"] {
+                    #expect(
+                        try call(pseudo + [(":authority", authority)] + regular).messages == [[5]])
+                }
+                #expect(try call(pseudo + regular + [("content-length", "6")]).messages == [[5]])
+                let additions = [
+                    ("content-length", "5"), ("content-length", "7"), ("content-length", "x"),
+                    ("connection", "close"), ("a b", "c"), ("a", "b\nc"), (":authority", "late"),
+                ]
+                let malformed =
+                    additions.map { pseudo + regular + [$0] } + [
+                        pseudo.dropLast() + regular, pseudo + pseudo + regular,
+                        pseudo + [(":other", "a")] + regular,
+                    ]
+                for fields in malformed { #expect(try call(fields).errorCode == 1, "\(fields)") }
+            }
+        }
+
         @Test("application/grpc+proto is gRPC; a request without 'te: trailers' is INTERNAL")
         func contentTypeAndTE() async throws {
             try await withServer { test in

@@ -33,6 +33,7 @@ struct GapObserver {
                 }
             case .sessionEnded(let session): held[session] = nil
             case .frame, .streamTaken, .changed, .departed, .acquisitionBegan, .slotChanged,
+                .keysChanged,
                 .leaseChanged:
                 break
             }
@@ -55,7 +56,7 @@ struct GapObserver {
             guard isFirst, key.stream <= closedUpTo[key.session] ?? 0 else { return [] }
             return ["\(index): \(key) is void, and is applied"]
         case .refused, .done, .sessionOpened, .renewed, .closed, .deleted, .early, .leaseGranted,
-            .placed:
+            .placed, .keyed:
             return []
         }
     }

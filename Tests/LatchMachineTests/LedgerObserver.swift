@@ -124,7 +124,7 @@ struct LedgerObserver {
             case .sequenced, .handOverByOperator, .closeGap:
                 [.resigned, .handedOver]
             case .leaderElected, .openSession, .renew, .delete, .changeRules, .by, .brief,
-                .grantLease, .acquire, .release, .withdraw, .inSlot:
+                .grantLease, .acquire, .release, .withdraw, .inSlot, .keyed:
                 []
             }
         if !causes.contains(ended.cause) {

@@ -45,7 +45,8 @@ struct Observer {
                 calls.append((Call(session: session, requestID: requestID), [], answer))
                 mark(answer, repeated: false)
                 receiveReplay(answer, at: index)
-            case .streamTaken, .changed, .departed, .acquisitionBegan, .slotChanged, .leaseChanged:
+            case .streamTaken, .changed, .departed, .acquisitionBegan, .slotChanged, .keysChanged,
+                .leaseChanged:
                 break
             case .answer(let answer):
                 receiveReplay(answer, at: index)
@@ -122,7 +123,7 @@ struct Observer {
             case .openSession: reached.insert("replaced")
             case .leaderElected, .restore, .renew, .closeSession, .delete, .sequenced, .closeGap,
                 .handOverByOperator, .evict, .changeRules, .by, .brief, .grantLease, .acquire,
-                .release, .withdraw, .inSlot:
+                .release, .withdraw, .inSlot, .keyed:
                 broken.append("\(index): \(name) is forgotten by \(command)")
             }
         }
@@ -220,7 +221,8 @@ struct Observer {
         case .closeSession: break
         case .restore: reached.insert("restored")
         case .leaderElected, .openSession, .renew, .sequenced, .closeGap, .handOverByOperator,
-            .evict, .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw, .inSlot:
+            .evict, .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw, .inSlot,
+            .keyed:
             broken.append("\(index): session \(session) ended by \(command)")
         }
     }
@@ -244,7 +246,7 @@ struct Observer {
                 lives[renewal.session]?.refreshed = now
             }
         case .closeSession, .delete, .sequenced, .closeGap, .expire, .handOverByOperator, .evict,
-            .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw, .inSlot:
+            .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw, .inSlot, .keyed:
             break
         }
     }
@@ -265,10 +267,10 @@ struct Observer {
             case .noSuchParticipant: reached.insert("no such participant")
             case .noSuchPrimitive: reached.insert("no such primitive")
             case .invalid: reached.insert("invalid")
-            case .rulesMoved, .slotsMismatch: break
+            case .rulesMoved, .slotsMismatch, .onlyForKeys: break
             }
         case .done, .sessionOpened, .renewed, .closed, .deleted, .streamOpened, .applied,
-            .leaseGranted, .placed:
+            .leaseGranted, .placed, .keyed:
             break
         }
     }

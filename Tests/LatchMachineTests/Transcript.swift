@@ -14,6 +14,7 @@ enum Transcript {
         case .departed(let key, let departure):
             "departed \(key.owner)/\(key.requestID) \(departure)"
         case .acquisitionBegan: "acquisition"
+        case .keysChanged(let events): "\(events.count) keys changed"
         case .slotChanged(let name, let slot): "changed \(name) slot \(slot)"
         case .leaseChanged(let lease): "lease \(lease) changed"
         }
@@ -32,6 +33,7 @@ enum Transcript {
             "stream \(text(key))" + replay.map { " \(text($0))" }.joined(separator: ",")
         case .applied(let index): "@\(index)"
         case .leaseGranted(let lease): "lease \(lease)"
+        case .keyed(let answer, _): "\(answer)"
         case .placed(let place): "\(place.standing)"
         case .early: "waits"
         case .refused(let rejection): "refused \(text(rejection))"
@@ -51,6 +53,7 @@ enum Transcript {
         case .noSuchPrimitive: "no such primitive"
         case .invalid: "invalid"
         case .rulesMoved: "rules moved"
+        case .onlyForKeys: "only for keys"
         case .slotsMismatch(let text): "slots (\(text))"
         }
     }

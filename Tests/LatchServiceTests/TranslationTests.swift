@@ -115,9 +115,11 @@ struct ReflectionTests {
         #expect(
             names == [
                 "atomix.controller.ControllerService", "atomix.leader.LeaderLatchService",
-                "atomix.primitive.PrimitiveService", "grpc.health.v1.Health",
+                "atomix.primitive.PrimitiveService", "etcdserverpb.Cluster", "etcdserverpb.KV",
+                "etcdserverpb.Lease", "etcdserverpb.Maintenance", "etcdserverpb.Watch",
+                "grpc.health.v1.Health",
                 "grpc.reflection.v1.ServerReflection", "latchd.v1.Cluster",
-                "latchd.v1.LatchService",
+                "latchd.v1.LatchService", "v3electionpb.Election", "v3lockpb.Lock",
             ])
     }
 

@@ -158,7 +158,8 @@ extension Simulation {
             try expect { $0.names(in: namespace, for: call.caller) == names }
         case (.access, .access(let access, let index)):
             try expect(at: index) { $0.rules.matches(access) }
-        case (.primitives, _), (.get, _), (.list, _), (.view, _), (.history, _), (.access, _),
+        case (.keyed, _), (.watch, _), (.primitives, _), (.get, _), (.list, _), (.view, _),
+            (.history, _), (.access, _),
             (.lease, _):
             throw Violation("I27 answers", "\(query) is answered with \(result)")
         }

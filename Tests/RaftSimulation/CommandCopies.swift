@@ -33,7 +33,7 @@ struct CommandCopies: Sendable {
     /// Notes an entry that was applied for the first time. Nodes put several keep-alives into one.
     mutating func noteApplied(_ record: LogRecord) throws(Violation) {
         switch record.command {
-        case .leaderElected, .restore, .closeGap, .expire, .withdraw, .inSlot:
+        case .leaderElected, .restore, .closeGap, .expire, .withdraw, .inSlot, .keyed:
             return
         case .renew(let renewals):
             for renewal in renewals { try noteApplied(.renew([renewal]), record.origin) }

@@ -300,7 +300,7 @@ extension Command {
         case .delete(let names, _): names.map { (.operate, $0) }
         case .handOverByOperator(let name, _, _), .evict(let name, _, _, _): [(.operate, name)]
         case .changeRules, .renew, .leaderElected, .restore, .closeGap, .expire, .by, .withdraw,
-            .inSlot:
+            .inSlot, .keyed:
             [(.admin, nil)]
         }
     }
@@ -310,7 +310,7 @@ extension Command {
         switch self {
         case .openSession, .grantLease, .delete, .handOverByOperator, .evict, .changeRules: true
         case .closeSession, .sequenced, .brief, .acquire, .release, .renew, .leaderElected,
-            .restore, .closeGap, .expire, .by, .withdraw, .inSlot:
+            .restore, .closeGap, .expire, .by, .withdraw, .inSlot, .keyed:
             false
         }
     }

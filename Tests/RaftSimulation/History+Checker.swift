@@ -171,7 +171,7 @@ extension History.Operation {
                 latch: "\(name)", participant: participant,
                 session: session > 0 ? session : nil, token: token > 0 ? token : nil)
         case .leaderElected, .restore, .renew, .sequenced(_, _, _, .openStream), .closeGap, .expire,
-            .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw, .inSlot:
+            .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw, .inSlot, .keyed:
             // Clients send none of these as a command.
             .read(latch: "none", session: nil)
         }
@@ -224,7 +224,7 @@ extension History.Operation {
         case .refused(.limit(let text)): .refused(reason: text)
         case .refused(.tooManyEarly): .refused(reason: "too many early")
         case .done, .renewed, .early, .streamOpened, .refused(.rulesMoved),
-            .placed:
+            .placed, .refused(.onlyForKeys), .keyed:
             nil
         }
     }

@@ -27,11 +27,11 @@ struct LatchObserver: Sendable {
                 case .tokenMoved, .noSuchParticipant, .limit, .invalid, .slotsMismatch:
                     self = .denied(rejection)
                 case .unknownSession, .alreadyAcknowledged, .gap, .requestMismatch,
-                    .tooManyEarly, .noSuchPrimitive, .rulesMoved:
+                    .tooManyEarly, .noSuchPrimitive, .rulesMoved, .onlyForKeys:
                     return nil
                 }
             case .done, .sessionOpened, .renewed, .closed, .deleted, .streamOpened, .early,
-                .leaseGranted, .placed:
+                .leaseGranted, .placed, .keyed:
                 return nil
             }
         }
@@ -97,7 +97,8 @@ struct LatchObserver: Sendable {
         case .closeGap(let session, let requestID) where isOpen(session):
             decidedUpTo[session] = max(decidedUpTo[session] ?? 0, requestID)
         case .sequenced(_, _, _, .openStream), .leaderElected, .openSession, .renew, .closeGap,
-            .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw, .inSlot:
+            .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw, .inSlot,
+            .keyed:
             break
         case .sequenced(let name, _, _, _), .closeSession(let name, _),
             .handOverByOperator(let name, _, _), .evict(let name, _, _, _):
@@ -154,7 +155,8 @@ struct LatchObserver: Sendable {
                 frame.responseID <= last + 1, "I17 event streams",
                 "\(key) jumps from frame \(last) to \(frame.responseID)")
             lastFrame[key] = max(last, frame.responseID)
-        case .streamTaken, .changed, .departed, .acquisitionBegan, .slotChanged, .leaseChanged:
+        case .streamTaken, .changed, .departed, .acquisitionBegan, .slotChanged, .keysChanged,
+            .leaseChanged:
             break
         case .sessionEnded(let session):
             try noteEnd(of: session, by: record.command, now: now)
@@ -181,7 +183,7 @@ struct LatchObserver: Sendable {
         case (.leaderElected, _), (.restore, _), (.openSession, _), (.closeSession, _),
             (.delete, _), (.closeGap, _), (.expire, _), (.renew, _), (.handOverByOperator, _),
             (.evict, _), (.changeRules, _), (.by, _), (.brief, _), (.grantLease, _), (.acquire, _),
-            (.release, _), (.withdraw, _), (.inSlot, _):
+            (.release, _), (.withdraw, _), (.inSlot, _), (.keyed, _):
             break
         }
     }
@@ -245,7 +247,7 @@ struct LatchObserver: Sendable {
             try require(
                 key.stream > decided + 1, "I12 exactly once",
                 "request \(key.stream) of session \(key.session) waits, and \(decided) is decided")
-        case .done, .sessionOpened, .renewed, .closed, .deleted, .leaseGranted, .placed:
+        case .done, .sessionOpened, .renewed, .closed, .deleted, .leaseGranted, .placed, .keyed:
             break
         }
     }
@@ -298,7 +300,7 @@ extension Answer {
         case .refused(.unknownSession), .refused(.requestMismatch), .refused(.tooManyEarly), .early:
             false
         case .refused, .latched, .streamOpened, .done, .sessionOpened, .renewed, .closed, .deleted,
-            .applied, .leaseGranted, .placed:
+            .applied, .leaseGranted, .placed, .keyed:
             true
         }
     }

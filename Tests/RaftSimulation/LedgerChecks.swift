@@ -149,7 +149,7 @@ struct LedgerChecks: Sendable {
         case .evict, .handOverByOperator: true
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
             .closeGap, .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release,
-            .withdraw, .inSlot:
+            .withdraw, .inSlot, .keyed:
             false
         }
     }
@@ -180,7 +180,7 @@ struct LedgerChecks: Sendable {
         case .restore: .restored
         case .delete: .deleted
         case .leaderElected, .openSession, .renew, .sequenced, .closeGap, .changeRules, .by, .brief,
-            .grantLease, .acquire, .withdraw, .inSlot:
+            .grantLease, .acquire, .withdraw, .inSlot, .keyed:
             .resigned
         }
     }

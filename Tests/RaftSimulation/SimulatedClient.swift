@@ -256,7 +256,8 @@ final class SimulatedClient {
         case .read(.get(let name, let session, _)): kind = .get(name, session)
         case .read(.view(let name)), .read(.history(let name)): kind = .get(name, nil)
         case .localView(let name): kind = .get(name, nil)
-        case .read(.list), .read(.primitives), .read(.access), .read(.lease), .watch:
+        case .read(.list), .read(.primitives), .read(.access), .read(.lease), .read(.keyed),
+            .read(.watch), .watch:
             kind = .get(name, nil)
         }
         return simulation.history.begin(number, kind, at: simulation.now)
@@ -420,13 +421,13 @@ final class SimulatedClient {
         case .refused(.alreadyAcknowledged), .refused(.gap), .refused(.requestMismatch),
             .refused(.limit), .refused(.tokenMoved), .refused(.noSuchParticipant),
             .refused(.noSuchPrimitive), .refused(.invalid), .refused(.rulesMoved),
-            .refused(.slotsMismatch):
+            .refused(.slotsMismatch), .refused(.onlyForKeys):
             noteAnswered(command.request?.stream)
         case .refused(.unknownSession):
             simulation.mark(.unknownSession)
             forgetSession()
         case .done, .early, .renewed, .streamOpened, .refused(.tooManyEarly),
-            .leaseGranted, .placed:
+            .leaseGranted, .placed, .keyed:
             break
         }
     }
@@ -442,7 +443,7 @@ extension Rejection {
         switch self {
         case .tokenMoved, .noSuchParticipant, .noSuchPrimitive: true
         case .unknownSession, .alreadyAcknowledged, .gap, .requestMismatch, .limit, .tooManyEarly,
-            .invalid, .rulesMoved, .slotsMismatch:
+            .invalid, .rulesMoved, .slotsMismatch, .onlyForKeys:
             false
         }
     }

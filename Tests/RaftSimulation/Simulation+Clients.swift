@@ -149,7 +149,7 @@ extension Simulation {
         case .sequenced, .handOverByOperator, .evict: noteMove(record.command, outcomes.last)
         case .changeRules: if case .answer(.done)? = outcomes.last { mark(.changedRules) }
         case .renew, .expire, .openSession, .closeSession, .restore, .by, .brief, .grantLease,
-            .acquire, .release, .withdraw, .inSlot:
+            .acquire, .release, .withdraw, .inSlot, .keyed:
             break
         }
         if truth.ledgers.isFull { mark(.ledgerFull) }
@@ -165,7 +165,7 @@ extension Simulation {
         case .evict: mark(.evicted)
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
             .closeGap, .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release,
-            .withdraw, .inSlot:
+            .withdraw, .inSlot, .keyed:
             break
         }
     }
@@ -187,7 +187,8 @@ extension Simulation {
         case .sessionEnded:
             if case .expire = command { mark(.expiredSession) }
             if case .closeSession = command { mark(.closedHolder) }
-        case .streamTaken, .changed, .departed, .acquisitionBegan, .slotChanged, .leaseChanged:
+        case .streamTaken, .changed, .departed, .acquisitionBegan, .slotChanged, .keysChanged,
+            .leaseChanged:
             break
         }
     }
@@ -208,7 +209,8 @@ extension Simulation {
             if Set(state.participants).count < state.participants.count { mark(.joinedTwice) }
         case .done, .sessionOpened, .renewed, .closed, .deleted, .streamOpened,
             .refused(.unknownSession), .refused(.requestMismatch), .refused(.invalid),
-            .refused(.rulesMoved), .refused(.slotsMismatch), .applied, .leaseGranted, .placed:
+            .refused(.rulesMoved), .refused(.slotsMismatch), .refused(.onlyForKeys), .applied,
+            .leaseGranted, .placed, .keyed:
             break
         }
     }

@@ -145,7 +145,7 @@ extension Command {
     /// The level that brought the command, by the documentation.
     var documentedLevel: UInt8 {
         switch self {
-        case .brief, .grantLease, .acquire, .release, .withdraw, .inSlot: 2
+        case .brief, .grantLease, .acquire, .release, .withdraw, .inSlot, .keyed: 2
         case .by(_, let command): command.documentedLevel
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
             .closeGap, .expire, .handOverByOperator, .evict, .changeRules:

@@ -148,7 +148,7 @@ struct Truth {
         case .acquire(let request): session = request.key.owner
         case .release(let key, _): session = key.owner
         case .leaderElected, .restore, .openSession, .delete, .closeGap, .expire,
-            .handOverByOperator, .evict, .changeRules, .by, .grantLease, .withdraw, .inSlot:
+            .handOverByOperator, .evict, .changeRules, .by, .grantLease, .withdraw, .inSlot, .keyed:
             return
         }
         guard let owner = owners[session], owner != caller else { return }
@@ -175,7 +175,7 @@ struct Truth {
             if frames[key] == nil { try checkOpening(of: key, replay, at: index) }
             for frame in replay { try note(frame, of: key) }
         case .answer, .earlyAnswer, .streamTaken, .sessionEnded, .changed, .departed,
-            .acquisitionBegan, .slotChanged, .leaseChanged:
+            .acquisitionBegan, .slotChanged, .keysChanged, .leaseChanged:
             break
         }
     }
@@ -262,7 +262,7 @@ struct Truth {
                 .earlyAnswer(let session, let requestID, .applied):
                 command.request == StreamKey(session: session, stream: requestID)
             case .answer, .earlyAnswer, .sessionEnded, .frame, .streamTaken, .changed, .departed,
-                .acquisitionBegan, .slotChanged, .leaseChanged:
+                .acquisitionBegan, .slotChanged, .keysChanged, .leaseChanged:
                 false
             }
         }
@@ -287,7 +287,7 @@ struct Truth {
             case .sessionEnded(let session):
                 answer == .refused(.unknownSession) && command.request?.session == session
             case .answer, .earlyAnswer, .frame, .streamTaken, .changed, .departed,
-                .acquisitionBegan, .slotChanged, .leaseChanged:
+                .acquisitionBegan, .slotChanged, .keysChanged, .leaseChanged:
                 false
             }
         }
@@ -411,6 +411,7 @@ extension Outcome {
         switch self {
         case .answer, .earlyAnswer, .sessionEnded: true
         case .frame, .streamTaken, .changed, .departed, .acquisitionBegan, .slotChanged,
+            .keysChanged,
             .leaseChanged:
             false
         }

@@ -55,6 +55,10 @@ enum TargetRules {
             ],
             products: ["NIOCore", "SwiftProtobuf"]),
         TargetRule(
+            name: "EtcdService",
+            targets: ["LatchNode", "LatchMachine", "RaftCore", "GRPCEdge", "Sockets"],
+            products: ["NIOCore", "SwiftProtobuf"]),
+        TargetRule(
             name: "StatusSite",
             targets: ["LatchNode", "GRPCEdge", "LatchMachine", "RaftCore", "Sockets"],
             products: ["NIOCore", "NIOPosix", "NIOHTTP1"]),
@@ -73,7 +77,7 @@ enum TargetRules {
             name: "latchd",
             targets: [
                 "RaftCore", "RaftStorage", "PeerTransport", "LatchMachine", "LatchNode",
-                "LatchService",
+                "LatchService", "EtcdService",
                 "GRPCEdge", "StatusSite", "Sockets",
             ],
             products: [

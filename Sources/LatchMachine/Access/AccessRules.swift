@@ -12,6 +12,7 @@ package struct AccessRules: Sendable {
     package private(set) var changes: [AccessChange] = []
     /// The same rules, in the form that answers questions.
     package private(set) var table = RuleTable.empty
+    private(set) var keyRights: KeyRights = KeyRights()
 
     private static let mostRules = 1_000
     private static let mostBytes = 256 << 10
@@ -69,6 +70,7 @@ package struct AccessRules: Sendable {
     private mutating func adopt(_ new: [AccessRule]) {
         rules = new
         table = RuleTable(new)
+        keyRights = KeyRights(new)
         admitsStrangers = new.contains { $0.identity == AccessRule.anonymous }
     }
 }

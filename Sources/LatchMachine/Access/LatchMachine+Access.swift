@@ -66,7 +66,7 @@ extension LatchMachine {
                         acknowledgedRequestID: $0.acknowledgedRequestID, streams: $0.streams)
                 })
         case .leaderElected, .restore, .openSession, .delete, .closeGap, .expire,
-            .handOverByOperator, .evict, .changeRules, .by, .grantLease, .withdraw:
+            .handOverByOperator, .evict, .changeRules, .by, .grantLease, .withdraw, .keyed:
             return command
         }
     }

@@ -68,7 +68,8 @@ struct Evict: AsyncParsableCommand {
                 fencingToken: guardToken)
             let next = holdersText(after, slot: before.slots > 1 ? holder?.slot : nil)
             change.telling.say(
-                "evicted \(printable(participant)) from \(printable(latch.name)); \(next) now",
+                "evicted \(printable(participant)) from \(printable(latch.name)); \(next) now"
+                    + before.revocationNote,
                 after.json(done: "evicted", participant: participant))
         }
     }

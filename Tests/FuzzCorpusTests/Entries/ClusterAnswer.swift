@@ -87,7 +87,7 @@ enum ClusterAnswer {
             if case .failed(let failure) = self { return sink.end(failure) }
             sink.show(view, index: Self.view.index)
         case .subscribe, .status, .unsubscribe, .stopObserving, .localCopy, .changeMembers,
-            .stopFollowing, .stopWatching:
+            .stopFollowing, .stopWatching, .keyed:
             break
         }
     }
@@ -114,7 +114,8 @@ enum ClusterAnswer {
             .answer(.deleted(names.map { _ in view == nil ? .missing : .spared }), index: index)
         case .sequenced, .handOverByOperator, .evict:
             .answer(.latched(Self.view.state, index: 5), index: index)
-        case .leaderElected, .restore, .renew, .closeGap, .expire, .changeRules, .by, .withdraw:
+        case .leaderElected, .restore, .renew, .closeGap, .expire, .changeRules, .by, .withdraw,
+            .keyed:
             .answer(.done, index: index)
         }
     }
@@ -128,6 +129,7 @@ enum ClusterAnswer {
             let count = view == nil ? 0 : limit
             return .latches(Array(repeating: Self.view, count: count), index: index)
         case .lease: return .lease(view == nil ? .over(at: index) : Self.lease)
+        case .keyed, .watch: return .answer(.done, index: index)
         case .primitives: return .primitives([Self.view.name])
         case .history: return .history(view, deletedBy: "oncall")
         case .access: return .access(LatchMachine().access, index: index)

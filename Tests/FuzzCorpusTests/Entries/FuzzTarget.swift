@@ -9,6 +9,8 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
     case peerSession
     /// A message number and the bytes of a gRPC message.
     case clientRequest
+    /// Requests of etcd's API, each after the number of its method and its length.
+    case etcdCalls
     /// The bytes of a client's HTTP/2 connection: see ``HTTP2Connection``.
     case http2
     /// A stranger's bytes in a TLS connection: see ``TLSConnection``.
@@ -32,6 +34,7 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
         case .peerFrame: try fuzzPeerFrame(input)
         case .peerSession: try PeerSession.run(input)
         case .clientRequest: try fuzzClientRequest(input)
+        case .etcdCalls: try fuzzEtcdCalls(input)
         case .http2: try HTTP2Connection.run(input)
         case .tls: try TLSConnection.run(input)
         case .configuration: try fuzzConfiguration(input)
@@ -48,6 +51,7 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
         case .peerFrame: peerFrameSeeds
         case .peerSession: PeerSession.seeds
         case .clientRequest: clientRequestSeeds
+        case .etcdCalls: etcdCallSeeds
         case .http2: HTTP2Connection.seeds
         case .tls: TLSConnection.seeds
         case .configuration: configurationSeeds

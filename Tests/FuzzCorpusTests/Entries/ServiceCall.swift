@@ -126,7 +126,7 @@ enum ServiceCall: UInt8, CaseIterable {
                 case .observe(let name, let index, _):
                     .observe(name, minimumIndex: index)
                 case .read, .renew, .subscribe, .status, .unsubscribe, .stopObserving,
-                    .localCopy, .changeMembers, .stopFollowing, .stopWatching:
+                    .localCopy, .changeMembers, .stopFollowing, .stopWatching, .keyed:
                     .other
                 }
         }

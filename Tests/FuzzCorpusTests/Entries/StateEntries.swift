@@ -24,6 +24,12 @@ func fuzzSnapshot(_ input: [UInt8]) throws(FuzzFinding) {
             machine.apply(record, at: machine.lastApplied + 1, raftTerm: 1, into: &outcomes)
         }
     }
+    for command in keyStory + [.delete([lock])] {
+        let record = LogRecord(
+            origin: 1, number: 1, logTimeMilliseconds: machine.logTimeMilliseconds, command: command
+        )
+        machine.apply(record, at: machine.lastApplied + 1, raftTerm: 1, into: &outcomes)
+    }
     _ = machine.expiredSessions(at: .max)
     try expectSound(machine, "after commands on a snapshot")
     guard
@@ -217,6 +223,29 @@ private let slotStory: [Command] = {
     ]
 }()
 
+private let lock = PrimitiveName(key: ByteString("a"))
+
+/// Three leases of etcd's API: a queue, a plain key, every kind of operation, and an eviction.
+private let keyStory: [Command] = {
+    func put(_ key: String, _ lease: KeyLeaseID?) -> KeyOperation {
+        .put(KeyPut(ByteString(key), value: ByteString("v"), lease: lease, returnsPrevious: true))
+    }
+    var query = RangeQuery(KeyRange(prefix: ByteString("a/")))
+    (query.order, query.limit) = (.createRevision, 1)
+    let isNew = KeyComparison(KeyRange(ByteString("a/1")), .createRevision, .equal)
+    let commands: [KeyCommand] = [
+        .grant(1, seconds: 5), .grant(-2, seconds: 5), .grant(3, seconds: 5),
+        .transact(
+            Transaction(if: [isNew], then: [put("a/1", 1), .range(query)], else: [put("a/1", nil)])),
+        .transact(Transaction(then: [put("a/-2", -2), put("a/3", 3), put("b", 3)])), .renew(1),
+        .transact(Transaction(then: [put("b", 1), .delete(KeyRange(ByteString("a/1")))])),
+        .revoke(3),
+    ]
+    return commands.map(Command.keyed) + [
+        .evict(lock, participant: "a/-2", session: 0, fencingToken: 0)
+    ]
+}()
+
 private func record(_ command: Command, at time: UInt64) -> [UInt8] {
     LogRecord(origin: 1, number: 1, logTimeMilliseconds: time, command: command).encoded()
 }
@@ -235,7 +264,7 @@ let logRecordSeeds: [[UInt8]] = {
     ]
     let stories: [[Command]] =
         ends.map { story + [$0] } + endsOfLeases.map { leaseStory + [$0] }
-        + endsOfSlots.map { slotStory + [$0] }
+        + endsOfSlots.map { slotStory + [$0] } + [keyStory]
     return stories.map { commands in
         commands.enumerated().flatMap { number, command in
             let bytes = record(command, at: UInt64(number) * 1_000)
@@ -244,10 +273,10 @@ let logRecordSeeds: [[UInt8]] = {
     }
 }()
 
-/// The state after each step of three short histories, with the layouts 6, 7 and 8.
+/// The state after each step of four short histories, with the layouts 6, 7 and 8.
 let snapshotSeeds: [[UInt8]] =
     states(of: story) + Array(states(of: leaseStory).dropFirst(2))
-    + Array(states(of: slotStory).dropFirst(4))
+    + Array(states(of: slotStory).dropFirst(4)) + Array(states(of: keyStory).suffix(5))
 
 private func states(of story: [Command]) -> [[UInt8]] {
     var machine = LatchMachine(incarnation: 1)

@@ -219,7 +219,7 @@ extension Command {
     /// Nodes make some commands themselves, which name no caller.
     fileprivate var mayBeSigned: Bool {
         switch self {
-        case .leaderElected, .restore, .closeGap, .expire, .withdraw, .by: false
+        case .leaderElected, .restore, .closeGap, .expire, .withdraw, .by, .keyed: false
         case .openSession, .renew, .closeSession, .delete, .sequenced, .handOverByOperator, .evict,
             .changeRules, .brief, .grantLease, .acquire, .release, .inSlot:
             true

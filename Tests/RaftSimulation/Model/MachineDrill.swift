@@ -271,7 +271,7 @@ extension Outcome {
         case .frame(let key, let frame): .frame(key, frame.numbers)
         case .departed(let key, _): key.isOfLease ? .departed(key, .timedOut) : nil
         case .streamTaken, .sessionEnded, .leaseChanged: self
-        case .changed, .acquisitionBegan, .slotChanged: nil
+        case .changed, .acquisitionBegan, .slotChanged, .keysChanged: nil
         }
     }
 }
@@ -289,6 +289,7 @@ extension Answer {
         case .refused(.limit): return .refused(.limit(""))
         case .refused(.slotsMismatch): return .refused(.slotsMismatch(""))
         case .done, .sessionOpened, .renewed, .closed, .deleted, .applied, .leaseGranted, .early,
+            .keyed,
             .refused:
             return self
         }

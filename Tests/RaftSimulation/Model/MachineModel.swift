@@ -123,6 +123,7 @@ struct MachineModel: Sendable {
         case .inSlot(let slot, let command):
             namedSlot = slot
             return perform(command)
+        case .keyed: preconditionFailure("the drill sends no keys")
         case .withdraw(let lease, let requestIDs):
             for id in requestIDs { withdraw(ParticipantKey(lease: lease, requestID: id)) }
         }

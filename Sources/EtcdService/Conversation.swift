@@ -1,0 +1,116 @@
+import GRPCEdge
+import LatchNode
+import NIOCore
+import Synchronization
+
+/// A call that stays open for long. Only the call's event loop may touch it.
+class Conversation: @unchecked Sendable {
+    let call: Call
+    let service: EtcdService
+
+    init(_ call: Call, of service: EtcdService) {
+        self.call = call
+        self.service = service
+    }
+
+    /// Begins the work.
+    func begin() {}
+
+    /// Stops the work. Runs once, however the call ends.
+    func end() {}
+
+    final func open() {
+        service.conversations.add(call)
+        call.onCancel = { [self] in close() }
+        begin()
+    }
+
+    /// Ends the call with OK.
+    final func succeed() {
+        guard call.isOpen else { return }
+        call.succeed()
+        close()
+    }
+
+    private func close() {
+        service.conversations.remove(call)
+        end()
+    }
+
+    /// Runs `step` if the call is open. Ends the call with the failure that it throws.
+    final func attempt(_ step: () throws(EtcdFailure) -> Void) {
+        guard call.isOpen else { return }
+        do throws(EtcdFailure) {
+            try step()
+        } catch {
+            call.fail(error)
+        }
+    }
+
+    /// Asks the node, and goes on with `step` if the call is still open then.
+    final func ask(_ question: Question, _ step: @escaping (Ruling) throws(EtcdFailure) -> Void) {
+        service.ask(question, for: call) { [self] ruling in
+            attempt { () throws(EtcdFailure) in try step(ruling) }
+        }
+    }
+
+    /// Throws if the client is too far behind to get more events. After UNAVAILABLE it resumes
+    /// where it was.
+    final func requireReader() throws(EtcdFailure) {
+        guard call.bufferedBytes > 4 << 20 else { return }
+        throw .other(.unavailable, "latchd: the client reads too slowly; watch again")
+    }
+}
+
+/// The open conversations of a node. They end when it stops. Those that need a leader also end when
+/// it has none for long.
+final class Conversations: Sendable {
+    private struct State {
+        var calls: [ObjectIdentifier: Call] = [:]
+        var isReady: Bool = false
+        var isLooking: Bool = false
+    }
+
+    private let node: LatchNode
+    private let state: Mutex<State> = Mutex(State())
+
+    init(_ node: LatchNode) {
+        self.node = node
+        node.observeReadiness { [weak self] readiness in
+            guard let self else { return }
+            state.withLock { $0.isReady = readiness == .ready }
+            if readiness == .stopping { fail(.shuttingDown) { _ in true } } else { keepLooking() }
+        }
+    }
+
+    func add(_ call: Call) {
+        state.withLock { $0.calls[ObjectIdentifier(call)] = call }
+        keepLooking()
+    }
+
+    func remove(_ call: Call) {
+        state.withLock { $0.calls[ObjectIdentifier(call)] = nil }
+    }
+
+    /// Looks for a leader four times a second, while the node is not ready and has conversations.
+    private func keepLooking() {
+        let begins = state.withLock { state in
+            guard !state.isReady, !state.isLooking, !state.calls.isEmpty else { return false }
+            state.isLooking = true
+            return true
+        }
+        guard begins else { return }
+        node.loop.scheduleTask(in: .milliseconds(250)) { [self] in
+            // Go's waiters give up after this failure, so it comes later than that of new calls.
+            if node.isLeaderless(times: 2) { fail(.noLeader) { $0.needsLeader } }
+            state.withLock { $0.isLooking = false }
+            keepLooking()
+        }
+    }
+
+    private func fail(_ failure: NodeFailure, where isConcerned: (Call) -> Bool) {
+        for call in state.withLock({ Array($0.calls.values) }) where isConcerned(call) {
+            call.loop.execute { call.fail(.undecided(failure)) }
+        }
+    }
+}

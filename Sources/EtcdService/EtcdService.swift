@@ -1,0 +1,135 @@
+package import GRPCEdge
+import LatchMachine
+package import LatchNode
+import RaftCore
+import SwiftProtobuf
+
+/// etcd's v3 API on the client port (Docs/Etcd.md). It translates requests into calls of the node,
+/// and answers into responses.
+package final class EtcdService: Sendable {
+    let node: LatchNode
+    private let clusterID: UInt64
+    let conversations: Conversations
+
+    /// - Parameter life: The digest of the cluster's first members.
+    package init(node: LatchNode, life: UInt64) {
+        self.node = node
+        clusterID = life
+        conversations = Conversations(node)
+    }
+
+    package var methods: [Method] {
+        keyMethods + leaseMethods + lockMethods + clusterMethods + Self.refusedMethods
+    }
+
+    /// Creates a method with one request. The call ends with the failure that `serve` throws.
+    func method<Request: SwiftProtobuf.Message>(
+        _ path: String, kind: Method.Kind = .unary,
+        _ serve: @escaping @Sendable (Call, Request) throws(EtcdFailure) -> Void
+    ) -> Method {
+        Method(path, kind: kind, refusal: { call, _, _ in call.fail(.refused(.tooLarge)) }) {
+            [self] call, bytes in
+            do throws(EtcdFailure) {
+                try requireLeader(for: call)
+                try serve(call, try Request(request: bytes))
+            } catch {
+                call.fail(error)
+            }
+        }
+    }
+
+    /// Creates a method with any number of requests.
+    func stream(
+        _ path: String, _ conversation: @escaping @Sendable (Call) -> Conversation
+    ) -> Method {
+        Method(path, kind: .bidirectional, isResumable: true) { [self] call, _ in
+            do throws(EtcdFailure) {
+                try requireLeader(for: call)
+                conversation(call).open()
+            } catch {
+                call.fail(error)
+            }
+        }
+    }
+
+    /// A short election only delays a call.
+    private func requireLeader(for call: Call) throws(EtcdFailure) {
+        if call.needsLeader, node.isLeaderless() { throw .undecided(.noLeader) }
+    }
+
+    func header(_ revision: Revision) -> Etcd_ResponseHeader {
+        var header = Etcd_ResponseHeader()
+        header.clusterID = clusterID
+        header.memberID = UInt64(node.settings.server.number)
+        header.revision = Int64(clamping: revision)
+        header.raftTerm = node.beacon.term
+        return header
+    }
+
+    // MARK: The way to the node
+
+    /// Sends a question to the node for the caller of `call`. `receive` runs once, on the call's
+    /// loop, even if the call has ended by then.
+    func ask(_ question: Question, for call: Call, _ receive: @escaping (Ruling) -> Void) {
+        let sink = RulingSink(on: call.loop, canAskElsewhere: question.isRepeatable, receive)
+        let request: NodeRequest =
+            switch question {
+            case .command(let command): .command(.keyed(command), sink)
+            case .read(let query): .read(.keyed(query), sink)
+            case .readLocally(let query): .keyed(.readLocally(query, sink))
+            case .renew(let id): .keyed(.renew(id, sink))
+            }
+        node.submit(request, from: call.caller)
+    }
+
+    /// Answers a unary call with the response that `respond` makes of the node's ruling.
+    func answer(
+        _ call: Call, after question: Question,
+        _ respond: @escaping (Ruling) throws(EtcdFailure) -> some SwiftProtobuf.Message
+    ) {
+        ask(question, for: call) { ruling in
+            guard call.isOpen else { return }
+            do throws(EtcdFailure) {
+                call.reply(try respond(ruling))
+            } catch .undecided(.shuttingDown) {
+                // Go's client never repeats a write after a status. gRPC itself repeats a call
+                // that was turned away, at another node.
+                call.turnAway()
+            } catch {
+                call.fail(error)
+            }
+        }
+    }
+}
+
+extension Call {
+    func send(_ message: some SwiftProtobuf.Message) {
+        do {
+            send(FramedMessage(prefixing: try message.serializedBytes()))
+        } catch {
+            interrupt(with: GRPCStatus(.internalError, "latchd: the answer does not encode"))
+        }
+    }
+
+    func reply(_ message: some SwiftProtobuf.Message) {
+        send(message)
+        succeed()
+    }
+
+    /// etcd sends an empty message with OK, and Erlang's client expects it.
+    func succeed() { finish(trailers: [("grpc-message", "")]) }
+
+    /// Ends the call. Its `onCancel` runs.
+    func fail(_ failure: EtcdFailure) { interrupt(with: failure.status) }
+}
+
+extension SwiftProtobuf.Message {
+    init(request bytes: UnsafeRawBufferPointer) throws(EtcdFailure) {
+        do {
+            try self.init(serializedBytes: bytes.bytes)
+        } catch {
+            throw .other(
+                .invalidArgument, "latchd: the request is not a \(Self.protoMessageName): \(error)")
+        }
+    }
+}

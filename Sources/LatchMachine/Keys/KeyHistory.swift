@@ -1,0 +1,75 @@
+import DequeModule
+
+/// The newest changes of all keys, for watches that begin in the past.
+struct KeyHistory: Sendable {
+    /// Oldest first. A revision is here with all its events, or with none.
+    private(set) var events: Deque<KeyEvent> = []
+    /// The newest revision whose events are not kept; 0 if all are.
+    private(set) var droppedThrough: Revision
+    private(set) var byteCount: Int = 0
+
+    init(droppedThrough: Revision = 0, events: [KeyEvent] = []) {
+        self.droppedThrough = droppedThrough
+        self.events = Deque(events)
+        byteCount = events.reduce(0) { $0 + $1.byteCount }
+    }
+
+    /// No key has changed after this revision.
+    var lastChange: Revision { events.last?.revision ?? droppedThrough }
+
+    func exceeds(_ limits: Limits) -> Bool {
+        events.count > limits.keyEvents || byteCount > limits.keyEventBytes
+    }
+
+    /// Adds the events of one revision, and drops the oldest revisions over the limits.
+    mutating func append(_ new: [KeyEvent], _ limits: Limits) {
+        for event in new {
+            events.append(event)
+            byteCount += event.byteCount
+        }
+        while let first = events.first, exceeds(limits) || first.revision == droppedThrough {
+            droppedThrough = first.revision
+            byteCount -= events.removeFirst().byteCount
+        }
+    }
+
+    /// The events of a range from `start` on. Takes time in proportion to all events since then.
+    func events(in range: KeyRange, from start: Revision) -> [KeyEvent] {
+        var first = events.endIndex
+        while first > events.startIndex, events[first - 1].revision >= start { first -= 1 }
+        return events[first...].filter { range.contains($0.key) }
+    }
+}
+
+/// The past of a watch.
+package enum KeyReplay: Hashable, Sendable {
+    /// The events in the order of their revisions.
+    case events([KeyEvent])
+    /// The history no longer reaches back to the start. It is complete from `oldest` on.
+    case compacted(oldest: Revision)
+}
+
+extension LatchMachine {
+    /// The events of a range from the revision `start` on.
+    ///
+    /// A waiter that reconnects may ask from hours ago. If it heard "compacted", it would give up
+    /// and leave its key in the queue. So the state answers for one key. It may report a deletion
+    /// that was before `start`; lock clients then look again.
+    package func replay(_ range: KeyRange, from start: Revision) -> KeyReplay {
+        let history = state.keySpace.value.history
+        let pair = range.isOneKey ? state.keySpace.value.rows[range.key]?.pair : nil
+        if let pair, pair.modRevision < start { return .events([]) }
+        let dropped = history.droppedThrough
+        if start > dropped { return .events(history.events(in: range, from: start)) }
+        guard range.isOneKey else {
+            return .compacted(oldest: history.events.first?.revision ?? dropped.addingSaturated(1))
+        }
+        func deletion(at revision: Revision) -> KeyEvent {
+            KeyEvent(key: range.key, revision: revision, current: nil, previous: nil)
+        }
+        guard let pair else { return .events([deletion(at: revision)]) }
+        let put = KeyEvent(key: range.key, revision: pair.modRevision, current: pair, previous: nil)
+        return .events(
+            pair.createRevision > start ? [deletion(at: pair.createRevision - 1), put] : [put])
+    }
+}

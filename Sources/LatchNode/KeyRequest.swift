@@ -1,0 +1,129 @@
+package import LatchMachine
+import NIOCore
+import RaftCore
+import Sockets
+import Synchronization
+
+/// A call of etcd's API that is neither a plain command nor a linearizable read. Each answer is
+/// ``Answer/keyed(_:revision:)``.
+package enum KeyRequest: Sendable {
+    /// A keep-alive. The answer is "alive" or "lease not found", and the log decides both.
+    case renew(KeyLeaseID, any ReplySink)
+    /// A read of what this node has applied, at once. It comes after all events up to its revision.
+    case readLocally(KeyQuery, any ReplySink)
+    /// Begins a watch at once. ``ReadQuery/watch(_:)`` first asks the leader what is committed.
+    case watch(any KeyWatchSink)
+    /// Ends a watch that has begun.
+    case stopWatching(any KeyWatchSink)
+
+    var caller: (any ReplySink)? {
+        switch self {
+        case .renew(_, let sink), .readLocally(_, let sink): sink
+        case .watch(let sink): sink
+        case .stopWatching: nil
+        }
+    }
+}
+
+/// The events that one watch wants.
+package struct KeyInterest: Sendable {
+    package let range: KeyRange
+    /// The first revision; 0 for the one after the beginning of the watch.
+    package let start: Revision
+    package let wantsPuts: Bool
+    package let wantsDeletions: Bool
+
+    package init(
+        _ range: KeyRange, from start: Revision, wantsPuts: Bool = true, wantsDeletions: Bool = true
+    ) {
+        self.range = range
+        self.start = start
+        self.wantsPuts = wantsPuts
+        self.wantsDeletions = wantsDeletions
+    }
+
+    func wants(_ event: KeyEvent) -> Bool { event.current == nil ? wantsDeletions : wantsPuts }
+}
+
+/// One watch. It gets the answer "done" when it begins, and then its news, on `loop` and in order.
+///
+/// A few calls may still arrive after the sink has stopped watching.
+package protocol KeyWatchSink: ReplySink {
+    var interest: KeyInterest { get }
+    func show(_ news: KeyNews)
+}
+
+/// The news for one watch. The node forgets the watch after anything but events.
+package enum KeyNews: Sendable, Equatable {
+    /// All its events of one revision, at least one.
+    case events([KeyEvent])
+    /// Events are lost. The history is complete from `oldest` on.
+    case compacted(oldest: Revision)
+    /// The node is stopping, or the caller has lost the right to the keys.
+    case ended(NodeFailure)
+}
+
+/// The facts that every answer of etcd's API needs, for any thread. They are those of the last
+/// turn, and cost no lock.
+package final class Beacon: Sendable {
+    private let currentTerm: Atomic<UInt64> = Atomic(0)
+    private let currentRevision: Atomic<Revision> = Atomic(1)
+    /// In milliseconds on the node's clock; the largest number while there is a leader.
+    private let leaderlessSince: Atomic<UInt64> = Atomic(.max)
+
+    package var term: UInt64 { currentTerm.load(ordering: .relaxed) }
+    package var revision: Revision { currentRevision.load(ordering: .relaxed) }
+
+    func update(term: Term, revision: Revision, hasLeader: Bool, at now: Instant) {
+        currentTerm.store(term.rawValue, ordering: .relaxed)
+        currentRevision.store(revision, ordering: .relaxed)
+        let since = min(leaderlessSince.load(ordering: .relaxed), now.milliseconds)
+        leaderlessSince.store(hasLeader ? .max : since, ordering: .relaxed)
+    }
+
+    fileprivate var lossOfLeader: UInt64 { leaderlessSince.load(ordering: .relaxed) }
+}
+
+extension LatchNode {
+    /// Whether this node has known no leader for `times` as long as an election may take. Any
+    /// thread may ask.
+    package func isLeaderless(times: UInt64 = 1) -> Bool {
+        let since = beacon.lossOfLeader
+        return since != .max
+            && now.milliseconds(since: Instant(milliseconds: since)) >= times * longestWait
+    }
+}
+
+/// Turns the shared renewal of a lease into the answer to a keep-alive of etcd's API.
+final class KeyRenewal: ReplySink {
+    private let id: KeyLeaseID
+    private let sink: any ReplySink
+    private let caller: Caller
+    private let node: LatchNode
+
+    /// The longest time for which it waits for others. Some clients give a lease up after one slow
+    /// keep-alive.
+    static let longestDelayMilliseconds: UInt64 = 50
+
+    init(_ id: KeyLeaseID, _ sink: any ReplySink, of caller: Caller, at node: LatchNode) {
+        self.id = id
+        self.sink = sink
+        self.caller = caller
+        self.node = node
+    }
+
+    var loop: any EventLoop { sink.loop }
+
+    func complete(_ result: NodeResult) {
+        guard case .lease(let report) = result else { return sink.complete(result) }
+        // The id may belong to a newer lease, which this node did not know yet.
+        guard report.losses != nil else {
+            return node.submit(.command(.keyed(.renew(id)), sink), from: caller)
+        }
+        let seconds = KeyCommand.seconds(ofTimeout: report.timeoutMilliseconds)
+        sink.complete(
+            .answer(
+                .keyed(.alive(id, seconds: seconds), revision: report.index), index: report.index)
+        )
+    }
+}

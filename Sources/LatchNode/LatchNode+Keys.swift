@@ -1,0 +1,149 @@
+import LatchMachine
+import RaftCore
+import Sockets
+
+// The calls of etcd's API: their rights, their keep-alives and their watches.
+extension LatchNode {
+    func accept(_ request: KeyRequest, of caller: Caller, at now: Instant, _ deadline: Instant) {
+        switch request {
+        case .renew(let id, let sink):
+            // A node that is behind may not know the lease yet. Then the machine looks it up.
+            let lease = ask { $0.lease(withID: id, for: caller.name) }
+            let next: NodeRequest =
+                lease.map { .renew(Renewal(lease: $0), KeyRenewal(id, sink, of: caller, at: self)) }
+                ?? .command(.keyed(.renew(id)), sink)
+            accept(Submission(request: next, caller: caller), at: now, deadline)
+        case .readLocally(let query, let sink):
+            outbox.complete(sink, with: answer(query, for: caller.name))
+        case .watch(let sink):
+            begin(sink, for: caller.name)
+        case .stopWatching(let sink):
+            keyWatches.remove(sink)
+        }
+    }
+
+    func answer(_ query: KeyQuery, for caller: String?) -> NodeResult {
+        ask { .answer($0.answer(query, for: caller), index: $0.lastApplied) }
+    }
+
+    /// Asks the machine through a pointer. Swift would otherwise copy it for each question.
+    func ask<Value>(_ question: (borrowing LatchMachine) -> Value) -> Value {
+        withUnsafePointer(to: &machine) { question($0.pointee) }
+    }
+
+    // MARK: Watches
+
+    /// Begins a watch, answers its call, and shows it the past that it has asked for.
+    func begin(_ sink: any KeyWatchSink, for caller: String?) {
+        if life.isStopping { return outbox.complete(sink, with: .failed(.shuttingDown)) }
+        guard keyWatches.count < settings.maximumKeyWatches else {
+            let text = "this node serves \(keyWatches.count) watches"
+            return outbox.complete(sink, with: .failed(.overloaded(text)))
+        }
+        // The rules may have changed while the watch waited for the leader.
+        if let caller, case .refuse(let denial)? = refusal(caller, .observe, sink.interest.range) {
+            return outbox.complete(sink, with: .failed(.denied(denial)))
+        }
+        let (revision, index) = ask { ($0.revision, $0.lastApplied) }
+        outbox.complete(sink, with: .answer(.keyed(.done, revision: revision), index: index))
+        let start = sink.interest.start == 0 ? index + 1 : sink.interest.start
+        catchUp(keyWatches.add(sink, of: caller, from: start), from: start)
+    }
+
+    /// Shows all watches the events that they missed, because a snapshot has replaced the entries
+    /// after `index`.
+    func catchUpWatches(after index: UInt64) {
+        for watch in keyWatches.all { catchUp(watch, from: max(watch.start, index + 1)) }
+    }
+
+    private func catchUp(_ watch: KeyWatches.Watch, from start: Revision) {
+        switch ask({ $0.replay(watch.interest.range, from: start) }) {
+        case .compacted(let oldest):
+            end(watch, with: .compacted(oldest: oldest))
+        case .events(let events):
+            var rest = events.filter(watch.interest.wants)[...]
+            while let revision = rest.first?.revision {
+                let together = rest.prefix { $0.revision == revision }
+                outbox.show(.events(Array(together)), to: watch.sink)
+                rest = rest.dropFirst(together.count)
+            }
+        }
+    }
+
+    func end(_ watch: KeyWatches.Watch, with news: KeyNews) {
+        keyWatches.remove(watch.sink)
+        outbox.show(news, to: watch.sink)
+    }
+
+    /// Ends the watches whose callers have lost the right to their keys.
+    func dismissWatches() {
+        for watch in keyWatches.all {
+            guard let who = watch.caller,
+                case .refuse(let denial)? = refusal(who, .observe, watch.interest.range)
+            else { continue }
+            end(watch, with: .ended(.denied(denial)))
+        }
+    }
+
+    // MARK: Rights
+
+    func judge(_ request: KeyRequest, of who: String) -> Verdict {
+        switch request {
+        case .readLocally(let query, _): judge(query, of: who)
+        // A keep-alive meets the gate again as a renewal or a command, a watch when it begins.
+        case .renew, .watch, .stopWatching: .pass
+        }
+    }
+
+    func judge(_ query: KeyQuery, of who: String) -> Verdict {
+        switch query {
+        case .read(let transaction): refusal(who, transaction) ?? .pass
+        // The answer has only the caller's own leases.
+        case .timeToLive, .leases: .pass
+        }
+    }
+
+    func judge(_ command: KeyCommand, of who: String) -> Verdict {
+        switch command {
+        // Go's client needs a lease even to observe an election.
+        case .grant:
+            let name = PrimitiveName(namespace: PrimitiveName.keyNamespace, name: "*")
+            return ask({ $0.access.allowsSomeKey(who) }) ? .sign : deny(who, .hold, name) ?? .sign
+        case .renew(let id):
+            let lease = ask { $0.lease(withID: id, for: who) }
+            return lease.flatMap { refusal(who, renewing: $0) } ?? .sign
+        // An owner may always let go.
+        case .revoke(let id):
+            let lease = ask { $0.lease(withID: id, for: who) }
+            return lease.flatMap { refusal(who, ownerless: $0) } ?? .sign
+        // The machine refuses a signed change of another caller's key, which a trial must serve.
+        case .transact(let transaction):
+            return refusal(who, transaction) ?? (settings.servesStrangers ? .pass : .sign)
+        }
+    }
+
+    /// Refuses a lease with a key that the caller may not hold. Without renewals it ends after its
+    /// TTL. A client would not notice if only that key went.
+    func refusal(_ who: String, keysOf lease: LeaseID) -> Verdict? {
+        guard knowsRules, !rules.allows(who, .hold, on: nil) else { return nil }
+        return ask { $0.forbiddenKey(of: lease, for: who) }.flatMap { deny(who, .hold, $0) }
+    }
+
+    /// Both branches need their rights, so the verdict tells nothing about the keys.
+    private func refusal(_ who: String, _ transaction: Transaction) -> Verdict? {
+        for comparison in transaction.comparisons {
+            if let refusal = refusal(who, .observe, comparison.range) { return refusal }
+        }
+        for operation in [transaction.success, transaction.failure].joined() {
+            let right: Right = operation.isRead ? .observe : .hold
+            if let refusal = refusal(who, right, operation.range) { return refusal }
+        }
+        return nil
+    }
+
+    private func refusal(_ who: String, _ right: Right, _ range: KeyRange) -> Verdict? {
+        guard !ask({ $0.access.allows(who, right, onKeys: range) }) else { return nil }
+        let shown = range.isOneKey ? range.key : ByteString(range.commonPrefix.bytes + "*".utf8)
+        return deny(who, right, PrimitiveName(key: shown))
+    }
+}

@@ -1,0 +1,176 @@
+import EtcdService
+import LatchMachine
+import Logging
+import NIOCore
+import NIOEmbedded
+import PeerTransport
+import RaftCore
+import RaftStorage
+import Sockets
+import SwiftProtobuf
+
+@testable import GRPCEdge
+@testable import LatchNode
+
+/// etcd's API on a running node in virtual time, without a socket. The fuzzer uses it too.
+final class EtcdStage {
+    let loop = EmbeddedEventLoop()
+    let node: LatchNode
+    let methods: [Method]
+    private let connection: Connection
+    private var calls: [EtcdCall] = []
+
+    /// - Parameter members: The others never answer, so there is no leader among several.
+    init(members count: UInt16 = 1, _ change: (inout NodeSettings) -> Void = { _ in }) throws {
+        let members = (1...count).map {
+            Member(id: ServerID($0), peer: .loopback(port: 1), client: .loopback(port: 2))
+        }
+        var settings = NodeSettings(server: ServerID(1), members: members)
+        settings.introduction = members[0]
+        settings.introduction.disk = 7
+        // Time stands still during a call.
+        settings.releasePatienceMilliseconds = 0
+        change(&settings)
+        node = try LatchNode(
+            settings: settings, disk: PromptDisk(), recovered: PersistentState(), loop: loop,
+            seed: 1, logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() },
+            runInBackground: { $0() }, onHalt: { preconditionFailure("halted: \($0)") },
+            links: { _ in SilentLinks() })
+        methods = EtcdService(node: node, life: 99).methods
+        let shared = EdgeShared(
+            methods: methods, settings: EdgeSettings(), events: EventGate { _ in })
+        connection = Connection(
+            shared: shared, shard: ConnectionShard(loop: loop, shared: shared),
+            client: try shared.admitConnection(from: nil))
+        node.startOnLoop()
+        for _ in 0..<(count == 1 ? 60 : 20) where node.status.readiness != .ready {
+            pass(milliseconds: 50)
+        }
+    }
+
+    deinit {
+        for call in calls { call.call.streamClosed() }
+        connection.writableCalls = []
+        loop.run()
+        node.stopOnLoop()
+        loop.advanceTime(by: .seconds(10))
+    }
+
+    func pass(milliseconds: Int64) { loop.advanceTime(by: .milliseconds(milliseconds)) }
+
+    /// Opens a call. `path` is "Service/Method", without the package.
+    func open(_ path: String, as caller: Caller = .unchecked, needsLeader: Bool = false) -> EtcdCall
+    {
+        let package =
+            path.hasPrefix("Lock/")
+            ? "v3lockpb" : path.hasPrefix("Election/") ? "v3electionpb" : "etcdserverpb"
+        let index = Array("/\(package).\(path)".utf8).withUnsafeBufferPointer {
+            MethodTable(methods: methods).index(of: $0)
+        }
+        guard let index else { preconditionFailure("the port has no method \(path)") }
+        let call = Call(streamID: 1, method: methods[index], deadline: nil, connection: connection)
+        (call.caller, call.needsLeader) = (caller, needsLeader)
+        let opened = EtcdCall(call, connection, loop)
+        calls.append(opened)
+        if call.method.kind == .bidirectional {
+            call.method.handler(call, UnsafeRawBufferPointer(start: nil, count: 0))
+        }
+        return opened
+    }
+}
+
+/// The client's side of one call. Each step lets the node work until it has nothing to do.
+final class EtcdCall {
+    let call: Call
+    private let connection: Connection
+    private let loop: EmbeddedEventLoop
+
+    fileprivate init(_ call: Call, _ connection: Connection, _ loop: EmbeddedEventLoop) {
+        self.call = call
+        self.connection = connection
+        self.loop = loop
+    }
+
+    /// - Parameter waits: False leaves the request in the node's inbox.
+    @discardableResult
+    func send(bytes: [UInt8], waits: Bool = true) -> Self {
+        if call.method.kind == .bidirectional {
+            FramedMessage(prefixing: bytes).bytes.withUnsafeBytes {
+                call.receive($0, isFinal: false)
+            }
+        } else if call.isOpen {
+            bytes.withUnsafeBytes { call.method.handler(call, $0) }
+        }
+        if waits { loop.run() }
+        return self
+    }
+
+    @discardableResult
+    func send(_ request: some SwiftProtobuf.Message, waits: Bool = true) -> Self {
+        send(bytes: (try? request.serializedBytes()) ?? [], waits: waits)
+    }
+
+    func halfClose() {
+        call.requestEnded()
+        loop.run()
+    }
+
+    func cancel() {
+        call.streamClosed()
+        loop.run()
+    }
+
+    /// Returns the responses that the client had not read yet.
+    func read<Response: SwiftProtobuf.Message>(_ type: Response.Type) throws -> [Response] {
+        var bytes: ArraySlice<UInt8> = []
+        var frame = [UInt8](repeating: 0, count: 1 << 14)
+        while call.bufferedBytes > 0 {
+            switch frame.withUnsafeMutableBytes({ call.fill($0) }) {
+            case .bytes(let count), .last(let count): bytes += frame.prefix(count)
+            case .nothing: preconditionFailure("queued bytes are not sent")
+            }
+        }
+        connection.writableCalls = []
+        call.readerCaughtUp(connection)
+        var responses: [Response] = []
+        while !bytes.isEmpty {
+            let length = bytes.prefix(5).reduce(0) { $0 << 8 | Int($1) }
+            responses.append(
+                try Response(serializedBytes: Array(bytes.dropFirst(5).prefix(length))))
+            bytes = bytes.dropFirst(5 + length)
+        }
+        return responses
+    }
+
+    /// The code and the message with which the call has ended, as in "5 not found". "reset" if it
+    /// has no status, and nil while it is open.
+    var end: String? {
+        switch call.answer.end {
+        case .open: nil
+        case .cancelled: "reset"
+        case .ok: "0"
+        case .trailers(let block):
+            block.fields.map { String(decoding: block.bytes[$0.value], as: UTF8.self) }
+                .joined(separator: " ")
+        }
+    }
+}
+
+private final class PromptDisk: NodeDisk, @unchecked Sendable {
+    private var onPersisted: (PersistID) -> Void = { _ in }
+
+    func start(
+        onPersisted: @escaping @Sendable (PersistID) -> Void,
+        onFailure: @escaping @Sendable (StorageFailure) -> Void
+    ) { self.onPersisted = onPersisted }
+    func persist(_ persist: Persist) { onPersisted(persist.id) }
+    func close() {}
+}
+
+private final class SilentLinks: PeerLinks {
+    func start() async throws {}
+    func shutdown() async {}
+    func send(_ frame: PeerFrame, to server: ServerID) -> Bool { false }
+    func flush() {}
+    func isConnected(_ server: ServerID) -> Bool { false }
+}
