@@ -18,9 +18,10 @@ SEED ?=
 SEEDS ?= 20000
 MINUTES ?= 10
 RELEASED ?=
+ETCD ?=
 
 .PHONY: package examples site help setup build release test verify lint fix demo bench sim soak mutants chaos fuzz proto up down containers service clean
-.PHONY: upgrade clients
+.PHONY: upgrade clients etcd
 
 help: ## Print this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -86,6 +87,11 @@ upgrade: setup ## From the release f88f290 to this tree and back, under load; RE
 
 clients: build ## The libraries for Swift, Go and Python in every scenario, with real nodes
 	Tests/Clients/run .build/debug
+
+etcd: setup ## etcd's real clients against etcd and latchd; ETCD='failover --system latchd' selects
+	@.ci/build --product latchd
+	@.ci/build --product latchctl
+	Tests/Etcd/run --bin .build/debug $(ETCD)
 
 package: release ## Build a Debian package: .build/package
 	@.ci/setup package

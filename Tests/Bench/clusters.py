@@ -1,4 +1,4 @@
-"""Three durable nodes on loopback, of each system that the benchmark measures."""
+"""Three durable nodes on loopback, of each system that the benchmark measures. Tests/Etcd uses them too."""
 
 import json
 import os
@@ -148,10 +148,13 @@ class Latchd(Cluster):
         self.prepare()
         for node in NODES:
             self.start(node, "--bootstrap")
-        wait_for("ready nodes", 60, lambda: all(self.status(node).get(READY) for node in NODES))
+        wait_for("ready nodes", 60, lambda: all(self.is_ready(node) for node in NODES))
 
     def prepare(self) -> None:
         """Makes what must be there before the first start."""
+
+    def is_ready(self, node: int) -> bool:
+        return bool(self.status(node).get(READY))
 
     def configuration(self, node: int) -> str:
         return os.path.join(self.folder, f"node{node}.yaml")
@@ -202,14 +205,17 @@ class Etcd(Cluster):
     scheme = "http"
 
     def start_all(self) -> None:
-        initial = ",".join(f"n{node}=http://127.0.0.1:{self.peer[node]}" for node in NODES)
         for node in NODES:
-            peer, client = f"http://127.0.0.1:{self.peer[node]}", f"http://127.0.0.1:{self.client[node]}"
-            self.spawn(node, [
-                "etcd", "--name", f"n{node}", "--data-dir", f"{self.folder}/data{node}",
-                "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
-                "--listen-client-urls", client, "--advertise-client-urls", client,
-                "--initial-cluster", initial, "--initial-cluster-state", "new", "--log-level", "error"])
+            self.start(node)
+
+    def start(self, node: int, *flags: str) -> None:
+        initial = ",".join(f"n{one}=http://127.0.0.1:{self.peer[one]}" for one in NODES)
+        peer, client = f"http://127.0.0.1:{self.peer[node]}", f"{self.scheme}://127.0.0.1:{self.client[node]}"
+        self.spawn(node, [
+            "etcd", "--name", f"n{node}", "--data-dir", f"{self.folder}/data{node}",
+            "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+            "--listen-client-urls", client, "--advertise-client-urls", client,
+            "--initial-cluster", initial, "--initial-cluster-state", "new", "--log-level", "error", *flags])
 
     def leads(self, node: int) -> bool:
         status = call(self.client[node], "/etcdserverpb.Maintenance/Status", b"")

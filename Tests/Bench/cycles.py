@@ -20,18 +20,23 @@ class Shape:
     # The largest ratio to the CPU time a cycle of the most frugal peer.
     cpu_goal: float | None = None
     connections: int | None = None
+    # The least ratio of latchd to etcd, when etcd's client drives both.
+    stock_goal: float | None = None
+    # Idle watches of other keys.
+    watches: int = 0
 
 
 SHAPES = {
-    "single": Shape("1 client, its own latch", 1, "own", 1.5),
-    "own": Shape("256 clients, each its own", 256, "own", 3, cpu_goal=0.25),
+    "single": Shape("1 client, its own latch", 1, "own", 1.5, stock_goal=1),
+    "own": Shape("256 clients, each its own", 256, "own", 3, cpu_goal=0.25, stock_goal=2),
     "new": Shape("256 clients, a new name each time", 256, "new", 3),
-    "10": Shape("one latch, 10 contenders", 10, "one", 2.5),
-    "1000": Shape("one latch, 1,000 contenders", 1000, "one", 2.5),
+    "10": Shape("one latch, 10 contenders", 10, "one", 2.5, stock_goal=2),
+    "1000": Shape("one latch, 1,000 contenders", 1000, "one", 2.5, stock_goal=2),
     "10000": Shape("one latch, 10,000 contenders", 10_000, "one"),
     "shared": Shape("256 clients on 6 connections, each its own", 256, "own", connections=6),
+    "watched": Shape("one latch, 10 contenders, 10,000 other watches", 10, "one", watches=10_000),
 }
-# The largest ratio of the CPU time of a hand-off with 10,000 contenders to that with 10.
+# The largest ratio of the CPU time of a hand-off with many contenders or watches to that with 10 contenders.
 LONG_QUEUE_GOAL = 1.3
 PEERS = ("etcd", "zookeeper")
 
@@ -62,9 +67,12 @@ class Results:
 
 
 def takes_part(system: str, shape: Shape) -> bool:
-    # The released version refuses contender 1,025. The recipes of the peers read the whole queue at each hand-off.
+    if shape.watches:
+        return system in ("stock", "etcd")
+    # The released version refuses contender 1,025, and so does a latch of etcd's clients. The recipes of the peers read
+    # the whole queue at each hand-off.
     if shape.clients > 1024:
-        return system not in (*PEERS, "released")
+        return system not in (*PEERS, "released", "stock")
     # The library chooses its connections itself.
     return system != "swift" or shape.connections is None
 
@@ -77,7 +85,7 @@ def sample(run: Run, system: str, cluster: Cluster, shape: Shape, first: int, se
     else:
         command = run.lockload(
             "cycles", system, endpoints, clients=shape.clients, names=shape.names, warm_up=f"{warm_up}s",
-            connections=shape.connections or run.connections, duration=f"{seconds}s")
+            connections=shape.connections or run.connections, duration=f"{seconds}s", watches=shape.watches)
     with running(command) as load:
         load.read()
         servers, own = cluster.cpu_seconds(), cpu_seconds(load.process.pid)
@@ -109,7 +117,7 @@ def measure_shape(run: Run, name: str, clusters: dict[str, Cluster], results: Re
             progress(
                 f"{shape.title}, {SYSTEMS[system]}: {one.rate:,.0f} cycles/s; µs a cycle: "
                 f"servers {figure(one.servers)}, load {figure(one.load)}")
-    if "limit" in run.systems:
+    if "limit" in run.systems and takes_part("limit", shape):
         results.samples[name, "limit"] = [limit_of(shape, run.seconds)]
 
 
@@ -150,6 +158,19 @@ def goal_cells(name: str, results: Results) -> list[str]:
     return [figure(lead, 2), goal, met]
 
 
+def stock_row(name: str, results: Results) -> list[str]:
+    shape, rates = SHAPES[name], [results.rate(name, system) for system in ("stock", "etcd")]
+    lead, goals, met = ratio(*rates), [], []
+    if shape.stock_goal:
+        goals.append(f"≥ {shape.stock_goal}")
+        met.append(verdict(lead >= shape.stock_goal if lead else None))
+    if name in ("1000", "watched"):
+        growth = ratio(results.mean("servers", name, "stock"), results.mean("servers", "10", "stock"))
+        goals.append(f"CPU ≤ {LONG_QUEUE_GOAL} × that with 10")
+        met.append(f"{verdict(growth <= LONG_QUEUE_GOAL)} ({growth:.2f})" if growth else "–")
+    return [shape.title, *map(figure, rates), figure(lead, 2), "; ".join(goals) or "–", "; ".join(met) or "–"]
+
+
 def report(run: Run, results: Results) -> None:
     def titles(systems: list[str]) -> list[str]:
         return ["Shape", *(SYSTEMS[system] for system in systems)]
@@ -157,16 +178,19 @@ def report(run: Run, results: Results) -> None:
     def cells(kind: str, name: str, systems: list[str]) -> list[str]:
         return [SHAPES[name].title, *(figure(results.mean(kind, name, system)) for system in systems)]
 
+    common = [name for name in run.shapes if not SHAPES[name].watches]
     first = run.chosen("acquire", *PEERS, "limit")
     table("Cycles a second", [*titles(first), "to the best peer", "goal", "met"], [
-        cells("rate", name, first) + goal_cells(name, results) for name in run.shapes if first])
+        cells("rate", name, first) + goal_cells(name, results) for name in common if first])
+    table("Cycles a second with etcd's own client", ["Shape", "latchd", "etcd", "to etcd", "goal", "met"], [
+        stock_row(name, results) for name in run.shapes if results.rate(name, "stock")])
     ways, compared = run.chosen("acquire", "swift", "join", "released"), run.chosen("acquire", "join")
     if ways != run.chosen("acquire"):
         head = titles(ways) + [f"{SYSTEMS[system]} to {RELEASED}" for system in compared]
         table("Cycles a second by each way into latchd", head, [
             cells("rate", name, ways)
             + [figure(ratio(results.rate(name, system), results.rate(name, "released")), 2) for system in compared]
-            for name in run.shapes])
+            for name in common])
     served = [system for system in run.chosen(*SYSTEMS) if system != "limit"]
     table("CPU time a cycle in µs: all three servers (the load program)", titles(served), [
         [SHAPES[name].title] + [

@@ -16,8 +16,10 @@ RELEASED = "f88f290"
 # The titles of the systems, by their names in --systems.
 SYSTEMS = {
     "acquire": "latchd", "etcd": "etcd", "zookeeper": "ZooKeeper",
-    "swift": "Swift library", "join": "Join", "released": RELEASED, "limit": "limit",
+    "stock": "latchd, etcd's client", "swift": "Swift library", "join": "Join", "released": RELEASED, "limit": "limit",
 }
+# These systems get the calls of another one.
+CALLS = {"released": "join", "stock": "etcd"}
 # The run fails below this share of the released version's rate. The rest is left to noise.
 LEAST_SHARE = 0.75
 
@@ -89,7 +91,7 @@ class Run:
 
     def lockload(self, mode: str, system: str, endpoints: str, **flags: object) -> list[str]:
         """The command of the Go program. See lockload/main.go."""
-        flags.update(system="join" if system == "released" else system, endpoints=endpoints)
+        flags.update(system=CALLS.get(system, system), endpoints=endpoints)
         return [self.lockload_binary, *(f"-{name.replace('_', '-')}={value}" for name, value in flags.items()), mode]
 
     def fault(self, text: str) -> None:

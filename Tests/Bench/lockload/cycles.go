@@ -70,6 +70,7 @@ func cycles() {
 	if *names != "own" && *names != "new" && *names != "one" {
 		log.Fatal("-names must be own, new or one")
 	}
+	watchOtherKeys(*watches)
 	all := connectClients()
 	r := race{parked: make(chan struct{}, len(all))}
 	// Holders stay for a moment at first. Otherwise a second holder would hardly ever meet one.

@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"errors"
+	"log"
+	"strconv"
 	"time"
 
 	"go.etcd.io/etcd/clientv3"
@@ -44,6 +46,20 @@ func (c *etcdClient) acquire(lock string, _ func()) (uint64, error) {
 func (c *etcdClient) release() error { return c.mutex.Unlock(context.Background()) }
 
 func (c *etcdClient) close() error { return c.session.Close() }
+
+// watchOtherKeys opens watches of keys that nobody writes, 100 on a connection. They stay open.
+func watchOtherKeys(count int) {
+	each((count+99)/100, 16, func(number int) {
+		link := dialEtcd(endpoint(number))
+		for key := 100 * number; key < 100*(number+1) && key < count; key++ {
+			name := "/bench/" + prefix + "idle-" + strconv.Itoa(key)
+			first := <-link.Watch(context.Background(), name, clientv3.WithCreatedNotify())
+			if !first.Created || first.Canceled {
+				log.Fatalf("watch %d was refused: %v", key, first.Err())
+			}
+		}
+	})
+}
 
 // renewer grants a lease, and returns a function that renews it on a stream that stays open.
 func (c etcdConnection) renewer() func() error {
