@@ -24,6 +24,8 @@ class Shape:
     stock_goal: float | None = None
     # Idle watches of other keys.
     watches: int = 0
+    # All slots but one stay held.
+    slots: int = 1
 
 
 SHAPES = {
@@ -33,10 +35,11 @@ SHAPES = {
     "10": Shape("one latch, 10 contenders", 10, "one", 2.5, stock_goal=2),
     "1000": Shape("one latch, 1,000 contenders", 1000, "one", 2.5, stock_goal=2),
     "10000": Shape("one latch, 10,000 contenders", 10_000, "one"),
+    "slots": Shape("10 contenders for the last of 1,000 slots", 10, "one", slots=1000),
     "shared": Shape("256 clients on 6 connections, each its own", 256, "own", connections=6),
     "watched": Shape("one latch, 10 contenders, 10,000 other watches", 10, "one", watches=10_000),
 }
-# The largest ratio of the CPU time of a hand-off with many contenders or watches to that with 10 contenders.
+# The largest ratio of the CPU time of a hand-off with many contenders, slots or watches to that with 10 contenders.
 LONG_QUEUE_GOAL = 1.3
 PEERS = ("etcd", "zookeeper")
 
@@ -67,6 +70,8 @@ class Results:
 
 
 def takes_part(system: str, shape: Shape) -> bool:
+    if shape.slots > 1:
+        return system == "acquire"
     if shape.watches:
         return system in ("stock", "etcd")
     # The released version refuses contender 1,025, and so does a latch of etcd's clients. The recipes of the peers read
@@ -85,7 +90,8 @@ def sample(run: Run, system: str, cluster: Cluster, shape: Shape, first: int, se
     else:
         command = run.lockload(
             "cycles", system, endpoints, clients=shape.clients, names=shape.names, warm_up=f"{warm_up}s",
-            connections=shape.connections or run.connections, duration=f"{seconds}s", watches=shape.watches)
+            connections=shape.connections or run.connections, duration=f"{seconds}s", watches=shape.watches,
+            slots=shape.slots)
     with running(command) as load:
         load.read()
         servers, own = cluster.cpu_seconds(), cpu_seconds(load.process.pid)
@@ -144,7 +150,7 @@ def goal_cells(name: str, results: Results) -> list[str]:
     """The ratio to the best peer, the goal, and whether it is met."""
     shape, cpu = SHAPES[name], results.mean("servers", name, "acquire")
     lead = ratio(results.rate(name, "acquire"), max(results.of_peers("rate", name), default=None))
-    if name == "10000":
+    if name in ("10000", "slots"):
         growth = ratio(cpu, results.mean("servers", "10", "acquire"))
         met = f"{verdict(growth <= LONG_QUEUE_GOAL)} ({growth:.2f})" if growth else "–"
         return ["–", f"CPU ≤ {LONG_QUEUE_GOAL} × that with 10", met]

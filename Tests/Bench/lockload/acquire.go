@@ -1,5 +1,7 @@
 package main
 
+import "errors"
+
 // A leaseConnection takes latches with GrantLease, Acquire and Release.
 type leaseConnection struct{ *node }
 
@@ -27,7 +29,24 @@ func (n *node) keptLease() (uint64, error) {
 }
 
 func acquireRequest(lease, request uint64, lock, participant string) message {
-	return leaseID(lease).number(2, request).nested(3, latchName(lock)).text(4, participant)
+	acquire := leaseID(lease).number(2, request).nested(3, latchName(lock)).text(4, participant)
+	if *slots > 1 {
+		return acquire.number(8, uint64(*slots))
+	}
+	return acquire
+}
+
+// holdSlots takes slots of the shared lock, and keeps them.
+func holdSlots(count int) {
+	if count == 0 {
+		return
+	}
+	holder, err := systems["acquire"](endpoint(0)).newClient("holder")
+	check(err)
+	for ; count > 0; count-- {
+		_, err = holder.acquire(prefix+"order", func() { check(errors.New("a slot is not free")) })
+		check(err)
+	}
 }
 
 func (c leaseConnection) newClient(name string) (client, error) {

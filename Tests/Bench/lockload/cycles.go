@@ -71,6 +71,7 @@ func cycles() {
 		log.Fatal("-names must be own, new or one")
 	}
 	watchOtherKeys(*watches)
+	holdSlots(*slots - 1)
 	all := connectClients()
 	r := race{parked: make(chan struct{}, len(all))}
 	// Holders stay for a moment at first. Otherwise a second holder would hardly ever meet one.
