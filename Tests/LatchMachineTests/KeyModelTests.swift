@@ -150,7 +150,8 @@ private struct KeyDice {
         switch below(6) {
         case 0: KeyRange(key(of: lease()), end: one(of: [ByteString([0]), key(of: lease())]))
         case 1, 2: KeyRange(key(of: lease()))
-        default: KeyRange(prefix: ByteString(one(of: ["a/", "a/", "a/", "a"])))  // default: open set (numbers)
+        // default: open set (numbers)
+        default: KeyRange(prefix: ByteString(one(of: ["a/", "a/", "a/", "a"])))
         }
     }
 
