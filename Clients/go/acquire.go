@@ -58,8 +58,9 @@ func pauseAfter(loss error, round int) time.Duration {
 // ends with the grant and with ctx, and work must then return soon. Elect releases the grant after
 // work has returned.
 //
-// Elect joins again after a loss, and outlasts outages. It returns the result of a work that ends
-// by itself, the error of ctx, or a final error such as [ErrDenied].
+// Elect joins again after a loss, outlasts outages, and waits for the end of a [MinInterval]. It
+// returns the result of a work that ends by itself, the error of ctx, or a final error such as
+// [ErrDenied].
 func (c *Client) Elect(
 	ctx context.Context, name string, work func(context.Context, *Grant) error, options ...Option,
 ) error {
@@ -69,13 +70,18 @@ func (c *Client) Elect(
 	}
 	for round := 1; ; round++ {
 		began := time.Now()
-		grant, setback := c.acquire(ctx, r)
+		// A lost grant may still read its request.
+		own := *r
+		grant, setback := c.acquire(ctx, &own)
+		var rest time.Duration
 		if setback == nil {
 			if setback, err = grant.run(ctx, work); setback == nil && ctx.Err() == nil {
 				return err
 			}
-		} else if known, ok := setback.(*Error); !ok || !known.passing {
+		} else if known, ok := setback.(*Error); !ok || !known.passing && known.Kind != ErrSkipped {
 			return setback
+		} else {
+			rest = known.rest
 		}
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -84,7 +90,7 @@ func (c *Client) Elect(
 		if time.Since(began) > 10*time.Second+c.timeout {
 			round = 1
 		}
-		if err := c.sleep(ctx, pauseAfter(setback, round)); err != nil {
+		if err := c.sleep(ctx, most(rest, pauseAfter(setback, round))); err != nil {
 			return err
 		}
 	}

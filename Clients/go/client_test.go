@@ -290,6 +290,37 @@ func TestElectionStaysOutAfterAnEviction(t *testing.T) {
 	expect(t, reported, ErrLost, LostEvicted)
 }
 
+func TestElectionWaitsForTheEndOfItsInterval(t *testing.T) {
+	f, client, ctx := start(t)
+	f.onAcquire(func(r *pb.AcquireRequest, stream pb.LatchService_AcquireServer) error {
+		if r.RequestId > 1 {
+			return stream.Send(holding(7))
+		}
+		return stream.Send(&pb.AcquireResponse{State: pb.AcquireState_ACQUIRE_STATE_SKIPPED, SinceLastTermMs: 59_000})
+	})
+	began := time.Now()
+	must(t, client.Elect(ctx, "a", func(context.Context, *Grant) error { return nil }, MinInterval(time.Minute)))
+	if waited := time.Since(began); waited < time.Second {
+		t.Errorf("it asked again after %v", waited)
+	}
+}
+
+func TestDeadlineOfAnEndedGrantIsPast(t *testing.T) {
+	f, client, ctx := start(t)
+	evicted, err := client.Acquire(ctx, "a", TTL(time.Hour))
+	must(t, err)
+	released, err := client.Acquire(ctx, "b", TTL(time.Hour))
+	must(t, err)
+	f.losses <- loss(1, 1, pb.Cause_CAUSE_EVICTED)
+	next(t, evicted.Context().Done())
+	must(t, released.Release())
+	for _, grant := range []*Grant{evicted, released} {
+		if left := time.Until(grant.Deadline()); left > 0 {
+			t.Errorf("%v are left after %v", left, grant.Err())
+		}
+	}
+}
+
 func TestCloseFreesOnlyWhatNoWorkCanUse(t *testing.T) {
 	f, client, ctx := start(t)
 	held, err := client.Acquire(ctx, "a", TTL(time.Hour))

@@ -65,6 +65,8 @@ type Error struct {
 	cause error
 	// Whether another node, or a later attempt, may do better.
 	passing bool
+	// For ErrSkipped: the rest of the minimum interval.
+	rest time.Duration
 }
 
 func (e *Error) Error() string { return fmt.Sprintf("%v: %s", e.Kind, e.Message) }

@@ -22,6 +22,7 @@ type Grant struct {
 	// suspicion says why renewals may not keep this grant. Its deadline is then frozen.
 	suspicion *Error
 	frozen    instant
+	endedAt   instant
 	// jeopardy is closed while isInJeopardy is set. It and ctx are made at their first use.
 	isInJeopardy bool
 	jeopardy     chan struct{}
@@ -57,13 +58,16 @@ func (g *Grant) Err() error {
 
 // Deadline returns the moment before which no other participant gets the latch, unless an operator
 // steps in. It counts from the sending of the last acknowledged renewal. The grant ends a twentieth
-// of the TTL earlier, at most 250 ms. After that the deadline moves no more.
+// of the TTL earlier, at most 250 ms. After that the deadline moves no more. A release or any other
+// loss moves it into the past.
 func (g *Grant) Deadline() time.Time {
 	c := g.place.lease.c
 	c.mu.Lock()
 	defer c.unlock()
 	wall, at := time.Now(), now()
-	g.advance(at)
+	if !g.advance(at) && g.place.over.Reason != LostDeadline {
+		return wall.Add(least(g.frozen, g.endedAt) - at)
+	}
 	return wall.Add(g.deadline() - at)
 }
 
@@ -185,7 +189,7 @@ func (g *Grant) setJeopardy(isInJeopardy bool) {
 
 // end runs before the place is marked as over.
 func (g *Grant) end() {
-	g.frozen = g.deadline()
+	g.frozen, g.endedAt = g.deadline(), now()
 	if !g.isInJeopardy && g.jeopardy != nil {
 		close(g.jeopardy)
 	}

@@ -188,6 +188,7 @@ func (p *place) conclude(response *pb.AcquireResponse, isSessionOpen bool) *Erro
 		why = p.errBusy(either(response.Holder, p.holder))
 	case pb.AcquireState_ACQUIRE_STATE_SKIPPED:
 		why = newError(ErrSkipped, "", "a term of the latch %q began %v ago", p.latch.Name, duration(response.SinceLastTermMs))
+		why.rest = p.minInterval - duration(response.SinceLastTermMs)
 	case pb.AcquireState_ACQUIRE_STATE_OUT:
 		if !p.isPlaced && p.lease.session == nil {
 			p.renumber()

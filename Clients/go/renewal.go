@@ -73,6 +73,8 @@ func (l *lease) renew(ctx context.Context) {
 	p := plan{lease: l, patience: least(l.ttl/5, patience), longestPause: l.ttl / 10, isStubborn: true}
 	_ = c.call(ctx, p, func(a *attempt) error {
 		err := l.sendBeats(a, p.patience)
+		// The pauses between gRPC's attempts to connect would outlast a short TTL.
+		a.conn.ResetConnectBackoff()
 		c.mu.Lock()
 		defer c.unlock()
 		if l.over != nil {

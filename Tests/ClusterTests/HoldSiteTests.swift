@@ -66,6 +66,15 @@ extension FailoverTests {
             let foreign = try await ask(first, "GET / HTTP/1.1\r\nHost: a.example:\(first)\r\n\r\n")
             #expect(foreign.contains(#"{"holding":true}"#), "\(foreign)")
 
+            for (next, winner, loser) in [("b", second, first), ("a", first, second)] {
+                try await #expect(tool.run(["handover", "site", next]).code == 0)
+                _ = try await eventually("only \(next) holds") {
+                    let answers = [try await ask(winner), try await ask(loser)]
+                    return answers.map { $0.prefix(12) } == ["HTTP/1.1 200", "HTTP/1.1 503"]
+                        ? true : nil
+                }
+            }
+
             let taken = try hold("c", first, "1m")
             try await #expect(taken.exit() == 1)
             #expect(taken.output.contains("in use") && !taken.output.contains("joined"))
