@@ -18,6 +18,9 @@ final class Candidacy: Conversation, @unchecked Sendable {
     /// 0 until the call has granted its own.
     private var lease: KeyLeaseID
     private var createRevision: Revision = 0
+    /// The revision of this call's own write.
+    private var written: Revision = 0
+    private var hasOwnLease: Bool = false
     /// The command that takes back what the call has done; nil if there is nothing.
     private var withdrawal: KeyCommand?
     private var ownWatcher: Watcher?
@@ -44,7 +47,7 @@ final class Candidacy: Conversation, @unchecked Sendable {
         change(.command(.grant(0, seconds: Self.defaultSeconds))) {
             [self] ruling throws(EtcdFailure) in
             lease = try ruling.lease().id
-            withdrawal = .revoke(lease)
+            (withdrawal, hasOwnLease) = (.revoke(lease), true)
             if call.isOpen { try write() }
         }
     }
@@ -93,27 +96,37 @@ final class Candidacy: Conversation, @unchecked Sendable {
             let isFirst =
                 try ruling.result(1).pairs.first?.createRevision == previous?.createRevision
             createRevision = previous?.createRevision ?? ruling.revision
+            written = ruling.revision
             // An earlier call may have got this lock, and its client relies on it.
             if previous != nil, isFirst { return win(at: ruling.revision) }
             // If a later call has written the key, it is that call's.
             let isOwn = KeyComparison(
                 key, .modRevision, .equal, number: Int64(clamping: ruling.revision))
-            withdrawal = withdrawal ?? .transact(Transaction(if: [isOwn], then: [.delete(key)]))
+            if !hasOwnLease {
+                withdrawal = .transact(Transaction(if: [isOwn], then: [.delete(key)]))
+            }
             guard previous == nil else { return look() }
             wait(for: try ruling.result(2).pairs.dropFirst().first, after: ruling.revision)
         }
     }
 
     /// Reads the place again. This node has applied the write, and no older key can come after it.
-    /// So the node's own state is enough.
-    private func look() {
-        let reads = [.range(RangeQuery(key)), name.newest(1, before: createRevision)]
-        ask(.readLocally(.read(Transaction(then: reads)))) { [self] ruling throws(EtcdFailure) in
+    /// So the node's own state is enough to go on waiting. A win is confirmed with the leader,
+    /// because a node that is behind may not know that the lease has ended.
+    private func look(isConfirming: Bool = false) {
+        let reads = KeyQuery.read(
+            Transaction(then: [.range(RangeQuery(key)), name.newest(1, before: createRevision)]))
+        ask(isConfirming ? .read(reads) : .readLocally(reads)) {
+            [self] ruling throws(EtcdFailure) in
             // A waiter whose key is gone must not hear that it has won.
-            guard try ruling.result(0).pairs.first?.createRevision == createRevision else {
-                throw .refused(.leaseNotFound)
+            guard let own = try ruling.result(0).pairs.first, own.createRevision == createRevision
+            else { throw .refused(.leaseNotFound) }
+            if let predecessor = try ruling.result(1).pairs.first {
+                return wait(for: predecessor, after: ruling.revision)
             }
-            wait(for: try ruling.result(1).pairs.first, after: ruling.revision)
+            // Another call has written the key, and may be about to take it back. A write stops that.
+            guard own.modRevision == written else { return try write() }
+            isConfirming ? win(at: ruling.revision) : look(isConfirming: true)
         }
     }
 

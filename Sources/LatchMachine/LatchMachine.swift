@@ -59,6 +59,7 @@ package struct LatchMachine: Sendable {
         state.time.advance(to: record.logTimeMilliseconds)
         state.digest.write(index)
         state.digest.write(record)
+        if state.layout < 8, record.command.layout >= 8 { beginKeyHistory(at: index) }
         state.layout = max(state.layout, record.command.layout)
 
         var step = Step(

@@ -98,8 +98,9 @@ extension LatchNode {
     func judge(_ query: KeyQuery, of who: String) -> Verdict {
         switch query {
         case .read(let transaction): refusal(who, transaction) ?? .pass
-        // The answer has only the caller's own leases.
-        case .timeToLive, .leases: .pass
+        case .timeToLive(let id, _): refusal(who, ownerlessID: id) ?? .pass
+        // The answer has only the leases that the caller may use.
+        case .leases: .pass
         }
     }
 
@@ -113,9 +114,7 @@ extension LatchNode {
             let lease = ask { $0.lease(withID: id, for: who) }
             return lease.flatMap { refusal(who, renewing: $0) } ?? .sign
         // An owner may always let go.
-        case .revoke(let id):
-            let lease = ask { $0.lease(withID: id, for: who) }
-            return lease.flatMap { refusal(who, ownerless: $0) } ?? .sign
+        case .revoke(let id): return refusal(who, ownerlessID: id) ?? .sign
         // The machine refuses a signed change of another caller's key, which a trial must serve.
         case .transact(let transaction):
             return refusal(who, transaction) ?? (settings.servesStrangers ? .pass : .sign)
@@ -129,6 +128,11 @@ extension LatchNode {
         return ask { $0.forbiddenKey(of: lease, for: who) }.flatMap { deny(who, .hold, $0) }
     }
 
+    /// A lease from before the certificates serves only those who may hold all its keys.
+    private func refusal(_ who: String, ownerlessID id: KeyLeaseID) -> Verdict? {
+        ask { $0.lease(withID: id, for: who) }.flatMap { refusal(who, ownerless: $0) }
+    }
+
     /// Both branches need their rights, so the verdict tells nothing about the keys.
     private func refusal(_ who: String, _ transaction: Transaction) -> Verdict? {
         for comparison in transaction.comparisons {
@@ -137,6 +141,8 @@ extension LatchNode {
         for operation in [transaction.success, transaction.failure].joined() {
             let right: Right = operation.isRead ? .observe : .hold
             if let refusal = refusal(who, right, operation.range) { return refusal }
+            guard case .put(let put) = operation, let id = put.lease else { continue }
+            if let refusal = refusal(who, ownerlessID: id) { return refusal }
         }
         return nil
     }

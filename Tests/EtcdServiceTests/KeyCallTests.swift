@@ -165,6 +165,20 @@ struct KeyCallTests {
         #expect(try stream.lines() == ["0: canceled etcdserver: permission denied"])
     }
 
+    @Test(
+        "a lease from before the certificates is closed to a caller without the right to its keys")
+    func ownerless() throws {
+        let stage = try EtcdStage()
+        let (ann, bob, denied) = (client("ann"), client("bob"), "7 etcdserver: permission denied")
+        try stage.grant(1)
+        try stage.put("a/1")
+        stage.changeRules(adding: [("ann", .hold, "a"), ("bob", .hold, "b")])
+        let question = Etcd_LeaseTimeToLiveRequest.with { ($0.id, $0.keys) = (1, true) }
+        #expect(stage.end(of: "KV/Put", putRequest("b/1", lease: 1), as: bob) == denied)
+        #expect(stage.end(of: "Lease/LeaseTimeToLive", question, as: bob) == denied)
+        #expect(stage.end(of: "KV/Put", putRequest("a/2", lease: 1), as: ann) == "0 ")
+    }
+
     @Test("a lease is unknown to others, and only an operator changes its keys")
     func owners() throws {
         let stage = try EtcdStage()

@@ -66,6 +66,21 @@ struct LockTests {
         #expect(again.end == "0 " && other.end == nil)
     }
 
+    @Test("a call that wins writes its key again if another call could still take it back")
+    func laterWriter() throws {
+        _ = stage.lock(lease: 1)
+        let (first, other) = (stage.lock(lease: 2), stage.lock(lease: 3))
+        // A second call writes the key and is cancelled. Its withdrawal is slow.
+        try stage.put("a/2", lease: 2)
+        let key = KeyRange(ByteString("a/2"))
+        let isLast = KeyComparison(
+            key, .modRevision, .equal, number: Int64(stage.node.machine.revision))
+        try stage.revoke(1)
+        #expect(first.end == "0 ")
+        stage.apply(.keyed(.transact(Transaction(if: [isLast], then: [.delete(key)]))))
+        #expect(try stage.keys() == ["a/2", "a/3"] && other.end == nil)
+    }
+
     @Test("a newcomer to a queue that moves shares the write of the next release")
     func sharedWrite() throws {
         let stage = try EtcdStage { $0.releasePatienceMilliseconds = 5 }

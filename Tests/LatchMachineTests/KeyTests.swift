@@ -202,6 +202,21 @@ struct KeyTests {
         #expect(replica.transact(.read(prefix: "a"), .read(prefix: "a")) != nil)
     }
 
+    @Test("a restored backup from before the first key has no history either")
+    func restoreWithoutKeys() {
+        var replica = Replica()
+        replica.machine.skip(to: 1_000)
+        replica.apply(.restore(incarnation: 3))
+        for _ in 0..<2 {
+            let machine = replica.machine
+            #expect(machine.replay(KeyRange(ByteString("a/2")), from: 500) != .events([]))
+            #expect(
+                machine.replay(KeyRange(prefix: ByteString("a")), from: 500)
+                    == .compacted(oldest: 1_002))
+            replica.keys(.grant(1, seconds: 10))
+        }
+    }
+
     @Test("after a restore, a watch of a key from after the backup hears that it is gone")
     mutating func restore() {
         replica.transact(.put("a/1", lease: 1))

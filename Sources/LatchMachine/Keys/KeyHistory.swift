@@ -50,6 +50,13 @@ package enum KeyReplay: Hashable, Sendable {
 }
 
 extension LatchMachine {
+    /// Begins the history, which layouts before 8 do not have. After a restore, watches may have
+    /// seen changes that the backup lacked.
+    mutating func beginKeyHistory(at index: UInt64) {
+        guard state.incarnation > 0 else { return }
+        state.keySpace.value.history = KeyHistory(droppedThrough: index - 1)
+    }
+
     /// The events of a range from the revision `start` on.
     ///
     /// A waiter that reconnects may ask from hours ago. If it heard "compacted", it would give up
@@ -59,7 +66,7 @@ extension LatchMachine {
         let history = state.keySpace.value.history
         let pair = range.isOneKey ? state.keySpace.value.rows[range.key]?.pair : nil
         if let pair, pair.modRevision < start { return .events([]) }
-        let dropped = history.droppedThrough
+        let dropped = state.layout < 8 && incarnation > 0 ? lastApplied : history.droppedThrough
         if start > dropped { return .events(history.events(in: range, from: start)) }
         guard range.isOneKey else {
             return .compacted(oldest: history.events.first?.revision ?? dropped.addingSaturated(1))
