@@ -265,6 +265,10 @@ struct SiteTests {
             from: Data(try await node.get("/api/latch?namespace=&name=pool").body.utf8))
         #expect(detail.terms.map(\.slot) == [1, 1, 0])
         #expect(detail.terms.map(\.exitStatus) == [nil, 7, nil])
+        // The overview and the metrics share a reading, which may be a moment old.
+        _ = try await node.overview {
+            $0.events.contains { $0.participant == "p3" && $0.slot == 1 }
+        }
         let metrics = try await node.get("/metrics").body
         #expect(metrics.contains("\nlatchd_holders 2\n"))
         #expect(metrics.contains("latchd_terms_total{cause=\"joined\"} 2\n"))
