@@ -124,7 +124,7 @@ final class Candidacy: Conversation, @unchecked Sendable {
             if let predecessor = try ruling.result(1).pairs.first {
                 return wait(for: predecessor, after: ruling.revision)
             }
-            // Another call has written the key, and may be about to take it back. A write stops that.
+            // Another call has written the key, and may still take it back. A write stops that.
             guard own.modRevision == written else { return try write() }
             isConfirming ? win(at: ruling.revision) : look(isConfirming: true)
         }
