@@ -43,6 +43,7 @@ struct Contenders {
     private var passes = Heap<Pass>()
     /// The news of this turn.
     private var departed: [(key: ParticipantKey, departure: Departure?)] = []
+    private var granted: [ParticipantKey] = []
     private var changed: [PrimitiveName] = []
     private(set) var count = 0
 
@@ -78,7 +79,9 @@ struct Contenders {
     }
 
     /// Notes that a participant has got a slot. The holder of slot 0 needs no such note.
-    mutating func noteGrant(to key: ParticipantKey) { noteDeparture(of: key, nil) }
+    mutating func noteGrant(to key: ParticipantKey) {
+        if count > 0, entries[key] != nil { granted.append(key) }
+    }
 
     /// Notes that an entry changed this latch.
     mutating func latchChanged(_ name: PrimitiveName) {
@@ -98,6 +101,8 @@ struct Contenders {
         for (key, departure) in departed.takeAll() {
             show(key, departure, isPass: false, machine, &outbox)
         }
+        // Departures come first: a grant may have ended in its own turn, and only they know why.
+        for key in granted.takeAll() { show(key, nil, isPass: false, machine, &outbox) }
         for name in changed.takeAll() {
             for key in machine.owners(in: name, all: false) {
                 show(key, nil, isPass: false, machine, &outbox)

@@ -151,6 +151,19 @@ struct ContenderTests {
         #expect(stage.node.currentStatus.holders == 1_000)
     }
 
+    @Test("a waiter that gets a slot and loses it in one turn learns why")
+    func briefGrant() throws {
+        let stage = try NodeStage.atNewestLevel()
+        let lease = stage.grantLease()
+        let sinks = [1, 2, 3].map { stage.acquire(.demo, lease, $0, slots: 2) }
+        for name in ["p2", "p3"] {
+            let eviction = Command.evict(.demo, participant: name, session: 0, fencingToken: 0)
+            stage.node.submit(.command(eviction, ResultSink(loop: stage.loop)))
+        }
+        stage.wait { sinks[2].standings.count > 1 }
+        #expect(sinks[2].standings == [.queued(position: 1), .out(.evicted)])
+    }
+
     @Test("a waiter learns that it was skipped at its turn")
     func skippedWaiter() throws {
         let stage = try NodeStage.atNewestLevel()
