@@ -2,6 +2,9 @@
 ///
 /// The reader borrows memory. Use it only inside the closure of ``withReader(over:_:)``, or of the
 /// `withUnsafeBytes` call that supplied its buffer.
+///
+/// Without `@usableFromInline`, other modules could not specialize its generic functions.
+@usableFromInline
 package struct ByteReader {
     private var buffer: UnsafeRawBufferPointer
     private var offset = 0
@@ -9,6 +12,7 @@ package struct ByteReader {
     package var isCompact = false
 
     /// Creates a reader. The memory must outlive it.
+    @usableFromInline
     package init(_ buffer: UnsafeRawBufferPointer) {
         self.buffer = buffer
     }
@@ -17,6 +21,7 @@ package struct ByteReader {
     ///
     /// - Throws: The errors of `body`, or ``DecodingFailure/trailingBytes(count:)`` if bytes
     ///   remain.
+    @inlinable
     package static func withReader<Result>(
         over bytes: [UInt8],
         _ body: (inout ByteReader) throws(DecodingFailure) -> Result
@@ -33,6 +38,7 @@ package struct ByteReader {
     package var remaining: Int { buffer.count - offset }
 
     /// Checks that every byte was read.
+    @usableFromInline
     package func finish() throws(DecodingFailure) {
         guard remaining == 0 else { throw .trailingBytes(count: remaining) }
     }
@@ -158,6 +164,7 @@ package struct ByteReader {
     ///
     /// Refuses a count that the remaining bytes cannot hold. So the caller can reserve memory for
     /// it.
+    @usableFromInline
     package mutating func readCount(
         _ field: StaticString, minimumBytesEach: Int, limit: Int = .max
     ) throws(DecodingFailure) -> Int {

@@ -1,4 +1,5 @@
 /// Why bytes cannot be decoded. They come from a disk, a peer or a client, so this is never a trap.
+@usableFromInline
 package enum DecodingFailure: Error, Equatable, Sendable, CustomStringConvertible {
     /// The bytes end before the value does. Counts are in bytes.
     case truncated(field: String, needed: Int, available: Int)
@@ -11,6 +12,7 @@ package enum DecodingFailure: Error, Equatable, Sendable, CustomStringConvertibl
     /// The stored checksum differs from the computed one.
     case checksumMismatch(field: String, stored: UInt32, computed: UInt32)
 
+    @usableFromInline
     package var description: String {
         switch self {
         case .truncated(let field, let needed, let available):

@@ -21,6 +21,9 @@ struct SortedChunksTests {
                 } else {
                     #expect(chunks.remove(value) == (model.remove(value) != nil))
                 }
+                // A search begins at the last change.
+                let near = value + step % 5 - 2
+                #expect(chunks.contains(near) == model.contains(near))
             }
             let sorted = model.sorted()
             #expect(Array(chunks) == sorted, "seed \(seed)")

@@ -14,6 +14,9 @@ struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendable, Seque
     /// One key between each two chunks: above all keys before it, and not above any key after it.
     private var borders: [Key] = []
     private(set) var count = 0
+    /// The position of the last change. A search looks there first, because an entry and its
+    /// outcomes ask for one key several times. No result depends on it.
+    private var hint: Position = Position(chunk: 0, offset: 0)
 
     init() {}
 
@@ -30,6 +33,7 @@ struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendable, Seque
     @discardableResult
     mutating func update<Result>(_ key: Key, _ change: (inout Value) -> Result) -> Result? {
         let place = position(of: key)
+        hint = place
         return has(key, at: place) ? change(&chunks[place.chunk][place.offset].value) : nil
     }
 
@@ -47,6 +51,7 @@ struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendable, Seque
             place = position(of: key)
         }
         chunks[place.chunk].insert((key, value), at: place.offset)
+        hint = place
         count += 1
         return true
     }
@@ -57,6 +62,7 @@ struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendable, Seque
         let place = position(of: key)
         guard has(key, at: place) else { return nil }
         let row = chunks[place.chunk].remove(at: place.offset)
+        hint = place
         count -= 1
         mergeIfSmall(place.chunk)
         return row.value
@@ -117,6 +123,7 @@ struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendable, Seque
     /// The position at which `key` stands or belongs. It may be the end of its chunk.
     private func position(of key: Key) -> Position {
         guard !chunks.isEmpty else { return Position(chunk: 0, offset: 0) }
+        if belongs(key, at: hint) { return hint }
         let chunk = borders.lowerBound { !(key < $0) }
         // `lowerBound` would copy each row that it looks at, and so touch the memory of its value.
         return chunks[chunk].withUnsafeBufferPointer { rows in
@@ -129,9 +136,21 @@ struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendable, Seque
         }
     }
 
+    /// False at both ends of a chunk, where the borders decide.
+    private func belongs(_ key: Key, at place: Position) -> Bool {
+        guard place.offset > 0, place.chunk < chunks.count else { return false }
+        return chunks[place.chunk].withUnsafeBufferPointer { rows in
+            place.offset < rows.count && rows[place.offset - 1].key < key
+                && !(rows[place.offset].key < key)
+        }
+    }
+
+    /// - Parameter place: The position of `key`. So the key there is not less.
     private func has(_ key: Key, at place: Position) -> Bool {
-        place.chunk < chunks.count && place.offset < chunks[place.chunk].count
-            && chunks[place.chunk][place.offset].key == key
+        guard place.chunk < chunks.count else { return false }
+        return chunks[place.chunk].withUnsafeBufferPointer { rows in
+            place.offset < rows.count && !(key < rows[place.offset].key)
+        }
     }
 
     /// Appends a row whose key is greater than all others. This is the common case, and it keeps

@@ -112,6 +112,7 @@ extension KeySpace {
             if query.admits(row.pair) { pairs.append(row.pair) }
             return !isInOrder || pairs.count < wanted
         }
+        guard pairs.count > 1 else { return pairs }
         let ranks: [UInt64]
         switch query.order {
         case .key: return query.isDescending ? pairs.reversed() : pairs

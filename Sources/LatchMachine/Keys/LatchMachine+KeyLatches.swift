@@ -18,9 +18,8 @@ extension LatchMachine {
         }
         state.keySpace.value.history.append(events, limits)
         step.outcomes.append(.keysChanged(events))
-        var rest = changes.sorted {
-            $0.seat.latch == $1.seat.latch ? $0.key < $1.key : $0.seat.latch < $1.seat.latch
-        }[...]
+        var rest = changes[...]
+        if rest.count > 1 { rest.sort { ($0.seat.latch, $0.key) < ($1.seat.latch, $1.key) } }
         while let name = rest.first?.seat.latch {
             let together = rest.prefix { $0.seat.latch == name }
             rest = rest.dropFirst(together.count)

@@ -49,11 +49,13 @@ extension ByteString {
         func isPlain(_ byte: UInt8) -> Bool {
             byte >= 0x20 && byte != 0x7F && byte != Self.backslash
         }
-        let valid = String(validating: bytes, as: UTF8.self)
-        if let valid, bytes.allSatisfy(isPlain), count <= Limits.nameBytes { return valid }
+        if count <= Limits.nameBytes, bytes.allSatisfy({ isPlain($0) && $0 < 0x80 }) {
+            return String(decoding: bytes, as: UTF8.self)
+        }
+        let isUTF8: Bool = String(validating: bytes, as: UTF8.self) != nil
         var escaped: [UInt8] = []
         for byte in bytes {
-            if isPlain(byte), byte < 0x80 || valid != nil {
+            if isPlain(byte), byte < 0x80 || isUTF8 {
                 escaped.append(byte)
             } else {
                 escaped += ((byte < 0x10 ? "\\x0" : "\\x") + String(byte, radix: 16)).utf8
