@@ -64,6 +64,8 @@ extension Simulation {
         let unused = names.dropFirst(options.clients.latchNames)
             .dropLast(min(options.clients.slots, 1))
         let isAimedAtKeys = !keyClients.isEmpty && options.clients.hasCrowdedWatches
+        // A right that goes before the first watch begins would end none.
+        if isAimedAtKeys, processes.allSatisfy(\.record.keySinks.isEmpty) { return }
         let spared = isAimedAtKeys ? names : Array(unused)
         let rule = generator.pick(all.filter { !spared.contains($0.latch) })
         // The client may keep a lesser right.
