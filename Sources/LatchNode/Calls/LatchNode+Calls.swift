@@ -106,7 +106,9 @@ extension LatchNode {
         if raft.role == .leader {
             if acceptsCommands {
                 if !raft.isTransferring { proposeWaiting() }
-                if !awaitsRelease(at: now) { stepProposals(at: now) }
+                let gathers: Bool = arrivals.gathering.holdsBack(
+                    arrivals.proposals.count, committed: raft.commitIndex, at: now)
+                if !gathers, !awaitsRelease(at: now) { stepProposals(at: now) }
             }
             guard !raft.isTransferring, reads.canBegin else { return }
             raft.step(.read(ReadID(reads.begin(at: now))), at: now, into: &effects)
@@ -251,7 +253,12 @@ extension LatchNode {
                     logTimeMilliseconds: logTime, wallTimeMilliseconds: wallTime,
                     encodedCommand: proposal.command))
         }
+        let before: LogIndex = raft.log.lastIndex
         raft.step(.propose(stamped), at: now, into: &effects)
+        let last: LogIndex = raft.log.lastIndex
+        arrivals.gathering.noteWrite(
+            isLarge: last.rawValue - before.rawValue >= settings.largeWriteEntries, upTo: last,
+            at: now)
         var refused: [ServerID: [RefusedProposals.Reason: [UInt64]]] = [:]
         for fate in effects.proposals {
             guard case .refused(let refusal) = fate.result else {

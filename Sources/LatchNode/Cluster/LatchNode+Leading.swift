@@ -21,6 +21,8 @@ extension LatchNode {
         let due = duties.commandsDue(
             in: raft.currentTerm, at: now, logTimeMilliseconds: logTime, for: &machine,
             mayExpire: !route.isPaused(at: now) && !rivalWatch.rivalry.standsBack)
+        // They do not wait for more proposals.
+        if !due.isEmpty { arrivals.gathering = Gathering() }
         for (duty, command) in due {
             let number = calls.takeNumber()
             duties.proposed(duty, number: number)

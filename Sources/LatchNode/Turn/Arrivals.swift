@@ -11,6 +11,7 @@ struct Arrivals {
         [(origin: ServerID, number: UInt64, term: Term, level: UInt8, command: [UInt8])] = []
     /// The moment until which `proposals` wait for a release; nil if they do not.
     var awaitsReleaseUntil: Instant?
+    var gathering: Gathering = Gathering()
 }
 
 extension Array {

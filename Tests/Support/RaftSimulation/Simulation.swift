@@ -275,6 +275,7 @@ package final class Simulation: @unchecked Sendable {
         settings.maximumContenders = options.maximumContenders
         settings.maximumObservers = SwarmOptions.maximumObservers
         settings.maximumRenewalsPerSecond = options.maximumRenewalsPerSecond
+        settings.largeWriteEntries = options.largeWriteEntries
         if options.hasSlowWatches { settings.keyEffortAtOnce = 1 }
         settings.wallClock = { [unowned self] in wallTime }
         return settings

@@ -129,6 +129,7 @@ package struct SwarmOptions: Sendable {
     package var renewalDelayMilliseconds: ClosedRange<UInt64> = 5...500
     /// The number of committed entries that a node applies in one turn.
     package var maximumEntriesPerTurn = 4_096
+    package var largeWriteEntries = 16
     package var maximumPendingCalls = 1_000
     package var maximumSubscribers = 1_000
     package var maximumContenders = 1_000
@@ -218,6 +219,7 @@ package struct SwarmOptions: Sendable {
             hasSlowWatches = own.happens(permille: 400)
             clients.hasCrowdedWatches = hasSlowWatches && own.happens(permille: 200)
         }
+        if own.happens(permille: 150) { largeWriteEntries = 2 }
     }
 
     /// Whether the servers tell each other their disks, as real ones do. A cluster whose servers do
