@@ -62,7 +62,8 @@ final class Candidacy: Conversation, @unchecked Sendable {
     private func change(
         _ question: Question, _ step: @escaping (Ruling) throws(EtcdFailure) -> Void
     ) {
-        service.ask(question, for: call) { [self] ruling in
+        // A node that is left out must drop it. Its late withdrawal would hit a repeated call.
+        service.ask(question, for: call, isRepeatable: true) { [self] ruling in
             do throws(EtcdFailure) {
                 try step(ruling)
             } catch {

@@ -62,8 +62,8 @@ class Conversation: @unchecked Sendable {
     }
 }
 
-/// The open conversations of a node. They end when it stops. Those that need a leader also end when
-/// it has none for long.
+/// The open conversations of a node. They end when it stops, or when the others go on without it.
+/// Those that need a leader also end when it has none for long.
 final class Conversations: Sendable {
     private struct State {
         var calls: [ObjectIdentifier: Call] = [:]
@@ -79,7 +79,7 @@ final class Conversations: Sendable {
         node.observeReadiness { [weak self] readiness in
             guard let self else { return }
             state.withLock { $0.isReady = readiness == .ready }
-            if readiness == .stopping { fail(.shuttingDown) { _ in true } } else { keepLooking() }
+            if readiness == .stopping { fail(.undecided(.shuttingDown)) } else { keepLooking() }
         }
     }
 
@@ -101,16 +101,21 @@ final class Conversations: Sendable {
         }
         guard begins else { return }
         node.loop.scheduleTask(in: .milliseconds(250)) { [self] in
-            // Go's waiters give up after this failure, so it comes later than that of new calls.
-            if node.isLeaderless(times: 2) { fail(.noLeader) { $0.needsLeader } }
+            if node.beacon.isLeftBehind {
+                // A waiter would sleep through its turn, while another node renews its lease.
+                fail(.useAnotherNode)
+            } else if node.isLeaderless(times: 2) {
+                // Go's waiters give up after this failure, so it comes later than for new calls.
+                fail(.undecided(.noLeader)) { $0.needsLeader }
+            }
             state.withLock { $0.isLooking = false }
             keepLooking()
         }
     }
 
-    private func fail(_ failure: NodeFailure, where isConcerned: (Call) -> Bool) {
+    private func fail(_ failure: EtcdFailure, where isConcerned: (Call) -> Bool = { _ in true }) {
         for call in state.withLock({ Array($0.calls.values) }) where isConcerned(call) {
-            call.loop.execute { call.fail(.undecided(failure)) }
+            call.loop.execute { call.fail(failure) }
         }
     }
 }

@@ -14,6 +14,8 @@ enum EtcdFailure: Error, Equatable {
 
     /// The node gave an answer that does not fit the question.
     static let misfit: Self = .undecided(.outcomeUnknown)
+    /// Go's watches resume after it. They give up after etcd's text for a missing leader.
+    static let useAnotherNode: Self = .other(.unavailable, "latchd: use another node")
 
     var isDenial: Bool { status.code == .permissionDenied }
 
@@ -66,6 +68,8 @@ extension NodeFailure {
         case .noLeader, .leftOut: GRPCStatus(.unavailable, "etcdserver: no leader")
         case .standsBack(let text): GRPCStatus(.unavailable, "latchd: \(text)")
         case .outcomeUnknown, .gap: GRPCStatus(.unavailable, "etcdserver: request timed out")
+        // Go's client repeats a call only after UNAVAILABLE.
+        case .stuckDisk: EtcdFailure.useAnotherNode.status
         case .overloaded: GRPCStatus(.resourceExhausted, "etcdserver: too many requests")
         case .shuttingDown: GRPCStatus(.unavailable, "etcdserver: server stopped")
         case .denied: permissionDenied

@@ -7,6 +7,8 @@ import SwiftProtobuf
 /// etcd's v3 API on the client port (Docs/Etcd.md). It translates requests into calls of the node,
 /// and answers into responses.
 package final class EtcdService: Sendable {
+    typealias Handler<Request> = @Sendable (Call, Request) throws(EtcdFailure) -> Void
+
     let node: LatchNode
     private let clusterID: UInt64
     let conversations: Conversations
@@ -24,14 +26,26 @@ package final class EtcdService: Sendable {
 
     /// Creates a method with one request. The call ends with the failure that `serve` throws.
     func method<Request: SwiftProtobuf.Message>(
+        _ path: String, kind: Method.Kind = .unary, _ serve: @escaping Handler<Request>
+    ) -> Method {
+        method(
+            path, kind: kind,
+            reading: { call, bytes throws(EtcdFailure) in
+                try serve(call, try Request(request: bytes))
+            })
+    }
+
+    /// The same for a method that decodes its request itself.
+    func method(
         _ path: String, kind: Method.Kind = .unary,
-        _ serve: @escaping @Sendable (Call, Request) throws(EtcdFailure) -> Void
+        reading serve: @escaping Handler<UnsafeRawBufferPointer>
     ) -> Method {
         Method(path, kind: kind, refusal: { call, _, _ in call.fail(.refused(.tooLarge)) }) {
             [self] call, bytes in
             do throws(EtcdFailure) {
                 try requireLeader(for: call)
-                try serve(call, try Request(request: bytes))
+                try bytes.requireSmallRequest()
+                try serve(call, bytes)
             } catch {
                 call.fail(error)
             }
@@ -70,8 +84,14 @@ package final class EtcdService: Sendable {
 
     /// Sends a question to the node for the caller of `call`. `receive` runs once, on the call's
     /// loop, even if the call has ended by then.
-    func ask(_ question: Question, for call: Call, _ receive: @escaping (Ruling) -> Void) {
-        let sink = RulingSink(on: call.loop, canAskElsewhere: question.isRepeatable, receive)
+    ///
+    /// - Parameter isRepeatable: Whether the client can repeat the call even if it writes keys.
+    func ask(
+        _ question: Question, for call: Call, isRepeatable: Bool = false,
+        _ receive: @escaping (Ruling) -> Void
+    ) {
+        let sink = RulingSink(
+            on: call.loop, canAskElsewhere: isRepeatable || question.isRepeatable, receive)
         let request: NodeRequest =
             switch question {
             case .command(let command): .command(.keyed(command), sink)
@@ -88,10 +108,20 @@ package final class EtcdService: Sendable {
         _ call: Call, after question: Question,
         _ respond: @escaping (Ruling) throws(EtcdFailure) -> some SwiftProtobuf.Message
     ) {
+        answer(call, framedAfter: question) { ruling throws(EtcdFailure) in
+            try respond(ruling).framed()
+        }
+    }
+
+    func answer(
+        _ call: Call, framedAfter question: Question,
+        _ respond: @escaping (Ruling) throws(EtcdFailure) -> FramedMessage
+    ) {
         ask(question, for: call) { ruling in
             guard call.isOpen else { return }
             do throws(EtcdFailure) {
-                call.reply(try respond(ruling))
+                call.send(try respond(ruling))
+                call.succeed()
             } catch .undecided(.shuttingDown) {
                 // Go's client never repeats a write after a status. gRPC itself repeats a call
                 // that was turned away, at another node.
@@ -105,10 +135,10 @@ package final class EtcdService: Sendable {
 
 extension Call {
     func send(_ message: some SwiftProtobuf.Message) {
-        do {
-            send(FramedMessage(prefixing: try message.serializedBytes()))
+        do throws(EtcdFailure) {
+            send(try message.framed())
         } catch {
-            interrupt(with: GRPCStatus(.internalError, "latchd: the answer does not encode"))
+            fail(error)
         }
     }
 
@@ -118,7 +148,7 @@ extension Call {
     }
 
     /// etcd sends an empty message with OK, and Erlang's client expects it.
-    func succeed() { finish(trailers: [("grpc-message", "")]) }
+    func succeed() { finishWithEmptyMessage() }
 
     /// Ends the call. Its `onCancel` runs.
     func fail(_ failure: EtcdFailure) { interrupt(with: failure.status) }
@@ -126,13 +156,26 @@ extension Call {
 
 extension SwiftProtobuf.Message {
     init(request bytes: UnsafeRawBufferPointer) throws(EtcdFailure) {
-        // No valid request is larger, and to decode one would take long.
-        guard bytes.count <= 1 << 20 else { throw .refused(.tooLarge) }
+        try bytes.requireSmallRequest()
         do {
             try self.init(serializedBytes: bytes.bytes)
         } catch {
             throw .other(
                 .invalidArgument, "latchd: the request is not a \(Self.protoMessageName): \(error)")
         }
+    }
+
+    fileprivate func framed() throws(EtcdFailure) -> FramedMessage {
+        guard let bytes: [UInt8] = try? serializedBytes() else {
+            throw .other(.internalError, "latchd: the answer does not encode")
+        }
+        return FramedMessage(prefixing: bytes)
+    }
+}
+
+extension UnsafeRawBufferPointer {
+    /// No valid request is larger, and to decode one would take long.
+    fileprivate func requireSmallRequest() throws(EtcdFailure) {
+        guard count <= 1 << 20 else { throw .refused(.tooLarge) }
     }
 }

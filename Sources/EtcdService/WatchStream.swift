@@ -187,10 +187,9 @@ final class WatchStream: Conversation, @unchecked Sendable {
 }
 
 extension EtcdFailure {
-    /// The same failure in a form after which clients watch again. They give up after etcd's text
-    /// for a missing leader.
+    /// The same failure in a form after which clients watch again.
     fileprivate var resumable: Self {
         let isFinal = status.message == Self.undecided(.noLeader).status.message
-        return .other(.unavailable, isFinal ? "latchd: use another node" : status.message)
+        return isFinal ? .useAnotherNode : .other(.unavailable, status.message)
     }
 }

@@ -121,6 +121,13 @@ package final class Call: @unchecked Sendable {
         forgetCallbacks()
     }
 
+    /// Ends the call with OK and an empty `grpc-message`, as servers in Go do.
+    package func finishWithEmptyMessage() {
+        guard isOpen, let connection else { return }
+        settle(.trailers(.emptyMessage), .ok, connection)
+        forgetCallbacks()
+    }
+
     package func reply(
         _ message: FramedMessage, trailers: [(name: String, value: String)] = []
     ) {
@@ -245,13 +252,16 @@ extension Call: NIOScheduledCallbackHandler {
         _ status: GRPCStatus, _ trailers: [(name: String, value: String)], _ connection: Connection
     ) {
         if status.code == .ok, status.message.isEmpty, trailers.isEmpty {
-            answer.end = .ok
-        } else {
-            var block = HeaderBlock()
-            block.append(status, trailers)
-            answer.end = .trailers(block)
+            return settle(.ok, .ok, connection)
         }
-        noteEnded(connection, status.code)
+        var block = HeaderBlock()
+        block.append(status, trailers)
+        settle(.trailers(block), status.code, connection)
+    }
+
+    private func settle(_ end: AnswerState.End, _ code: GRPCStatusCode, _ connection: Connection) {
+        answer.end = end
+        noteEnded(connection, code)
         dropRequest()
         wake(connection)
     }

@@ -13,6 +13,13 @@ struct HeaderBlock {
     /// only 8 KiB of headers, and a larger block would make the whole call fail.
     static let maximumValueBytes = 2048
 
+    /// The trailers of ``Call/finishWithEmptyMessage()``.
+    static let emptyMessage: HeaderBlock = {
+        var block = HeaderBlock()
+        block.append(.ok, [("grpc-message", "")])
+        return block
+    }()
+
     /// Appends a field. The value must be printable ASCII.
     mutating func append(_ name: String, _ value: String) {
         let start = bytes.count

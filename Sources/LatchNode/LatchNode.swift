@@ -251,7 +251,7 @@ package final class LatchNode: @unchecked Sendable {
         transport.flush()
         beacon.update(
             term: raft.currentTerm, revision: machine.revision, hasLeader: raft.leader != nil,
-            at: now)
+            isLeftBehind: reasonToAskElsewhere(at: now) != nil, at: now)
         outbox.flush()
         var next = nextDeadline(at: now)
         if publication.isDue(leadership, at: now) {

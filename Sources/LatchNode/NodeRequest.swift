@@ -250,4 +250,7 @@ package enum NodeFailure: Error, Equatable {
     case shuttingDown
     /// Nothing was done: the caller lacks a right.
     case denied(Denial)
+
+    /// Nothing was done, and another node can do it.
+    package static let stuckDisk: Self = .overloaded("the disk of this node does not answer")
 }

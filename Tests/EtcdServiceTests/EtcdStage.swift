@@ -18,6 +18,7 @@ final class EtcdStage {
     let node: LatchNode
     let methods: [Method]
     let links = StageLinks()
+    let disk = PromptDisk()
     private let connection: Connection
     private var calls: [EtcdCall] = []
 
@@ -33,7 +34,7 @@ final class EtcdStage {
         settings.releasePatienceMilliseconds = 0
         change(&settings)
         node = try LatchNode(
-            settings: settings, disk: PromptDisk(), recovered: PersistentState(), loop: loop,
+            settings: settings, disk: disk, recovered: PersistentState(), loop: loop,
             seed: 1, logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() },
             runInBackground: { $0() }, onHalt: { preconditionFailure("halted: \($0)") },
             links: { [links] _ in links })
@@ -157,14 +158,15 @@ final class EtcdCall {
     }
 }
 
-private final class PromptDisk: NodeDisk, @unchecked Sendable {
+final class PromptDisk: NodeDisk, @unchecked Sendable {
+    var isHung = false
     private var onPersisted: (PersistID) -> Void = { _ in }
 
     func start(
         onPersisted: @escaping @Sendable (PersistID) -> Void,
         onFailure: @escaping @Sendable (StorageFailure) -> Void
     ) { self.onPersisted = onPersisted }
-    func persist(_ persist: Persist) { onPersisted(persist.id) }
+    func persist(_ persist: Persist) { if !isHung { onPersisted(persist.id) } }
     func close() {}
 }
 

@@ -29,13 +29,14 @@ final class FollowerTests {
         stage.loop.run()
     }
 
-    private func commit(_ records: [LogRecord]) {
+    /// - Parameter withheld: The number of further entries that the leader has committed.
+    private func commit(_ records: [LogRecord], withheld: UInt64 = 0) {
         let entries = zip((last + 1)..., records).map {
             Entry(index: LogIndex($0), term: Term(1), payload: $1.encoded())
         }
         let append = AppendEntries(
             prevLogIndex: LogIndex(last), prevLogTerm: Term(min(last, 1)), entries: entries,
-            leaderCommit: LogIndex(last + UInt64(records.count)), readRound: 0)
+            leaderCommit: LogIndex(last + UInt64(records.count) + withheld), readRound: 0)
         last += UInt64(records.count)
         hear(.raft(Message(from: ServerID(2), term: Term(1), body: .appendEntries(append))))
     }
@@ -81,6 +82,52 @@ final class FollowerTests {
         #expect(waiter.end == nil)
         commit(lives ? .renew(2) : .revoke(2))
         #expect(waiter.end == (lives ? "0 " : "5 etcdserver: requested lease not found"))
+    }
+
+    /// A Go waiter and one of the Lock service behind the key `a/1`, and a stream of renewals.
+    private func waitingCalls() throws -> [EtcdCall] {
+        let put = KeyPut(ByteString("a/1"), value: ByteString(), lease: 1)
+        commit(.transact(Transaction(then: [.put(put)])))
+        let calls = [
+            stage.open("Watch/Watch").send(watchRequest("a/1", from: 4)), stage.lock(lease: 2),
+            stage.open("Lease/LeaseKeepAlive"),
+        ]
+        commit(try takeForwarded())
+        return calls
+    }
+
+    @Test("a node that does not hear the others' leader sends its waiters to them")
+    func leftOut() throws {
+        let calls = try waitingCalls()
+        var round = stage.node.raft.openRound
+        for _ in 0..<200 where !stage.node.raft.isLeftOut {
+            #expect(calls.allSatisfy { $0.end == nil })
+            stage.pass(milliseconds: 20)
+            guard stage.node.raft.openRound != round else { continue }
+            round = stage.node.raft.openRound
+            let reply = RequestVoteReply(
+                voteGranted: false, isPreVote: true, round: round, hearsLeader: true)
+            hear(.raft(Message(from: ServerID(2), term: Term(1), body: .requestVoteReply(reply))))
+        }
+        // Its write must not wait here for the link.
+        #expect(stage.lock("b", lease: 2).end == "14 etcdserver: no leader")
+        let late = stage.open("Watch/Watch").send(watchRequest("a/1", from: 4))
+        stage.pass(milliseconds: 250)
+        #expect(Set((calls + [late]).map(\.end)) == ["14 latchd: use another node"])
+    }
+
+    @Test("a node whose disk hangs sends waiters and reads to the others, once it is behind")
+    func hungDisk() throws {
+        let calls = try waitingCalls()
+        stage.disk.isHung = true
+        commit(.renew(1))
+        for step in 0..<30 {
+            if step == 15 { #expect(calls.allSatisfy { $0.end == nil }) }
+            commit([], withheld: 9)
+            stage.pass(milliseconds: 100)
+        }
+        let read = stage.open("KV/Range").send(rangeRequest("a/1"))
+        #expect(Set((calls + [read]).map(\.end)) == ["14 latchd: use another node"])
     }
 
     @Test("a large write waits until the one before it is applied, and a keep-alive passes it")

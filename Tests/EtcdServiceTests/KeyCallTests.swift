@@ -94,6 +94,14 @@ struct KeyCallTests {
         #expect(try stage.keys() == ["a"])
     }
 
+    @Test("a lease beyond the limit of renewals is refused with that limit")
+    func leaseLimit() throws {
+        let stage = try EtcdStage { $0.maximumRenewalsPerSecond = 1 }
+        try stage.grant(1, ttl: 2)
+        let end = stage.end(of: "Lease/LeaseGrant", Etcd_LeaseGrantRequest.with { $0.ttl = 2 })
+        #expect(end?.hasPrefix("8 latchd: the leases of the cluster need 1 renewals") == true)
+    }
+
     @Test("a cluster of level 1 refuses leases, and names the remedy")
     func levelOne() throws {
         let stage = try EtcdStage { $0.level = 1 }

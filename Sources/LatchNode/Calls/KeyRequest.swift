@@ -73,11 +73,17 @@ package final class Beacon: Sendable {
     private let currentRevision: Atomic<Revision> = Atomic(1)
     /// In milliseconds on the node's clock; the largest number while there is a leader.
     private let leaderlessSince: Atomic<UInt64> = Atomic(.max)
+    private let hasReasonToAskElsewhere: Atomic<Bool> = Atomic(false)
 
     package var term: UInt64 { currentTerm.load(ordering: .relaxed) }
     package var revision: Revision { currentRevision.load(ordering: .relaxed) }
+    /// Whether the node knows that the others commit entries which it does not get.
+    package var isLeftBehind: Bool { hasReasonToAskElsewhere.load(ordering: .relaxed) }
 
-    func update(term: Term, revision: Revision, hasLeader: Bool, at now: Instant) {
+    func update(
+        term: Term, revision: Revision, hasLeader: Bool, isLeftBehind: Bool, at now: Instant
+    ) {
+        hasReasonToAskElsewhere.store(isLeftBehind, ordering: .relaxed)
         currentTerm.store(term.rawValue, ordering: .relaxed)
         currentRevision.store(revision, ordering: .relaxed)
         let since = min(leaderlessSince.load(ordering: .relaxed), now.milliseconds)

@@ -13,6 +13,12 @@ extension LatchNode {
         calls.add(atClusterLevel(command), waiter: waiter, deadline: deadline)
     }
 
+    /// The reason of ``NodeFailure/overloaded(_:)`` when the cluster takes no more leases.
+    package var leaseLimit: String {
+        "the leases of the cluster need \(settings.maximumRenewalsPerSecond) renewals a second, "
+            + "which is the limit; use fewer leases, or a longer TTL"
+    }
+
     /// The limit that keeps a command out; nil if there is none.
     private func overload(for command: Command, of waiter: Waiter, at now: Instant) -> String? {
         let waiting = calls.count + calls.early.count
@@ -23,8 +29,7 @@ extension LatchNode {
         guard waiter.canAskElsewhere else { return nil }
         let work = command.work
         if work == .newLease, machine.renewalsPerSecond >= settings.maximumRenewalsPerSecond {
-            return "the leases of the cluster need \(settings.maximumRenewalsPerSecond) renewals a "
-                + "second, which is the limit; use fewer leases, or a longer TTL"
+            return leaseLimit
         }
         guard work != .other, let oldest = calls.deadlineOfOldestBlocked() else { return nil }
         let waited = (now.advanced(byMilliseconds: settings.requestTimeoutMilliseconds))

@@ -83,7 +83,7 @@ extension LatchNode {
         // The leader sends only a few entries to a follower that stores none.
         guard isDiskStuck(at: now), raft.role == .follower, raft.leader != nil, !isCurrent(at: now)
         else { return nil }
-        return .overloaded("the disk of this node does not answer")
+        return .stuckDisk
     }
 
     func problems(at now: Instant) -> [NodeProblem] {
