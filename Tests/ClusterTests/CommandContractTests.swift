@@ -5,7 +5,7 @@ import LatchClient
 import SwiftProtobuf
 import Testing
 
-@Suite("The contract of commands (AQ rows) and of the latch itself")
+@Suite("The contract of commands (AQ rows) and of the latch itself", .serialized)
 struct CommandContractTests {
     @Test(
         "AQ1: a repeated request id gets the same answer, byte for byte, and is applied only once"

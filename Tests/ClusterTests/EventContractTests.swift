@@ -5,7 +5,7 @@ import LatchClient
 import SwiftProtobuf
 import Testing
 
-@Suite("The contract of event streams (AE and AC rows)")
+@Suite("The contract of event streams (AE and AC rows)", .serialized)
 struct EventContractTests {
     @Test("AE1, AE2, AE3, AC3: OPEN_STREAM (response id 1) comes first, then frames without gaps")
     func frameOrder() async throws {

@@ -6,7 +6,7 @@ import LatchClient
 import SwiftProtobuf
 import Testing
 
-@Suite("latchd.v1: leases, Acquire and Release")
+@Suite("latchd.v1: leases, Acquire and Release", .serialized)
 struct LeaseContractTests {
     @Test("GrantLease gives a new id each time, and moves the TTL into its limits")
     func grant() async throws {

@@ -5,7 +5,7 @@ import LatchClient
 import SwiftProtobuf
 import Testing
 
-@Suite("The contract of sessions (AS rows)")
+@Suite("The contract of sessions (AS rows)", .serialized)
 struct SessionContractTests {
     @Test("AS1: Create answers a session id above zero and the same number as index")
     func createReturnsAnIndex() async throws {

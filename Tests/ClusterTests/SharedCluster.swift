@@ -1,6 +1,8 @@
 import ClusterHarness
 
 /// One cluster of three nodes for all contract tests. Each test uses its own latches.
+///
+/// The suites are serialized. With all tests at once, a call on slow cores outlasts a short TTL.
 actor SharedCluster {
     private static let shared = SharedCluster()
     private var starting: Task<TestCluster, any Error>?
