@@ -161,7 +161,8 @@ struct LatchdCommand: AsyncParsableCommand {
             .runUntilSignal()
         } catch {
             let status = (error as? StartFailure)?.status ?? .systemError
-            logger.critical("\(error)", metadata: ["status": .stringConvertible(status.rawValue)])
+            LogSink.standardError.end(
+                with: "\(error)", ["status": .stringConvertible(status.rawValue)])
             throw ExitCode(status.rawValue)
         }
     }

@@ -57,6 +57,21 @@ final class LogSink: Sendable {
         }
     }
 
+    /// Writes why the process ends, and flushes. The line is never dropped. It is the last one,
+    /// even if other threads go on.
+    func end(with message: String, _ metadata: Logger.Metadata = [:]) {
+        state.withLock { state in
+            guard !state.isClosed else { return }
+            let line: String = state.settings.format.line(
+                milliseconds: LogFormat.wallMilliseconds(), level: .critical, message: message,
+                metadata: metadata)
+            state.waiting += Self.notice(state) + (line + "\n").utf8
+            (state.droppedSinceNotice, state.isClosed) = (0, true)
+            queue.async { self.writeWaiting() }
+        }
+        flush()
+    }
+
     /// Waits until all lines are written, but at most `seconds`. Returns whether they are written.
     @discardableResult
     func flush(atMost seconds: Double = 1) -> Bool {

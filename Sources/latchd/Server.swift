@@ -70,7 +70,7 @@ struct Server: Service {
                 settings: nodeSettings(of: storage), storage: storage, recovered: recovered,
                 transport: transportConfiguration(of: storage.identity),
                 loop: nodeGroup.next(), seed: UInt64.random(in: .min ... .max), logger: logger,
-                onHalt: { [logger] reason in Self.halt(reason, logger) })
+                onHalt: { Self.halt($0) })
         } catch {
             throw StartFailure(
                 .damagedData,
@@ -146,11 +146,9 @@ struct Server: Service {
         let limit = MultiThreadedEventLoopGroup.singleton.any().scheduleTask(
             in: .milliseconds(4_500)
         ) {
-            [logger] in
             // A hanging disk must not delay the end of the process. Only unacknowledged data can be
             // lost.
-            logger.critical("stopping took too long; was the disk hanging?")
-            LogSink.standardError.flush()
+            LogSink.standardError.end(with: "stopping took too long; was the disk hanging?")
             _exit(ExitStatus.tryAgain.rawValue)
         }
         await node.retire(within: .milliseconds(1_500))
@@ -331,15 +329,14 @@ struct Server: Service {
 
     /// Ends the process at once and without clean-up, because the node must not send any more
     /// answers.
-    private static func halt(_ reason: LatchNode.HaltReason, _ logger: Logger) {
-        logger.critical("halted", metadata: ["reason": "\(reason)"])
+    private static func halt(_ reason: LatchNode.HaltReason) {
         let code: ExitStatus
         switch reason {
         case .storage: code = .diskFailure
         case .invariant: code = .invariantViolated
         case .outlived: code = .notAMember
         }
-        LogSink.standardError.flush()
+        LogSink.standardError.end(with: "halted", ["reason": "\(reason)"])
         _exit(code.rawValue)
     }
 

@@ -65,6 +65,24 @@ struct LogSinkTests {
         withExtendedLifetime(pipe) {}
     }
 
+    @Test("the reason for the end is the last line, also after dropped lines and before later ones")
+    func lastLine() throws {
+        let pipe = Pipe()
+        let sink = sink(pipe, maximumBytes: 10)
+        sink.write("too long for the buffer")
+        sink.end(with: "halted", ["reason": "disk"])
+        sink.write("started")
+        sink.end(with: "another reason")
+        #expect(sink.flush(atMost: 10))
+        try pipe.fileHandleForWriting.close()
+        let text = String(decoding: pipe.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
+        #expect(
+            text.split(separator: "\n").map { $0.dropFirst(25) } == [
+                "warning  log lines were dropped: nobody read them in time lines=1",
+                "critical halted reason=disk",
+            ])
+    }
+
     @Test("the handler merges its own fields with the event's; the event's win")
     func handler() throws {
         let pipe = Pipe()
