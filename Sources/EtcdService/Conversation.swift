@@ -28,7 +28,7 @@ class Conversation: @unchecked Sendable {
     /// Ends the call with OK.
     final func succeed() {
         guard call.isOpen else { return }
-        call.succeed()
+        call.finishWithEmptyMessage()
         close()
     }
 

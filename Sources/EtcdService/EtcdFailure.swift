@@ -71,6 +71,7 @@ extension NodeFailure {
         // Go's client repeats a call only after UNAVAILABLE.
         case .stuckDisk: EtcdFailure.useAnotherNode.status
         case .overloaded: GRPCStatus(.resourceExhausted, "etcdserver: too many requests")
+        case .leaseLimit(let text): KeyRefusal.limit(text).status
         case .shuttingDown: GRPCStatus(.unavailable, "etcdserver: server stopped")
         case .denied: permissionDenied
         case .notUnderstood:

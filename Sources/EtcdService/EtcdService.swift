@@ -121,7 +121,7 @@ package final class EtcdService: Sendable {
             guard call.isOpen else { return }
             do throws(EtcdFailure) {
                 call.send(try respond(ruling))
-                call.succeed()
+                call.finishWithEmptyMessage()
             } catch .undecided(.shuttingDown) {
                 // Go's client never repeats a write after a status. gRPC itself repeats a call
                 // that was turned away, at another node.
@@ -144,11 +144,8 @@ extension Call {
 
     func reply(_ message: some SwiftProtobuf.Message) {
         send(message)
-        succeed()
+        finishWithEmptyMessage()
     }
-
-    /// etcd sends an empty message with OK, and Erlang's client expects it.
-    func succeed() { finishWithEmptyMessage() }
 
     /// Ends the call. Its `onCancel` runs.
     func fail(_ failure: EtcdFailure) { interrupt(with: failure.status) }

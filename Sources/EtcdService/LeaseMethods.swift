@@ -19,9 +19,6 @@ extension EtcdService {
         let command = KeyCommand.grant(request.id, seconds: UInt64(clamping: request.ttl))
         answer(call, after: .command(command)) {
             [self] ruling throws(EtcdFailure) -> Etcd_LeaseGrantResponse in
-            if case .undecided(.overloaded(let text))? = ruling.failure, text == node.leaseLimit {
-                throw .refused(.limit(text))
-            }
             var response = Etcd_LeaseGrantResponse()
             (response.id, response.ttl) = try ruling.lease()
             response.header = header(ruling.revision)

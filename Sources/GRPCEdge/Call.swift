@@ -121,7 +121,8 @@ package final class Call: @unchecked Sendable {
         forgetCallbacks()
     }
 
-    /// Ends the call with OK and an empty `grpc-message`, as servers in Go do.
+    /// Ends the call with OK and an empty `grpc-message`, as servers in Go do. Erlang's client
+    /// for etcd expects it.
     package func finishWithEmptyMessage() {
         guard isOpen, let connection else { return }
         settle(.trailers(.emptyMessage), .ok, connection)

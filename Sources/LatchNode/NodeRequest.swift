@@ -250,7 +250,8 @@ package enum NodeFailure: Error, Equatable {
     case shuttingDown
     /// Nothing was done: the caller lacks a right.
     case denied(Denial)
-
-    /// Nothing was done, and another node can do it.
-    package static let stuckDisk: Self = .overloaded("the disk of this node does not answer")
+    /// Nothing was done: the disk of this node does not answer. Another node can do it.
+    case stuckDisk
+    /// Nothing was done: the cluster takes no more leases.
+    case leaseLimit(String)
 }

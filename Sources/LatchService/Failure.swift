@@ -50,7 +50,8 @@ struct Failure: Error, Equatable, Sendable {
                     "nothing was done: this node does not hear the leader, but others do; use another one"
                 )
             case .standsBack(let text): Failure(.noLeader, "nothing was done: \(text)")
-            case .overloaded(let text):
+            case .stuckDisk: Failure(.overloaded("the disk of this node does not answer"))
+            case .overloaded(let text), .leaseLimit(let text):
                 Failure(.overloaded, "nothing was done: \(text); try again later")
             case .outcomeUnknown:
                 Failure(

@@ -100,6 +100,8 @@ struct KeyCallTests {
         try stage.grant(1, ttl: 2)
         let end = stage.end(of: "Lease/LeaseGrant", Etcd_LeaseGrantRequest.with { $0.ttl = 2 })
         #expect(end?.hasPrefix("8 latchd: the leases of the cluster need 1 renewals") == true)
+        // A Lock without a lease grants one.
+        #expect(stage.lock(lease: 0).end == end)
     }
 
     @Test("a cluster of level 1 refuses leases, and names the remedy")

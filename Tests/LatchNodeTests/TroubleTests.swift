@@ -148,7 +148,7 @@ struct TroubleTests {
             Issue.record("\(String(describing: sink.result))")
             return
         }
-        #expect(failure == .overloaded("the disk of this node does not answer"))
+        #expect(failure == .stuckDisk)
     }
 
     @Test("refused clients are a problem for a while")

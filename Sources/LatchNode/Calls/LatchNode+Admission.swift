@@ -7,29 +7,26 @@ import Sockets
 extension LatchNode {
     /// Adds a client's command, or refuses it.
     func admit(_ command: Command, _ waiter: Waiter, at now: Instant, _ deadline: Instant) {
-        if let reason = overload(for: command, of: waiter, at: now) {
-            return fail(waiter, .overloaded(reason))
+        if let failure = overload(for: command, of: waiter, at: now) {
+            return fail(waiter, failure)
         }
         calls.add(atClusterLevel(command), waiter: waiter, deadline: deadline)
     }
 
-    /// The reason of ``NodeFailure/overloaded(_:)`` when the cluster takes no more leases.
-    package var leaseLimit: String {
-        "the leases of the cluster need \(settings.maximumRenewalsPerSecond) renewals a second, "
-            + "which is the limit; use fewer leases, or a longer TTL"
-    }
-
     /// The limit that keeps a command out; nil if there is none.
-    private func overload(for command: Command, of waiter: Waiter, at now: Instant) -> String? {
+    private func overload(for command: Command, of waiter: Waiter, at now: Instant) -> NodeFailure?
+    {
         let waiting = calls.count + calls.early.count
         if waiting >= tuning.maximumPendingCalls {
-            return "this node has \(counted(waiting, "call", "calls")) waiting"
+            return .overloaded("this node has \(counted(waiting, "call", "calls")) waiting")
         }
         // Any failure is final for an Atomix client, so its calls wait instead (AC1).
         guard waiter.canAskElsewhere else { return nil }
         let work = command.work
         if work == .newLease, machine.renewalsPerSecond >= settings.maximumRenewalsPerSecond {
-            return leaseLimit
+            return .leaseLimit(
+                "the leases of the cluster need \(settings.maximumRenewalsPerSecond) renewals a "
+                    + "second, which is the limit; use fewer leases, or a longer TTL")
         }
         guard work != .other, let oldest = calls.deadlineOfOldestBlocked() else { return nil }
         let waited = (now.advanced(byMilliseconds: settings.requestTimeoutMilliseconds))
@@ -39,7 +36,8 @@ extension LatchNode {
         if case .participant(let sink) = waiter, machine.latch(of: sink.interest.key) != nil {
             return nil
         }
-        return "calls wait for more than \(settings.longestQueueMilliseconds) ms on this node"
+        return .overloaded(
+            "calls wait for more than \(settings.longestQueueMilliseconds) ms on this node")
     }
 
     /// A brief command needs level 2. Below it, the full form does the same.

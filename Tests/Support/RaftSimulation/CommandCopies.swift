@@ -62,7 +62,8 @@ extension NodeFailure {
     /// Whether the node promises that nothing was done.
     var isDefinite: Bool {
         switch self {
-        case .noLeader, .leftOut, .standsBack, .overloaded, .notUnderstood, .shuttingDown, .denied:
+        case .noLeader, .leftOut, .standsBack, .overloaded, .notUnderstood, .shuttingDown, .denied,
+            .stuckDisk, .leaseLimit:
             true
         case .outcomeUnknown, .gap: false
         }

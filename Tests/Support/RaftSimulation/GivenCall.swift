@@ -212,7 +212,7 @@ final class GivenCall: @unchecked Sendable {
         // No second cluster runs here.
         case .standsBack: return false
         case .gap: return isGapOpen
-        case .overloaded: return isAtLimit
+        case .overloaded, .stuckDisk, .leaseLimit: return isAtLimit
         }
     }
 

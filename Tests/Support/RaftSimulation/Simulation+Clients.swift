@@ -111,7 +111,7 @@ extension Simulation {
         case .noLeader: mark(.failedWithoutLeader)
         case .leftOut: mark(.failedLeftOut)
         case .standsBack: fail(Violation("calls", "a node stands back without a rival"))
-        case .overloaded: mark(.failedOverloaded)
+        case .overloaded, .stuckDisk, .leaseLimit: mark(.failedOverloaded)
         case .outcomeUnknown: mark(.outcomeUnknown)
         case .gap: mark(.failedGap)
         case .shuttingDown: mark(.failedStopping)
