@@ -24,8 +24,12 @@ struct FaultNetTests {
             echo.client.send(bytes)
             let received = try await echo.client.wait(for: bytes.count)
             #expect(received == bytes)
-            #expect(echo.net.carried(there) == bytes.count)
-            #expect(echo.net.carried(back) == bytes.count)
+            // A link counts its bytes after it has sent them.
+            for direction in [there, back] {
+                _ = try await eventually("the count of \(direction)") {
+                    echo.net.carried(direction) == bytes.count ? true : nil
+                }
+            }
         }
     }
 

@@ -3,7 +3,7 @@ import Foundation
 import LocalMachine
 import Testing
 
-@Suite("Pipes, links and devices as files")
+@Suite("Pipes, links and devices as files", .serialized)
 struct FileKindTests {
     /// Each script runs in an empty folder, and fails at its first wrong step.
     private static let scripts: [String: String] = [

@@ -7,7 +7,7 @@ import LatchClient
 import SwiftProtobuf
 import Testing
 
-@Suite("latchd.v1: KeepAlive streams")
+@Suite("latchd.v1: KeepAlive streams", .serialized)
 struct KeepAliveStreamTests {
     /// Runs `body` with a stream, on which it sends beats and reads the answers.
     private func withStream<Result: Sendable>(

@@ -32,7 +32,7 @@ extension FailoverTests {
                     echo moved "$LATCHD_DEADLINE_FILE"; exit 7
                     """
                 let (code, text) = try await rig.run([
-                    "env job", "--participant", "me", "--ttl", "1s", "--", "sh", "-c", command,
+                    "env job", "--participant", "me", "--ttl", "3s", "--", "sh", "-c", command,
                 ])
                 #expect(code == 7, "\(text)")
                 #expect(text.contains("env env job default me "), "\(text)")
@@ -41,7 +41,7 @@ extension FailoverTests {
                     text.split(separator: "moved ").last?.split(separator: "\n").first)
                 #expect(!FileManager.default.fileExists(atPath: String(path)))
                 // latchctl reports the budget before it does anything.
-                #expect(text.contains("SIGTERM after 648 ms, SIGKILL after 898 ms"), "\(text)")
+                #expect(text.contains("SIGTERM after 1.9 s, SIGKILL after 2.6 s"), "\(text)")
             }
         }
 
@@ -200,7 +200,7 @@ extension FailoverTests {
 
         /// A command that ends with 7 after three renewals of its latch.
         private static let renewed = [
-            "--ttl", "1s", "--", "sh", "-c",
+            "--ttl", "3s", "--", "sh", "-c",
             """
             for number in 1 2 3; do
               last=$(cat "$LATCHD_DEADLINE_FILE")

@@ -64,12 +64,12 @@ struct SessionContractTests {
             let heir = LatchCaller(connection, name: name)
             try await heir.create()
             let began = ContinuousClock.now
-            try await dead.create(timeout: 800)
+            try await dead.create(timeout: 3_000)
             try await dead.latch("dead")
             try await heir.latch("heir")
             try await heir.events { frames in
                 let last = try await frames.wait(for: 2)[1]
-                #expect(ContinuousClock.now - began >= .milliseconds(800))
+                #expect(ContinuousClock.now - began >= .seconds(3))
                 #expect(last.latch.leader == "heir")
                 #expect(last.latch.id == 2)
                 #expect(last.latch.participants == ["heir"])

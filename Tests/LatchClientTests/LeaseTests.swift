@@ -139,7 +139,7 @@ struct SharedLeaseTests {
                 #expect(error?.code == .waitedTooLong)
             }
             let acquires = leases.seen.acquires
-            #expect(acquires.map(\.hasWaitMs) == [true, true])
+            try #require(acquires.map(\.hasWaitMs) == [true, true])
             #expect(acquires[0].waitMs == 0 && acquires[1].waitMs <= 300)
             #expect(leases.seen.released == [2])
         }
