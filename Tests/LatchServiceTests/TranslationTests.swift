@@ -1,7 +1,6 @@
 import AtomixAPI
 import LatchAPI
 import LatchMachine
-import LatchNode
 import SwiftProtobuf
 import Testing
 
@@ -156,14 +155,6 @@ struct ReflectionTests {
         #expect(
             ask(.allExtensionNumbersOfType("latchd.v1.Term")).allExtensionNumbersResponse
                 .baseTypeName == "latchd.v1.Term")
-    }
-
-    @Test("a hung disk and the limit of renewals are overloads, so clients try again")
-    func overloads() {
-        let disk = "nothing was done: the disk of this node does not answer; try again later"
-        #expect(Failure(NodeFailure.stuckDisk) == Failure(.overloaded, disk))
-        let limit = "nothing was done: too many; try again later"
-        #expect(Failure(NodeFailure.leaseLimit("too many")) == Failure(.overloaded, limit))
     }
 
     @Test("base64 may have padding and line breaks, and no other characters")

@@ -1,0 +1,15 @@
+import LatchNode
+import Testing
+
+@testable import LatchService
+
+@Suite("The failures of a node, as callers hear them")
+struct FailureTests {
+    @Test("a hung disk and the limit of renewals are overloads, so clients try again")
+    func overloads() {
+        let disk = "nothing was done: the disk of this node does not answer; try again later"
+        #expect(Failure(.stuckDisk) == Failure(.overloaded, disk))
+        let limit = "nothing was done: too many; try again later"
+        #expect(Failure(.leaseLimit("too many")) == Failure(.overloaded, limit))
+    }
+}
