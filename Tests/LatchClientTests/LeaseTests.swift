@@ -14,7 +14,11 @@ struct SharedLeaseTests {
         "concurrent callers share one lease for each TTL, and each makes one Acquire and one Release"
     )
     func sharing() async throws {
-        try await ScriptedLeases.with { leases, node, client in
+        try await ScriptedLeases.with { leases, node, _ in
+            // On a busy machine, the revocation is otherwise repeated or given up.
+            var settings = LatchSettings()
+            settings.shutdownTime = settings.timeout
+            let client = try LatchCluster(endpoints: [node.endpoint], settings: settings)
             try await withThrowingDiscardingTaskGroup { group in
                 for _ in 0..<8 {
                     group.addTask { try await client.withLatch("a", ttl: long) { _ in } }
@@ -28,7 +32,7 @@ struct SharedLeaseTests {
             #expect(leases.seen.ttls == [3_600_000, 7_200_000] && hold.sessionID == 77)
             // The lease that still holds a latch is left to its TTL.
             await client.shutdown()
-            try await eventually("the idle lease is revoked") { leases.seen.revoked == [1] }
+            #expect(leases.seen.revoked == [1])
             try await eventually("the hold ends") { hold.grant == nil }
         }
     }

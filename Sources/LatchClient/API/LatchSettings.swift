@@ -32,6 +32,9 @@ public struct LatchSettings: Sendable {
     /// The longest time for which a call waits for silent endpoints to tell their cluster.
     package var patience: Duration = .seconds(1)
 
+    /// The longest delay of a shutdown by a cluster that does not answer.
+    package var shutdownTime: Duration = .milliseconds(250)
+
     /// Looks up the names of nodes. Only tests replace it.
     package var names = HostNames.system
 

@@ -20,8 +20,6 @@ final class LeasePool: Sendable {
 
     /// The time after which a cluster without leases is asked again: its upgrade may be finished.
     private static let refusalTime: Duration = .seconds(5)
-    /// The longest delay of a shutdown by a cluster that does not answer.
-    private static let shutdownTime: Duration = .milliseconds(250)
     /// The largest number of leases that wait for their next use.
     private static let mostIdle: Int = 16
 
@@ -154,11 +152,12 @@ final class LeasePool: Sendable {
 
     /// Revokes the idle leases, if a node answers soon. Works in a cancelled task too.
     func revokeIdle() async {
+        let limit: Duration = calls.settings.shutdownTime
         let revocations = state.withLock { Array($0.leases.values.joined()) }.map { lease in
-            Task { await lease.revokeIfIdle(since: .now, within: Self.shutdownTime) }
+            Task { await lease.revokeIfIdle(since: .now, within: limit) }
         }
         for revocation in revocations { await revocation.value }
-        await keeper.waitIfEnding(atMost: Self.shutdownTime)
+        await keeper.waitIfEnding(atMost: limit)
     }
 }
 
