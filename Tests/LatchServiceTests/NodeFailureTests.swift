@@ -4,7 +4,7 @@ import Testing
 @testable import LatchService
 
 @Suite("The failures of a node, as callers hear them")
-struct FailureTests {
+struct NodeFailureTests {
     @Test("a hung disk and the limit of renewals are overloads, so clients try again")
     func overloads() {
         let disk = "nothing was done: the disk of this node does not answer; try again later"
