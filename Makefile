@@ -18,6 +18,7 @@ SEED ?=
 SEEDS ?= 20000
 MINUTES ?= 10
 RELEASED ?=
+FROM ?= $(if $(RELEASED),$(RELEASED),f88f290 25dce99e)
 ETCD ?=
 TEST_FLAGS ?=
 
@@ -59,7 +60,7 @@ demo: setup ## Three real nodes, three participants, two kill -9: who holds the 
 
 bench: release ## Lock cycles beside etcd, ZooKeeper and f88f290; BENCH='cycles --seconds 1' selects
 	@.ci/setup bench
-	@$(if $(RELEASED),,.ci/build-released release)
+	@$(if $(RELEASED),,.ci/build-released f88f290 release)
 	@.ci/build -c release --product latchbench
 	@Tests/Tools/Bench/bench.py --bin .build/release --released $(or $(RELEASED),.build-f88f290/release) $(BENCH)
 
@@ -81,12 +82,15 @@ chaos: release ## Real nodes, real faults, checked histories, for MINUTES=10
 	@.ci/build -c release --product latchchaos
 	.build/release/latchchaos --latchd .build/release/latchd --minutes $(MINUTES) --whole
 
-upgrade: setup ## From the release f88f290 to this tree and back, under load; RELEASED=folder has its programs
+upgrade: setup ## From each release to this tree and back, under load; FROM=25dce99e selects
 	@.ci/setup upgrade
-	@$(if $(RELEASED),,.ci/build-released)
 	@.ci/build --product latchd
 	@.ci/build --product latchctl
-	Tests/Tools/Upgrade/upgrade.py --old $(or $(RELEASED),.build-f88f290/debug) --new .build/debug
+	@set -e; for commit in $(FROM); do \
+		echo "== from $$commit"; \
+		$(if $(RELEASED),,.ci/build-released $$commit;) \
+		Tests/Tools/Upgrade/upgrade.py --old $(or $(RELEASED),.build-$$commit/debug) --new .build/debug; \
+	done
 
 clients: build ## The libraries for Swift, Go and Python in every scenario, with real nodes
 	Tests/Tools/Clients/run .build/debug
@@ -129,4 +133,4 @@ service: package ## Install the package under a real systemd, and try every serv
 	@[ "$$(id -u)" -eq 0 ] || sudo=sudo; $$sudo Tests/Tools/Service/service.sh
 
 clean: ## Remove what was built
-	rm -rf .build .build-f88f290 .build-lint
+	rm -rf .build .build-f88f290 .build-25dce99e .build-lint

@@ -3,6 +3,7 @@ import itertools
 import re
 import subprocess
 import threading
+import time
 from pathlib import Path
 
 from mixed_cluster import KINDS, PATIENCE, expect, until
@@ -61,17 +62,19 @@ class Holder:
 
 
 class Turns:
-    """Two old and two new `latchctl run` take turns at one latch. Each writes its begin and its end to one file."""
+    """Two old and two new `latchctl run` and all packages take turns at one latch. One file has each begin and end."""
 
     JOB = 'echo "begin $LATCHD_FENCING_TOKEN $1" >> "$0"; sleep 0.02; echo "end $LATCHD_FENCING_TOKEN $1" >> "$0"'
 
-    def __init__(self, cluster):
+    def __init__(self, cluster, packages):
         self.cluster = cluster
+        self.workers = [*KINDS, *(package.name for package in packages)]
         self.file = Path(cluster.folder, "turns")
         self.file.touch()
         self.failures = []
         self.is_over = threading.Event()
         self.threads = [threading.Thread(target=self.work, args=(kind,)) for kind in KINDS * 2]
+        self.threads += [threading.Thread(target=self.work_in, args=(package,)) for package in packages]
 
     def __enter__(self):
         for thread in self.threads:
@@ -91,8 +94,18 @@ class Turns:
                 self.failures.append(f"the {kind} latchctl run ended with {done.returncode}: {done.stderr}")
                 return
 
+    def work_in(self, package):
+        try:
+            while not self.is_over.is_set():
+                with package.holding("turns") as token, open(self.file, "a", buffering=1) as file:
+                    file.write(f"begin {token} {package.name}\n")
+                    time.sleep(0.02)
+                    file.write(f"end {token} {package.name}\n")
+        except (SystemExit, OSError) as failure:
+            self.failures.append(f"{package.name}: {failure}")
+
     def check(self):
-        """Checks all turns so far, and returns the token and the kind of each."""
+        """Checks all turns so far, and returns the token and the worker of each."""
         expect(f"every run succeeds: {self.failures}", not self.failures)
         lines = [line.split() for line in self.file.read_text().split("\n")[:-1]]
         turns = []
@@ -104,11 +117,11 @@ class Turns:
         return turns
 
     def go_on(self):
-        """Waits for five more turns of each kind."""
+        """Waits for five more turns of each worker."""
         before = len(self.check())
 
-        def has_both():
-            kinds = [kind for _, kind in self.check()[before:]]
-            return all(kinds.count(kind) >= 5 for kind in KINDS)
+        def has_all():
+            workers = [worker for _, worker in self.check()[before:]]
+            return all(workers.count(worker) >= 5 for worker in self.workers)
 
-        until("turns of both kinds", PATIENCE, has_both)
+        until("turns of all workers", PATIENCE, has_all)

@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """`make upgrade`: takes a cluster from the released programs to those of this tree, back, and forth again.
 
-Old and new clients hold latches and take turns all the time. After each step every holder must still have its token.
+Old and new clients hold latches and take turns all the time: latchctl, and the packages for Python and Go. After each
+step every holder must still have its token. The nodes tell which levels they know.
 """
 import argparse
 import os
@@ -11,6 +12,7 @@ from pathlib import Path
 
 from holders import Holder, Turns, other
 from mixed_cluster import KINDS, PATIENCE, MixedCluster, expect, until
+from packages import Package, PackageHolder, build_runners, use_calls
 
 
 def keys(value):
@@ -23,35 +25,46 @@ def keys(value):
 
 
 class Story:
-    def __init__(self, cluster):
+    def __init__(self, cluster, runners):
         self.cluster = cluster
-        self.turns = Turns(cluster)
-        self.holders = []
+        packages = {key: Package(cluster, "-".join(key), command) for key, command in runners.items()}
+        # Each package, with that of the other kind in its language.
+        self.pairs = {package: packages[other(kind), way] for (kind, way), package in packages.items()}
+        self.turns = Turns(cluster, self.pairs)
+        self.holders, self.package_holders = [], []
+        self.level = self.old_level = self.newest_level = cluster.ask("old", "upgrade")["level"]
         self.began = time.monotonic()
 
     def tell(self, text):
         print(f"ok {time.monotonic() - self.began:4.0f} s  {text}", flush=True)
 
-    def passed(self, text, level):
+    def passed(self, text):
         """Ends a step: the load goes on, the nodes agree, and no latch of a holder has changed hands."""
         self.turns.go_on()
         nodes = self.cluster.agree()
-        expect(f"the cluster is at level {level}: {nodes}", all(node["level"] == level for node in nodes))
-        for holder in self.holders:
+        expect(f"the cluster is at level {self.level}: {nodes}", all(node["level"] == self.level for node in nodes))
+        for holder in self.holders + self.package_holders:
             holder.check()
         self.tell(text)
 
     def add_holders(self, stage):
         self.holders += [Holder(self.cluster, kind, verb, stage) for kind in KINDS for verb in ("hold", "run")]
+        self.package_holders += [PackageHolder(self.cluster, *pair, stage) for pair in self.pairs.items()]
 
-    def leases(self):
+    def expect_leases(self):
         counts = [self.cluster.metric(n, "latchd_leases") for n in self.cluster.ids]
         expect("new nodes count leases", None not in counts)
-        return min(counts), max(counts)
+        if self.level == 1:
+            expect(f"there is no lease at level 1: {counts}", max(counts) == 0)
+        else:
+            # Each package has one, and so have the four new latchctl of this stage.
+            expect(f"the holders and waiters have leases: {counts}", min(counts) >= len(self.pairs) + 4)
 
     def use_verbs(self, stage):
-        """Each latchctl reads, and operates on a latch that the other one holds."""
+        """Each latchctl reads, and operates on a latch that the other one holds. The packages make their calls."""
         cluster = self.cluster
+        for pair in self.pairs.items():
+            use_calls(cluster, *pair, stage, self.level)
         for verb in ("get", "queue", "history"):
             old, new = (keys(cluster.ask(kind, verb, self.holders[-1].name)) for kind in KINDS)
             expect(f"the new {verb} --json has all keys of the old one: {old - new}", old <= new)
@@ -74,8 +87,12 @@ class Story:
 
     def expect_no_finish(self):
         for kind in KINDS:
-            answer = self.cluster.latchctl(kind, "upgrade", "--finish", code=1)
-            expect(f"the refusal names the level: {answer}", "knows only level 1" in answer)
+            if self.newest_level == self.old_level:
+                answer = self.cluster.latchctl(kind, "upgrade", "--finish")
+                expect(f"there is nothing to finish: {answer}", "Nothing is left to do" in answer)
+            else:
+                answer = self.cluster.latchctl(kind, "upgrade", "--finish", code=1)
+                expect(f"the refusal names the level: {answer}", f"knows only level {self.old_level}" in answer)
 
     def back_up(self, kind, name):
         file = f"{self.cluster.folder}/{name}.latch"
@@ -85,45 +102,47 @@ class Story:
     def old_nodes(self):
         self.add_holders("before")
         self.use_verbs("before")
-        self.passed("old nodes serve the old and the new latchctl", level=1)
+        self.passed("old nodes serve the old and the new clients")
 
     def mixed_nodes(self):
         cluster = self.cluster
         cluster.install("new", 3)
+        self.newest_level = cluster.ask("new", "upgrade")["newest_level"]
         cluster.lead_by("old")
         self.expect_no_finish()
-        self.passed("an old node leads a new one, and refuses to finish", level=1)
+        self.passed("an old node leads a new one, and the level stays")
         cluster.send_snapshot("old", to=3)
-        self.passed("a new node installs the snapshot of an old one", level=1)
+        self.passed("a new node installs the snapshot of an old one")
 
         cluster.install("new", 2)
         cluster.lead_by("new")
         self.expect_no_finish()
-        self.passed("a new node leads an old one, and refuses to finish", level=1)
+        self.passed("a new node leads an old one, and the level stays")
         cluster.send_snapshot("new", to=1)
-        self.passed("an old node installs the snapshot of a new one", level=1)
+        self.passed("an old node installs the snapshot of a new one")
 
     def way_back(self):
         cluster = self.cluster
         cluster.install("new", 1)
-        self.add_holders("level-1")
-        self.use_verbs("level-1")
-        expect("there is no lease at level 1", self.leases() == (0, 0))
-        cluster.latchd("old", "verify", self.back_up("new", "level-1"))
-        self.passed("new nodes at level 1 serve both latchctl, and the old latchd reads their backup", level=1)
+        self.add_holders("unfinished")
+        self.use_verbs("unfinished")
+        self.expect_leases()
+        cluster.latchd("old", "verify", self.back_up("new", "unfinished"))
+        self.passed(f"new nodes at level {self.level} serve all clients, and the old latchd reads their backup")
         cluster.install("old", 1, 2, 3)
-        self.passed("all nodes go back", level=1)
+        self.passed("all nodes go back")
 
     def finish(self):
         cluster = self.cluster
         cluster.install("new", 3, 2, 1)
         cluster.latchctl("new", "upgrade", "--finish")
-        self.add_holders("level-2")
-        self.use_verbs("level-2")
-        expect("the new holders and waiters have leases", self.leases()[0] >= 4)
-        self.passed("upgrade --finish: leases are in use, beside the sessions of the old latchctl", level=2)
+        self.level = self.newest_level
+        self.add_holders("finished")
+        self.use_verbs("finished")
+        self.expect_leases()
+        self.passed(f"upgrade --finish: new nodes at level {self.level} serve all clients")
         cluster.send_snapshot("new", to=2)
-        self.passed("a snapshot with leases is installed", level=2)
+        self.passed("a snapshot with leases is installed")
 
     def no_way_back(self):
         cluster = self.cluster
@@ -134,11 +153,16 @@ class Story:
         file = Path(cluster.folder, "empty.yaml")
         file.write_text(Path(cluster.folder, "node3.yaml").read_text().replace("data3\n", "empty\n"))
         answer = cluster.latchd("old", "--config", str(file), "--join", code=67)
-        expect(f"the cluster names the reason: {answer}", "knows only level 1" in answer)
+        expect(f"the cluster names the reason: {answer}", f"knows only level {self.old_level}" in answer)
         cluster.resume(3)
-        answer = cluster.latchd("old", "verify", self.back_up("old", "level-2"), code=65)
+        answer = cluster.latchd("old", "verify", self.back_up("old", "finished"), code=65)
         expect(f"the old latchd names the remedy: {answer}", "newer latchd" in answer)
-        self.passed("the old latchd refuses the data, the cluster and the backup of level 2", level=2)
+        self.passed(f"the old latchd refuses the data, the cluster and the backup of level {self.level}")
+
+    def way_back_stays_open(self):
+        self.cluster.install("old", 3)
+        self.passed("both versions know the same level, so a node still goes back")
+        self.cluster.install("new", 3)
 
     def restore(self, backup, last_token):
         cluster = self.cluster
@@ -146,7 +170,7 @@ class Story:
             cluster.kill(n)
         cluster.latchd("new", "restore", backup, "--config", f"{cluster.folder}/node1.yaml")
         cluster.resume(1)
-        expect("the cluster has the level of its backup", cluster.ask("new", "upgrade")["level"] == 1)
+        expect("the cluster has the level of its backup", cluster.ask("new", "upgrade")["level"] == self.old_level)
         for kind, holder in zip(KINDS, self.holders):
             terms = cluster.ask(kind, "history", holder.name)["terms"]
             expect(f"the restore has ended the one term of {holder.name}: {terms}",
@@ -163,11 +187,18 @@ class Story:
             self.mixed_nodes()
             self.way_back()
             self.finish()
-            self.no_way_back()
-            for holder in self.holders:
+            if self.level > self.old_level:
+                self.no_way_back()
+            else:
+                self.way_back_stays_open()
+            holders = self.holders + self.package_holders
+            for holder in holders:
+                holder.check()
                 holder.pass_on()
+        for package in self.pairs:
+            package.finish()
         turns = self.turns.check()
-        self.tell(f"{len(self.holders)} holders kept their latches to the end; {len(turns)} turns, and none overlapped")
+        self.tell(f"{len(holders)} holders kept their latches to the end; {len(turns)} turns, and none overlapped")
         self.restore(backup, last_token=turns[-1][0])
 
 
@@ -179,9 +210,10 @@ def main():
     os.environ["SWIFT_BACKTRACE"] = "enable=no"
     # It is for another cluster.
     os.environ.pop("LATCHCTL_TLS", None)
+    runners = build_runners()
     with MixedCluster(folders) as cluster:
         try:
-            Story(cluster).play()
+            Story(cluster, runners).play()
         except BaseException:
             for n in cluster.ids:
                 print(f"--- node {n} ({cluster.kinds[n]})", *cluster.output(n).splitlines()[-20:], sep="\n", file=sys.stderr)
