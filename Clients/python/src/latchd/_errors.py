@@ -59,3 +59,30 @@ class Closed(LatchError):
 def printable(text: str) -> str:
     """Escapes control characters, so that a name cannot steer a terminal or forge a line of a log."""
     return "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)
+
+
+# The reasons of failures that no node has sent.
+BROKEN, SILENT, INTERRUPTED, UNIMPLEMENTED = "broken", "silent", "interrupted", "unimplemented"
+# INVALID_ARGUMENT, NOT_FOUND, ALREADY_EXISTS, PERMISSION_DENIED, FAILED_PRECONDITION, OUT_OF_RANGE, UNAUTHENTICATED
+_FINAL: dict[int, type[LatchError]] = {3: Invalid, 5: Refused, 6: Refused, 7: Denied, 9: Refused, 11: Invalid, 16: Denied}
+
+
+class Failure(Exception):
+    """One attempt has failed. `final` is the caller's error if no repetition can succeed."""
+
+    def __init__(self, reason: str, message: str, final: type[LatchError] | None = None) -> None:
+        super().__init__(message)
+        self.reason, self.final = reason, final
+
+
+def failure_of(status: int, reason: str, message: str) -> Failure:
+    """Judges a gRPC status with its `latchd-reason`."""
+    # Only a denial has a second line, with the command that gives the right.
+    message = "\n".join(map(printable, message.split("\n", 1 if reason == "denied" else 0)))
+    if status == 12:
+        return Failure(UNIMPLEMENTED, "the node does not serve this call")
+    if reason == "limit":
+        return Failure(reason, message, Unavailable)
+    if status in _FINAL and reason != "other-cluster":
+        return Failure(reason, message, _FINAL[status])
+    return Failure(reason or BROKEN, message)

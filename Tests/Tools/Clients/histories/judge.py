@@ -1,0 +1,161 @@
+"""Plays the scripted and the seeded histories with the Python core and with each further player.
+
+    judge.py [--player NAME=COMMAND]… [--seeds N | --seed N]
+"""
+import argparse
+import collections
+import json
+import pathlib
+import shlex
+import subprocess
+import sys
+
+from player import Player
+from world import VALID, Violation, World
+
+# The seeds must reach these states, or they prove little.
+MARKS = {*VALID, "waiting", "pending", "deadline", "evicted", "deleted", "handed-over", "denied", "unconfirmed",
+         "ended", "released", "busy", "unavailable", "limit", "used-up"}
+
+
+def number_or_word(text):
+    try:
+        return json.loads(text)
+    except ValueError:
+        return text
+
+
+def member_of(text):
+    state, *grant = text.removesuffix("+release").split(":")
+    return {"state": state, "release": text.endswith("+release"), **dict(zip(("token", "deadline"), map(float, grant)))}
+
+
+def read_script(lines):
+    """Yields each event with what it expects. The head of scripted.txt has the notation."""
+    if lines[0].split()[1] != "lease":
+        lines = ["0 lease ttl=3000 sent=0 valid=3000", *lines]
+    members, calls, ttl, count = {}, collections.Counter(), 0, 0
+    for line in lines:
+        (at, do, *words), expected = line.partition("->")[0].split(), line.partition("->")[2].split()
+        event, losses = {"at": float(at), "do": do}, []
+        for key, _, value in (word.rpartition("=") for word in words):
+            if key == "loss":
+                who, token, cause = map(number_or_word, value.split(":"))
+                losses.append({"who": who, "token": token, "cause": cause, "index": event.get("index", token + 1)})
+            else:
+                event[key or ("who" if value.isdigit() else "reason" if do == "fail" else "state")] = number_or_word(value)
+        ttl, call = event.get("ttl", ttl), event.get("who", "beat")
+        if do in ("ask", "hold", "beat"):
+            calls[call] = event.setdefault("n", calls[call] + 1)
+        if do in ("ask", "hold", "beat", "place", "fail", "renewed"):
+            # The calls of all participants get different numbers.
+            event["n"] = event.get("n", calls[call]) + 100 * event.get("who", 0)
+        if do == "hold":
+            for first in ({"do": "join"}, {"do": "ask", "n": event["n"]}):
+                yield {"at": event["at"], "who": event["who"], **first}, {}
+            event |= {"do": "place", "state": "holding"}
+        if event["do"] == "place":
+            event = {"token": 0, "index": event.get("token"), "cause": ""} | event
+        if do in ("renewed", "news"):
+            if losses and "index" in event:
+                losses[-1]["index"] = event["index"]
+            index = max([one["index"] for one in losses], default=0)
+            event = {"state": "alive", "valid": ttl, "count": count + len(losses), "index": index} | event
+            event["losses"], count = losses, event["count"]
+        told = dict(word.split("=") for word in expected)
+        members |= {int(key): member_of(value) for key, value in told.items() if key.isdigit()}
+        yield event, {"members": list(members.values())} | {
+            key: number_or_word(value) for key, value in told.items() if not key.isdigit()}
+
+
+def scripted():
+    text = pathlib.Path(__file__).with_name("scripted.txt").read_text()
+    for part in text.split("\n== ")[1:]:
+        title, *lines = filter(None, part.splitlines())
+        yield title, list(read_script(lines))
+
+
+def differences(event, expected, state, before, ttl, is_beat_open):
+    """Yields what is wrong with the state after an event."""
+    at, is_over = event["at"], state["lease"] == "over"
+    for key in ("lease", "known")[:1 if is_over else 2]:
+        if key in expected and state[key] != expected[key]:
+            yield f"{key} is {state[key]}, not {expected[key]}"
+    if "renew" in expected and not is_over:
+        late = max(state["renew"], at) - max(expected["renew"], at)
+        # After a failure a library may pause for a tenth of the TTL.
+        if not (late <= ttl / 10 + 0.01 if is_beat_open else abs(late) <= 0.01):
+            yield f"renew is {state['renew']}, not {expected['renew']}"
+    if len(expected.get("members", state["members"])) != len(state["members"]):
+        yield "the number of members is wrong"
+    for who, (wanted, member) in enumerate(zip(expected.get("members", ()), state["members"]), 1):
+        if any(abs(member.get(key, -1) - value) > 0.01 if key == "deadline" else member.get(key) != value
+               for key, value in wanted.items()):
+            yield f"member {who} is {member}, not {wanted}"
+    if event["do"] == "tick":
+        old, new = ([(one["state"] in VALID or one["state"], one["release"]) for one in each["members"]]
+                    for each in (before, state))
+        if old != new and (before["wake"] is None or before["wake"] > at):
+            yield f"time has changed a member, but the core wanted its timer only at {before['wake']}"
+        if state["wake"] is not None and state["wake"] < at:
+            yield f"the timer fired, and the core wants it again in the past, at {state['wake']}"
+
+
+def judge(history, states):
+    """Returns the events up to the first wrong state, as text."""
+    before, beats, confirmed = None, {}, 0
+    for step, ((event, expected), state) in enumerate(zip(history, states)):
+        if event["do"] == "beat":
+            beats[event["n"]] = len(beats) + 1
+        if event["do"] == "renewed" and event["state"] == "alive":
+            confirmed = max(confirmed, beats[event["n"]])
+        if wrong := list(differences(event, expected, state, before, history[0][0]["ttl"], confirmed < len(beats))):
+            return "\n".join([*(f"    {json.dumps(one)}" for one, _ in history[:step + 1]), *wrong])
+        before = state
+    return None
+
+
+def play(command, events):
+    if not command:
+        return list(map(Player().play, events))
+    lines = "".join(json.dumps(event) + "\n" for event in events)
+    done = subprocess.run(shlex.split(command), input=lines, stdout=subprocess.PIPE, text=True, timeout=600, check=True)
+    states = [json.loads(line) for line in done.stdout.splitlines()]
+    if len(states) != len(events):
+        sys.exit(f"FAILED: {command} answered {len(states)} of {len(events)} events")
+    return [state | {"members": state["members"] or []} for state in states]
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--player", action="append", default=[], metavar="NAME=COMMAND")
+    parser.add_argument("--seeds", type=int, default=300)
+    parser.add_argument("--seed", type=int)
+    options = parser.parse_args()
+    histories = dict(scripted())
+    for seed in range(1, options.seeds + 1) if options.seed is None else [options.seed]:
+        world = World(seed)
+        try:
+            histories[f"seed {seed}"] = world.run()
+        except Violation as violation:
+            sys.exit("\n".join([*(json.dumps(event) for event, _ in world.history), f"FAILED: seed {seed}: {violation}"]))
+    reached = {member["state"] for title, history in histories.items() if title.startswith("seed ")
+               for _, state in history for member in state["members"]}
+    if options.seed is None and options.seeds >= 300 and MARKS - reached:
+        sys.exit(f"FAILED: no seed reaches {MARKS - reached}")
+    events, status = [event for history in histories.values() for event, _ in history], 0
+    for name, _, command in (one.partition("=") for one in ["python", *options.player]):
+        states, failures = iter(play(command, events)), {}
+        for title, history in histories.items():
+            if story := judge(history, [next(states) for _ in history]):
+                failures[title] = story
+        for title in sorted(failures, key=lambda title: len(failures[title]))[:3]:
+            print(f"{name}: {title}:\n{failures[title]}\n")
+        print(f"{'✘' if failures else '✔'} {name}: {len(histories) - len(failures)} of {len(histories)} histories,",
+              f"{len(events)} events", *(f"\n    failed: {title}" for title in list(failures)[:20]))
+        status |= bool(failures)
+    return status
+
+
+if __name__ == "__main__":
+    sys.exit(main())

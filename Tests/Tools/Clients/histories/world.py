@@ -1,0 +1,243 @@
+"""Makes a history from a seed: a model of the cluster, a bad network, and a driver that obeys the Python core.
+
+The model knows who really holds each latch, and checks the contract after each event.
+"""
+import heapq
+import itertools
+import random
+
+from player import Player
+
+VALID = ("holding", "jeopardy", "doubted")
+
+
+class Violation(Exception):
+    pass
+
+
+class Cluster:
+    """One lease. Each participant has a latch of its own, which a rival may hold first."""
+
+    def __init__(self, ttl, kept_losses):
+        self.ttl, self.kept_losses = ttl, kept_losses
+        self.expiry, self.index, self.is_alive = ttl, 1, True
+        #: The token of each participant, 0 while it waits. Those that are out stay in `used`.
+        self.tokens, self.used, self.losses = {}, set(), []
+        #: When each withdrawn grant passes on, and the tokens that an operator has ended.
+        self.withdrawn, self.forced = {}, set()
+
+    def advance(self, now):
+        self.index += 1
+        if now > self.expiry:
+            self.is_alive, self.tokens = False, {}
+        for who, end in list(self.withdrawn.items()):
+            if now > end:
+                self.remove(who)
+
+    def remove(self, who):
+        self.used.add(who)
+        self.tokens.pop(who, None)
+        self.withdrawn.pop(who, None)
+
+    def acquire(self, who, is_free):
+        if who not in self.used:
+            self.used.add(who)
+            self.tokens[who] = self.index if is_free else 0
+        self.withdrawn.pop(who, None)
+        return self.place(who)
+
+    def place(self, who, cause=""):
+        token = self.tokens.get(who)
+        state = "out" if token is None else "holding" if token else "queued"
+        return {"state": state, "token": token or 0, "index": self.index, "cause": cause}
+
+    def take_away(self, who, cause):
+        self.losses.append({"who": who, "token": self.tokens[who], "cause": cause, "index": self.index})
+        if cause == "expired":
+            self.withdrawn[who] = self.expiry
+            return
+        self.forced.add(self.tokens[who])
+        self.remove(who)
+        if cause == "handed-over":
+            self.tokens[who] = 0
+
+    def news(self, known):
+        return {"state": "alive" if self.is_alive else "lost", "count": len(self.losses), "index": self.index,
+                "losses": self.losses[max(known, len(self.losses) - self.kept_losses):]}
+
+
+class World:
+    def __init__(self, seed, player=None):
+        self.random = random.Random(seed)
+        self.ttl = self.random.choice((600, 3000, 12000))
+        self.trouble = self.random.choice((0, 0.05, 0.2, 0.4))
+        self.cluster = Cluster(self.ttl, self.random.choice((1, 256)))
+        self.player, self.history = player or Player(), []
+        self.now = self.paused_until = self.last_at = 0
+        self.due, self.order, self.calls = [], itertools.count(), itertools.count(1)
+        #: The open Acquire of each participant, at the client and at the cluster.
+        self.asking, self.streams = {}, {}
+        self.releasing, self.given_back, self.timers = set(), set(), set()
+        self.is_calm = False
+
+    def run(self):
+        self.tell("lease", ttl=self.ttl, sent=0, valid=self.ttl)
+        for _ in range(40):
+            self.after(self.random.uniform(0, 5), self.act)
+        self.after(5, self.calm_down)
+        while self.due and self.now < 9 * self.ttl:
+            self.now, _, step, arguments = heapq.heappop(self.due)
+            self.cluster.advance(self.now)
+            step(*arguments)
+        self.cluster.advance(9 * self.ttl)
+        if self.cluster.tokens:
+            raise Violation(f"the cluster still has {self.cluster.tokens} after all releases")
+        return self.history
+
+    def after(self, ttls, step, *arguments):
+        heapq.heappush(self.due, (self.now + int(ttls * self.ttl) + 1, next(self.order), step, arguments))
+
+    def chance(self, factor=1):
+        return not self.is_calm and self.random.random() < self.trouble * factor
+
+    def send(self, step, *arguments):
+        """A message may be lost, repeated or late."""
+        for _ in range(0 if self.chance(0.5) else 2 if self.chance(0.5) else 1):
+            self.after(self.random.uniform(0, 1.2 if self.chance(0.5) else 0.02), step, *arguments)
+
+    # The client
+
+    def in_client(self, step, *arguments):
+        if self.now < self.paused_until:
+            self.after((self.paused_until - self.now) / self.ttl + self.random.uniform(0, 0.01),
+                       self.in_client, step, *arguments)
+        else:
+            step(*arguments)
+            self.drive()
+
+    def tell(self, do, **keys):
+        # The fraction grows, so no two events are whole milliseconds apart, and none falls on a limit.
+        self.last_at = round(self.now + len(self.history) / 1000, 3)
+        event = {"at": self.last_at, "do": do, **keys}
+        self.state = self.player.play(event)
+        self.history.append((event, self.state))
+        cluster = self.cluster
+        for who, member in enumerate(self.state["members"], 1):
+            is_held = cluster.tokens.get(who) == member.get("token")
+            if member["state"] in VALID and member["token"] not in cluster.forced:
+                end = min(cluster.expiry, cluster.withdrawn.get(who, cluster.expiry))
+                if not is_held or member["deadline"] > end + 1:
+                    raise Violation(f"{who} believes {member}, but the cluster has {cluster.place(who)} until {end}")
+            if member["release"] and member["state"] in VALID:
+                raise Violation(f"{who} is released under its work")
+
+    def drive(self):
+        if self.state["lease"] == "over":
+            return
+        if self.state["renew"] <= self.last_at:
+            n = next(self.calls)
+            self.tell("beat", n=n)
+            self.send(self.renew, n, self.state["known"])
+        for who, member in enumerate(self.state["members"], 1):
+            if member["state"] in ("waiting", "doubted") and who not in self.asking:
+                n = self.asking[who] = next(self.calls)
+                self.tell("ask", who=who, n=n)
+                self.after(0.7, self.in_client, self.fail, who, n, "broken")
+                if self.chance(0.5):
+                    reason = self.random.choice(("no-leader", "overloaded", "other-cluster", "limit", "denied"))
+                    self.after(0.03, self.in_client, self.fail, who, n, reason)
+                else:
+                    self.send(self.acquire, who, n)
+            if member["release"] and who not in self.releasing:
+                self.releasing.add(who)
+                self.send(self.release, who)
+                self.after(0.3, self.in_client, self.releasing.discard, who)
+        for moment in {self.state["renew"], self.state["wake"]} - {None} - self.timers:
+            self.timers.add(moment)
+            self.after(max(moment - self.now, 0) / self.ttl, self.in_client, self.tick, moment)
+
+    def tick(self, moment):
+        self.timers.discard(moment)
+        self.tell("tick")
+
+    def fail(self, who, n, reason):
+        if self.asking.get(who) == n:
+            self.tell("fail", who=who, n=n, reason=reason)
+            self.asking[who] = None
+            self.after(0.05, self.in_client, self.asking.pop, who)
+
+    def hear_place(self, who, n, place):
+        self.tell("place", who=who, n=n, **place)
+        if place["state"] != "queued" and self.asking.get(who) == n:
+            self.asking[who] = None
+            self.after(0.05, self.in_client, self.asking.pop, who)
+
+    def hear(self, do, keys):
+        self.tell(do, **keys)
+
+    def join(self):
+        if self.state["lease"] == "open" and not self.is_calm:
+            limit = self.random.choice(({}, {}, {"wait": self.ttl // 4}, {"wait": self.ttl}))
+            self.tell("join", who=len(self.state["members"]) + 1, **limit)
+
+    def give_back(self, who):
+        if who <= len(self.state["members"]) and who not in self.given_back:
+            self.given_back.add(who)
+            self.tell("release", who=who)
+
+    # The cluster
+
+    def renew(self, n, known):
+        answer = self.cluster.news(known)
+        if self.chance(0.5):
+            answer = {"state": "jeopardy", "count": 0, "index": 0, "losses": []}
+        elif self.cluster.is_alive:
+            self.cluster.expiry = self.now + self.ttl
+        self.send(self.in_client, self.hear, "renewed", {"n": n, "valid": self.ttl, **answer})
+
+    def acquire(self, who, n):
+        if not self.cluster.is_alive:
+            self.send(self.in_client, self.fail, who, n, "unknown-session")
+        elif who in self.cluster.withdrawn and self.random.random() < 0.7:
+            self.send(self.in_client, self.fail, who, n, "denied")
+        else:
+            self.streams[who] = n
+            self.report(who, self.cluster.acquire(who, self.random.random() < 0.6))
+
+    def report(self, who, place):
+        if n := self.streams.get(who) if place["state"] == "queued" else self.streams.pop(who, None):
+            self.send(self.in_client, self.hear_place, who, n, place)
+
+    def release(self, who):
+        self.cluster.remove(who)
+        self.send(self.in_client, self.hear, "released", {"who": who})
+
+    # Programs, rivals and operators
+
+    def act(self):
+        cluster, roll = self.cluster, self.random.random()
+        who = self.random.choice([*cluster.tokens, len(self.state["members"]) or 1])
+        if roll < 0.3:
+            self.in_client(self.join)
+        elif roll < 0.45:
+            self.in_client(self.give_back, who)
+        elif roll < 0.5:
+            self.paused_until = max(self.paused_until, self.now + int(self.random.uniform(0, 1.1) * self.ttl))
+        elif roll < 0.503:
+            self.in_client(self.hear, "changed", {})
+        elif cluster.tokens.get(who) == 0 and roll < 0.9:
+            cluster.tokens[who] = cluster.index
+            self.report(who, cluster.place(who))
+        elif cluster.tokens.get(who) == 0:
+            cluster.remove(who)
+            self.report(who, cluster.place(who, "evicted"))
+        elif who in cluster.tokens and who not in cluster.withdrawn:
+            known = len(cluster.losses)
+            cluster.take_away(who, self.random.choice(("evicted", "deleted", "handed-over", "expired", "expired")))
+            if roll < 0.75:
+                self.send(self.in_client, self.hear, "news", cluster.news(known))
+
+    def calm_down(self):
+        self.is_calm = True
+        for who in range(1, len(self.state["members"]) + 1):
+            self.in_client(self.give_back, who)
