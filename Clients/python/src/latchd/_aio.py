@@ -2,18 +2,24 @@
 
 import asyncio
 import functools
-from collections.abc import AsyncGenerator, Awaitable, Callable
+import inspect
+import weakref
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
 from contextlib import AbstractAsyncContextManager
-from typing import Self, TypeVar
+from typing import Any, ParamSpec, Self, TypeVar
 
 from ._base import BaseClient, BaseGrant, give_back
-from ._core import Core, Observer, Rejoin
-from ._errors import GrantLost
-from ._lease import Participant
-from ._runtime import Job, call_in
-from ._settings import Wish
+from ._core import Core, Observer
+from ._errors import Busy, GrantLost
+from ._hosts import caller
+from ._locks import BaseLock, Entry
+from ._participant import Participant
+from ._rules import Rejoin
+from ._runtime import call_in, now
+from ._settings import Seconds, Wish
 from ._state import LatchState
 
+P = ParamSpec("P")
 T = TypeVar("T")
 
 
@@ -24,56 +30,166 @@ class AsyncGrant(BaseGrant):
         """Shows a text of up to 1,024 bytes to `get` and `observe`, until the latch changes hands."""
         await self._publishing(value).wait_async()
 
+    async def _begin(self) -> None:
+        """The grant may have ended while the caller's loop was busy."""
+        if not self.valid:
+            await self._release(None)
+            self.check()
+
+    async def _release(self, kind: type[BaseException] | None) -> None:
+        job = self._releasing()
+        if job and kind is GeneratorExit:
+            # A coroutine that is being closed can await nothing.
+            self._core.runtime.post(self._core.runtime.loop.releases, self._core.release, self._one)
+        elif job:
+            await job.wait_async()
+
+
+async def _take(client: BaseClient, take: Callable[[Core], Coroutine[Any, Any, Participant]]) -> AsyncGrant:
+    core = client._core
+    return AsyncGrant(core, await core.job(lambda: take(core), give_back).wait_async())
+
+
+class _Guard:
+    """Cancels the present task at the loss of a grant, as `asyncio.timeout` does."""
+
+    def __init__(self, one: Participant) -> None:
+        task = asyncio.current_task()
+        assert task
+        # A task that has died must not keep its grant from the warning.
+        self._one, self._task, self._loop = one, weakref.ref(task), task.get_loop()
+        self._cancellations, self._is_on, self._has_cancelled = task.cancelling(), True, False
+        self._alarm = functools.partial(call_in, self._loop, self._look)
+        self._timer: asyncio.TimerHandle | None = None
+        one.alarms.append(self._alarm)
+        self._look()
+
+    def _look(self) -> None:
+        if self._timer:
+            self._timer.cancel()
+        if not self._is_on or self._has_cancelled or not (task := self._task()):
+            return
+        if not self._one.fault():
+            # After a pause of the process, this timer cancels the task before that takes another step.
+            self._timer = self._loop.call_later(self._one.deadline - self._one.lease.rules.lead - now(), self._look)
+        elif task is asyncio.current_task():
+            self._loop.call_soon(self._look)
+        else:
+            self._has_cancelled = True
+            task.cancel()
+
+    def end(self, kind: type[BaseException] | None) -> bool:
+        """Returns whether the block ends with this guard's cancellation alone."""
+        self._is_on = False
+        self._look()
+        self._one.alarms.remove(self._alarm)
+        task = self._task() if self._has_cancelled else None
+        return task is not None and task.uncancel() <= self._cancellations and kind is asyncio.CancelledError
+
 
 class _Hold:
-    """Cancels the task within its block at a loss, and turns that into `GrantLost`, as `asyncio.timeout` does."""
+    """One block under one grant."""
 
-    def __init__(self, core: Core, taking: Job[Participant]) -> None:
-        self._core, self._taking = core, taking
-        self._task: asyncio.Task[object] | None = None
-        self._has_cancelled = False
+    def __init__(self, client: BaseClient, take: Callable[[Core], Coroutine[Any, Any, Participant]]) -> None:
+        self._client, self._take, self._is_used = client, take, False
         self.grant: AsyncGrant | None = None
 
     async def __aenter__(self) -> AsyncGrant:
-        if self.grant:
-            raise RuntimeError("each block needs its own call of latch()")
-        member = await self._taking.wait_async()
-        self.grant = AsyncGrant(self._core, member)
-        self._task = asyncio.current_task()
-        assert self._task
-        self._cancellations = self._task.cancelling()
-        member.on_loss = functools.partial(call_in, asyncio.get_running_loop(), self._cancel)
-        if member.error:
-            member.on_loss()
-        return self.grant
-
-    def _cancel(self) -> None:
-        if self._task and not self._has_cancelled:
-            self._has_cancelled = True
-            self._task.cancel()
+        if self._is_used:
+            raise RuntimeError("each block needs its own call of latch(); for a lock that many share, call lock()")
+        self._is_used = True
+        try:
+            grant = self.grant = await _take(self._client, self._take)
+        finally:
+            self._is_used = self.grant is not None
+        await grant._begin()
+        self._guard = _Guard(grant._one)
+        return grant
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        task, self._task = self._task, None
-        assert task and self.grant
-        self.grant._member.on_loss = None
-        is_own = self._has_cancelled and task.uncancel() <= self._cancellations
-        if job := self.grant._releasing():
-            await job.wait_async()
-        if is_own and kind is asyncio.CancelledError:
+        assert self.grant
+        is_own = self._guard.end(kind)
+        await self.grant._release(kind)
+        if is_own:
             self.grant.check()
+
+
+class AsyncLock(BaseLock[AsyncGrant]):
+    """A latch that any number of blocks, functions and tasks take in turn. `AsyncClient.lock` makes it."""
+
+    async def acquire(self, blocking: bool = True, timeout: Seconds | None = None) -> bool:
+        """As `Lock.acquire`. A loss cancels only a block, so ask `grant` between the steps of the work."""
+        try:
+            self._entries.append(Entry(caller(), await self._take(self._wish(blocking, timeout)), None))
+        except Busy:
+            return False
+        return True
+
+    async def release(self) -> None:
+        """Gives back what the caller has acquired. Then it raises `GrantLost` if the latch was lost meanwhile."""
+        await self._exit(False, None)
+
+    async def __aenter__(self) -> AsyncGrant:
+        grant = await self._take(self._wish(True, None))
+        self._entries.append(Entry(caller(), grant, _Guard(grant._one)))
+        return grant
+
+    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        await self._exit(True, kind)
+
+    def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+        """Runs each call of a coroutine function under the lock."""
+        if inspect.isasyncgenfunction(function) or inspect.isgeneratorfunction(function):
+            raise TypeError(f"{function!r} is a generator; use `async with` around its loop")
+
+        @functools.wraps(function)
+        async def run(*arguments: P.args, **keywords: P.kwargs) -> T:
+            async with self:
+                return await function(*arguments, **keywords)
+
+        return run
+
+    async def _take(self, wish: Wish) -> AsyncGrant:
+        if not (grant := self._held_again()):
+            grant = await _take(self._client, lambda core: core.take(wish))
+            await grant._begin()
+        return grant
+
+    async def _exit(self, is_block: bool, kind: type[BaseException] | None) -> None:
+        entry, is_last, error = self._leave(is_block)
+        is_own = entry.block and entry.block.end(kind)
+        if is_last:
+            await entry.grant._release(kind)
+        if error and (is_own or kind is None):
+            raise error
 
 
 class AsyncClient(BaseClient):
     """A client of one cluster. It belongs to no event loop, and renews its latches while a loop is blocked."""
 
+    def lock(
+        self,
+        name: str,
+        *,
+        timeout: Seconds | None = None,
+        ttl: Seconds = 10,
+        slots: int = 1,
+        min_interval: Seconds = 0,
+        participant: str | None = None,
+        value: str = "",
+        reentrant: bool = False,
+    ) -> AsyncLock:
+        """Makes a lock for `async with` and for decorating coroutine functions. `Client.lock` describes it."""
+        return AsyncLock(self, name, reentrant, timeout, (ttl, slots, min_interval, participant, value))
+
     def latch(
         self,
         name: str,
         *,
-        timeout: float | None = None,
-        ttl: float = 10,
+        timeout: Seconds | None = None,
+        ttl: Seconds = 10,
         slots: int = 1,
-        min_interval: float = 0,
+        min_interval: Seconds = 0,
         participant: str | None = None,
         value: str = "",
     ) -> AbstractAsyncContextManager[AsyncGrant, None]:
@@ -81,17 +197,17 @@ class AsyncClient(BaseClient):
 
         A loss cancels the block, which then raises `GrantLost`. A task that is cancelled leaves the queue.
         """
-        core, wish = self._core, Wish(self._latch(name), timeout, ttl, slots, min_interval, participant, value)
-        return _Hold(core, core.job(lambda: core.take(wish), give_back))
+        _, wish = self._core, Wish(self._latch(name), timeout, ttl, slots, min_interval, participant, value)
+        return _Hold(self, lambda core: core.take(wish))
 
     async def elect(
         self,
         name: str,
         work: Callable[[AsyncGrant], Awaitable[T]],
         *,
-        ttl: float = 10,
+        ttl: Seconds = 10,
         slots: int = 1,
-        min_interval: float = 0,
+        min_interval: Seconds = 0,
         participant: str | None = None,
         value: str = "",
     ) -> T:
@@ -99,10 +215,10 @@ class AsyncClient(BaseClient):
 
         When `work` raises, or returns under a valid grant, the latch is released, and this call does the same.
         """
-        core, wish = self._core, Wish(self._latch(name), None, ttl, slots, min_interval, participant, value)
+        wish = Wish(self._latch(name), None, ttl, slots, min_interval, participant, value)
         rejoin, last = Rejoin(), None
         while True:
-            hold = _Hold(core, core.job(functools.partial(core.take_turn, wish, rejoin, last), give_back))
+            hold = _Hold(self, functools.partial(Core.take_turn, wish=wish, rejoin=rejoin, last=last))
             try:
                 async with hold as grant:
                     result = await work(grant)
@@ -110,7 +226,7 @@ class AsyncClient(BaseClient):
                     grant.check()
                     return result
             except GrantLost:
-                last = hold.grant._member if hold.grant else None
+                last = hold.grant._one if hold.grant else None
                 # Otherwise the error belongs to another grant of `work`.
                 if not last or not (error := last.fault()) or error.reason in ("released", "forked"):
                     raise
@@ -128,7 +244,7 @@ class AsyncClient(BaseClient):
             while True:
                 yield await core.job(observer.next).wait_async()
         finally:
-            core.runtime.post(observer.stop)
+            observer.stop()
 
     async def close(self) -> None:
         """Ends all waits and grants. A latch whose block still runs stays held until its TTL has passed."""

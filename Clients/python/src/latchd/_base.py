@@ -1,21 +1,24 @@
 """What the clients and grants for threads and for asyncio have in common."""
 
-import math
+import functools
 import os
+import sys
 import time
 from pathlib import Path
+from typing import Any
 
 from . import _runtime
 from ._core import Core
 from ._errors import Closed
-from ._lease import Participant
-from ._nodes import Settings
+from ._participant import Participant
 from ._runtime import Job, now
-from ._settings import certificate_in, endpoints_of, seconds, text
+from ._settings import Seconds, Settings, certificate_in, endpoints_of, seconds, text
 from .v1 import latch_pb2 as wire
 
 
 class BaseClient:
+    _own_core: Core | None = None
+
     def __init__(
         self,
         endpoints: str | list[str] | tuple[str, ...] | None = None,
@@ -23,7 +26,7 @@ class BaseClient:
         tls: str | os.PathLike[str] | None = None,
         namespace: str = "default",
         cluster: str | None = None,
-        call_timeout: float = 10,
+        call_timeout: Seconds = 10,
     ) -> None:
         """Makes a client. It connects at its first call.
 
@@ -35,18 +38,29 @@ class BaseClient:
         call_timeout: how long a call tries to get an answer from any node, before it raises `Unavailable`.
         """
         tls = os.environ.get("LATCHCTL_TLS") if tls is None else tls
-        # A daemon may change its working directory later.
-        folder = Path(tls).absolute() if tls else None
         self._settings = Settings(
             endpoints_of(endpoints),
-            folder,
-            certificate_in(folder) if folder else None,
+            # A daemon may change its working directory later.
+            certificate_in(Path(tls).absolute()) if tls else None,
             None if cluster is None else text("cluster", cluster),
             seconds("call_timeout", call_timeout, 0.01),
         )
         self._namespace = text("namespace", namespace, may_be_empty=True)
-        self._own_core: Core | None = None
         self._is_closed = False
+
+    def __getstate__(self) -> dict[str, Any]:
+        """Another process gets the settings, and makes connections of its own."""
+        settings = self._settings
+        folder = settings.certificate and settings.certificate.folder
+        return vars(self) | {"_own_core": None, "_settings": (settings._replace(certificate=None), folder)}
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        settings, folder = state["_settings"]
+        vars(self).update(state, _settings=settings._replace(certificate=folder and certificate_in(folder)))
+
+    def __del__(self) -> None:
+        if (core := self._own_core) and not self._is_closed and core.runtime.can_wait:
+            core.runtime.post(core.runtime.loop.releases, core.drop)
 
     @property
     def _core(self) -> Core:
@@ -54,7 +68,7 @@ class BaseClient:
         core = self._own_core
         if core and not core.runtime.is_inherited and not self._is_closed:
             return core
-        with _runtime.lock:
+        with _runtime.lock():
             if self._is_closed:
                 raise Closed("the client is closed")
             if not self._own_core or self._own_core.runtime.is_inherited:
@@ -65,25 +79,26 @@ class BaseClient:
         return wire.LatchName(namespace=self._namespace, name=text("name of the latch", name))
 
     def _closing(self) -> Job[None] | None:
-        with _runtime.lock:
+        with _runtime.lock():
             self._is_closed = True
         core = self._own_core
         return core.runtime.finale(lambda: core.runtime.spawn(core.close())) if core else None
 
 
 class BaseGrant:
-    def __init__(self, core: Core, member: Participant) -> None:
-        self._core, self._member = core, member
+    def __init__(self, core: Core, one: Participant) -> None:
+        self._core, self._one = core, one
+        self._is_released = False
 
     @property
     def token(self) -> int:
         """The fencing token. Send it with every write, and let the store refuse smaller ones of the same slot."""
-        return self._member.token
+        return self._one.member.token
 
     @property
     def slot(self) -> int:
         """The held slot, from 0 to `slots` - 1."""
-        return self._member.slot
+        return self._one.slot
 
     @property
     def deadline(self) -> float:
@@ -91,41 +106,50 @@ class BaseGrant:
 
         An operator's eviction can come earlier. After a loss the deadline stays as it was, so ask `valid`.
         """
-        return time.monotonic() + (self._member.deadline - now())
+        return time.monotonic() + (self._one.deadline - now())
 
     @property
     def remaining(self) -> float:
         """The seconds until the deadline. 0 if the grant is over."""
-        left = self._member.deadline - now()
-        return 0.0 if self._member.fault() else left
+        left = self._one.deadline - now()
+        return 0.0 if self._one.fault() else left
 
     @property
     def valid(self) -> bool:
         """Whether the latch is held now, by the clock and without the network. Once false, it stays false."""
-        return self._member.fault() is None
+        return self._one.fault() is None
 
     @property
     def in_jeopardy(self) -> bool:
         """Whether the grant is valid, but the cluster does not confirm it. Finish the work, or prepare to stop."""
-        return self.valid and (self._member.cap < math.inf or self._member.lease.is_in_doubt())
+        return self.valid and (bool(self._one.member.doubt) or self._one.lease.rules.is_in_doubt(now()))
 
     def check(self) -> None:
         """Raises `GrantLost` unless the grant is valid."""
-        self._member.check()
+        self._one.check()
 
     def __repr__(self) -> str:
-        return f"<{type(self).__name__} of {self._member.wish.latch.name!r}, token {self.token}, valid {self.valid}>"
+        return f"<{type(self).__name__} of {self._one.wish.latch.name!r}, token {self.token}, valid {self.valid}>"
+
+    def __reduce__(self) -> str:
+        raise TypeError("a grant cannot be copied, or sent to another process; pass its token")
+
+    def __del__(self, is_finalizing: Any = sys.is_finalizing) -> None:
+        if not self._is_released and not is_finalizing() and self.valid:
+            text = "nothing refers to the grant of the latch %r, taken at %s. It stays held until the client is closed"
+            self._core.runtime.log.warn(text, self._one.wish.latch.name, self._one.wish.site)
 
     def _publishing(self, value: str) -> Job[None]:
-        member, value = self._member, text("value", value, may_be_empty=True)
-        member.check()
-        return self._core.job(lambda: member.lease.publish(member, value))
+        one, value = self._one, text("value", value, may_be_empty=True)
+        one.check()
+        return self._core.job(lambda: one.lease.publish(one, value))
 
     def _releasing(self) -> Job[None] | None:
-        return self._core.runtime.finale(lambda: self._core.release(self._member))
+        self._is_released = True
+        return self._core.runtime.finale(functools.partial(self._core.release, self._one))
 
 
-def give_back(member: Participant | None) -> None:
+def give_back(one: Participant | None) -> None:
     """Releases a grant that came for a caller who had given up."""
-    if member:
-        member.lease.release(member)
+    if one:
+        one.lease.release(one)

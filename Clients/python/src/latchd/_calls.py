@@ -1,187 +1,173 @@
-"""One connection to one node, and one call on it. No object of gRPC leaves this file: see `Runtime.pause`."""
+"""The calls that the package makes, and the connections that carry them."""
 
+import _socket
 import asyncio
-import operator
+import collections
+import functools
+import math
 from collections.abc import Callable
-from typing import Any, Generic, NamedTuple, Self, TypeVar
-from urllib.parse import unquote
+from typing import Any
 
-import grpc
 from google.protobuf.message import Message
 
-from ._errors import Denied, Invalid, LatchError, Refused, Unavailable, printable
-from ._runtime import Runtime
-from ._settings import Certificate
+from ._connection import Call, Connection, Headers, Method, Response
+from ._errors import INTERRUPTED, Closed, Failure
+from ._runtime import Runtime, has_result, now
+from ._settings import Certificate, certificate_in
 from .v1 import cluster_pb2
 from .v1 import latch_pb2 as wire
 
-Response = TypeVar("Response")
-Metadata = tuple[tuple[str, str], ...]
+_LATCHES = b"/latchd.v1.LatchService/"
+GRANT_LEASE = Method(_LATCHES + b"GrantLease", wire.GrantLeaseResponse.FromString, is_vital=True)
+REVOKE_LEASE = Method(_LATCHES + b"RevokeLease", wire.RevokeLeaseResponse.FromString, is_vital=True)
+WATCH_LEASE = Method(_LATCHES + b"WatchLease", wire.LeaseState.FromString, is_stream=True, is_vital=True)
+ACQUIRE = Method(_LATCHES + b"Acquire", wire.AcquireResponse.FromString, is_stream=True)
+CONFIRM = ACQUIRE._replace(is_vital=True)
+RELEASE = Method(_LATCHES + b"Release", wire.ReleaseResponse.FromString, is_vital=True)
+OPEN_SESSION = Method(_LATCHES + b"OpenSession", wire.OpenSessionResponse.FromString)
+CLOSE_SESSION = Method(_LATCHES + b"CloseSession", wire.CloseSessionResponse.FromString, is_vital=True)
+JOIN = Method(_LATCHES + b"Join", wire.JoinResponse.FromString, is_stream=True)
+PUBLISH = Method(_LATCHES + b"Publish", wire.PublishResponse.FromString)
+OBSERVE = Method(_LATCHES + b"Observe", wire.ObserveResponse.FromString, is_stream=True)
+STATUS = Method(b"/latchd.v1.Cluster/Status", cluster_pb2.StatusResponse.FromString, is_vital=True)
+GET_LATCH = Method(b"/latchd.v1.Cluster/GetLatch", cluster_pb2.GetLatchResponse.FromString)
+# A stream with one request and one response is a unary call on the wire.
+BEAT = Method(_LATCHES + b"KeepAlive", wire.KeepAliveResponse.FromString, is_vital=True)
 
 
-class Method(NamedTuple, Generic[Response]):
-    path: str
-    parse: Callable[[bytes], Response]
-    is_stream: bool = False
+class Gate:
+    """Limits the calls that wait for their first answer. So a burst overloads no node, and no attempt times out."""
 
+    def __init__(self, width: int) -> None:
+        self._free = width
+        self._waiters: collections.deque[asyncio.Future[bool]] = collections.deque()
+        self.last_answer = -math.inf
 
-_LATCHES = "/latchd.v1.LatchService/"
-GRANT_LEASE = Method(_LATCHES + "GrantLease", wire.GrantLeaseResponse.FromString)
-REVOKE_LEASE = Method(_LATCHES + "RevokeLease", wire.RevokeLeaseResponse.FromString)
-WATCH_LEASE = Method(_LATCHES + "WatchLease", wire.LeaseState.FromString, True)
-ACQUIRE = Method(_LATCHES + "Acquire", wire.AcquireResponse.FromString, True)
-RELEASE = Method(_LATCHES + "Release", wire.ReleaseResponse.FromString)
-OPEN_SESSION = Method(_LATCHES + "OpenSession", wire.OpenSessionResponse.FromString)
-CLOSE_SESSION = Method(_LATCHES + "CloseSession", wire.CloseSessionResponse.FromString)
-JOIN = Method(_LATCHES + "Join", wire.JoinResponse.FromString, True)
-PUBLISH = Method(_LATCHES + "Publish", wire.PublishResponse.FromString)
-OBSERVE = Method(_LATCHES + "Observe", wire.ObserveResponse.FromString, True)
-STATUS = Method("/latchd.v1.Cluster/Status", cluster_pb2.StatusResponse.FromString)
-GET_LATCH = Method("/latchd.v1.Cluster/GetLatch", cluster_pb2.GetLatchResponse.FromString)
-# A stream with one request and one response is a unary call on the wire, and grpcio makes those faster.
-BEAT = Method(_LATCHES + "KeepAlive", wire.KeepAliveResponse.FromString)
-TRY = ACQUIRE._replace(is_stream=False)
+    def try_enter(self) -> bool:
+        if not self._free:
+            return False
+        self._free -= 1
+        return True
 
-_OPTIONS = [
-    # A new channel must make a new connection.
-    ("grpc.use_local_subchannel_pool", 1),
-    ("grpc.enable_retries", 0),
-    ("grpc.enable_channelz", 0),
-    ("grpc.enable_http_proxy", 0),
-    ("grpc.service_config_disable_resolution", 1),
-    # The longest queue with the longest names.
-    ("grpc.max_receive_message_length", 32 << 20),
-]
-_FINAL: dict[grpc.StatusCode, type[LatchError]] = {
-    grpc.StatusCode.INVALID_ARGUMENT: Invalid,
-    grpc.StatusCode.OUT_OF_RANGE: Invalid,
-    grpc.StatusCode.PERMISSION_DENIED: Denied,
-    grpc.StatusCode.UNAUTHENTICATED: Denied,
-    grpc.StatusCode.FAILED_PRECONDITION: Refused,
-    grpc.StatusCode.NOT_FOUND: Refused,
-    grpc.StatusCode.ALREADY_EXISTS: Refused,
-}
-_serialize = operator.methodcaller("SerializeToString")
+    async def enter(self, limit: Callable[[], float]) -> bool:
+        """Waits for a turn. Returns False at the limit, which may move meanwhile."""
+        loop = asyncio.get_running_loop()
+        turn: asyncio.Future[bool] = loop.create_future()
+        self._waiters.append(turn)
 
-# The reasons of failures that no node has sent.
-BROKEN, SILENT, INTERRUPTED, UNIMPLEMENTED = "broken", "silent", "interrupted", "unimplemented"
+        def look() -> None:
+            nonlocal timer
+            if now() < limit():
+                timer = loop.call_at(min(limit(), now() + 3600), look)
+            elif not turn.done():
+                turn.set_result(False)
 
-
-class Failure(Exception):
-    """One attempt has failed. `final` is the caller's error if no repetition can succeed."""
-
-    def __init__(self, reason: str, message: str, final: type[LatchError] | None = None) -> None:
-        super().__init__(message)
-        self.reason, self.final = reason, final
-
-
-def _failure_of(error: grpc.aio.AioRpcError) -> Failure:
-    trailers: dict[str, Any] = dict(tuple(error.trailing_metadata() or ()))
-    code, reason = error.code(), trailers.get("latchd-reason", "")
-    message = unquote(trailers.get("latchd-message", "")) or error.details() or code.name
-    # Only a denial has a second line, with the command that gives the right.
-    message = "\n".join(map(printable, message.split("\n", 1 if reason == "denied" else 0)))
-    if code == grpc.StatusCode.UNIMPLEMENTED:
-        return Failure(UNIMPLEMENTED, "the node does not serve this call")
-    if reason == "limit":
-        return Failure(reason, message, Unavailable)
-    if code in _FINAL and reason != "other-cluster":
-        return Failure(reason, message, _FINAL[code])
-    return Failure(reason or BROKEN, message)
-
-
-class Connection:
-    """A channel that is never used again after a failure. So the next one reads the certificate anew."""
-
-    def __init__(self, runtime: Runtime, endpoint: str, certificate: Certificate | None) -> None:
-        self.runtime, self.endpoint = runtime, endpoint
-        self.calls: set[Call[Any]] = set()
-        self.is_retired = False
-        self._methods: dict[Method[Any], Any] = {}
-        target = f"dns:///{endpoint}"
-        self._channel: grpc.aio.Channel | None = (
-            grpc.aio.secure_channel(target, grpc.ssl_channel_credentials(*certificate), _OPTIONS)
-            if certificate
-            else grpc.aio.insecure_channel(target, _OPTIONS)
-        )
-        runtime.add(self)
-
-    def begin(self, method: Method[Any], request: Message, metadata: Metadata) -> Any:
-        if method not in self._methods:
-            assert self._channel
-            make = self._channel.unary_stream if method.is_stream else self._channel.unary_unary
-            self._methods[method] = make(method.path, _serialize, method.parse)
-        return self._methods[method](request, metadata=metadata)
-
-    def retire(self) -> None:
-        """Takes no new calls, and closes after the open ones."""
-        self.is_retired = True
-        if not self.calls and self._channel:
-            self.runtime.spawn(self.close())
-
-    async def close(self) -> None:
-        self.is_retired = True
-        channel, self._channel = self._channel, None
-        self._methods.clear()
-        for call in list(self.calls):
-            call.interrupt()
-        if channel:
-            await channel.close(None)
-        self.runtime.connections.discard(self)
-
-
-class Call(Generic[Response]):
-    """One attempt, for a `with` block."""
-
-    def __init__(self, connection: Connection, method: Method[Response], request: Message, metadata: Metadata) -> None:
-        self.connection, self.method = connection, method
-        self._call = connection.begin(method, request, metadata)
-        self._cause: str | None = None
-        connection.calls.add(self)
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.interrupt()
-        self.connection.calls.discard(self)
-        if self.connection.is_retired:
-            self.connection.retire()
-
-    def interrupt(self, cause: str = INTERRUPTED) -> None:
-        """Makes `read` fail."""
-        self._cause = self._cause or cause
-        if self._call is not None:
-            self._call.cancel()
-            self._call = None
-
-    async def read(self, patience: float) -> Response:
-        """Returns the next response. The end of a stream is a failure, because the caller wanted more."""
-        failure = None
-        timer = self.connection.runtime.loop.call_later(patience, self.interrupt, SILENT)
-        # Errors are raised after the `except`, because their tracebacks would keep gRPC's call alive.
+        timer = loop.call_at(min(limit(), now() + 3600), look)
         try:
-            if self._call is not None:
-                response: Response = await (self._call.read() if self.method.is_stream else self._call)
-                if isinstance(response, Message):
-                    if not self.method.is_stream:
-                        self._call = None
-                    return response
-                failure = Failure("", "the node ended the call without an answer")
-        except grpc.aio.AioRpcError as error:
-            failure = _failure_of(error)
+            return await turn
         except asyncio.CancelledError:
-            pass
+            if turn.done() and not turn.cancelled() and turn.result():
+                self.leave(False)
+            raise
         finally:
             timer.cancel()
-        task = asyncio.current_task()
-        if task and task.cancelling():
-            raise asyncio.CancelledError
-        if self._cause == SILENT:
-            self.connection.retire()
-            raise Failure(SILENT, "no answer in time")
-        if self._cause or not failure:
-            raise Failure(INTERRUPTED, "no answer yet")
-        if failure.reason == BROKEN:
-            self.connection.retire()
-        raise failure
+
+    def leave(self, is_answered: bool) -> None:
+        if is_answered:
+            self.last_answer = now()
+        while self._waiters:
+            if not (turn := self._waiters.popleft()).done():
+                return turn.set_result(True)
+        self._free += 1
+
+
+class Pool:
+    """The connections of one client. It opens another one when those to a node have no stream left."""
+
+    def __init__(self, runtime: Runtime, certificate: Certificate | None) -> None:
+        self._runtime, self._certificate = runtime, certificate
+        #: By endpoint, with the retired ones that still have calls.
+        self._connections: dict[str, list[Connection]] = {}
+        self._addresses: dict[str, list[Any]] = {}
+        self._lookups: dict[str, asyncio.Future[list[Any]]] = {}
+        self._reading: asyncio.Future[Certificate] | None = None
+        self.is_closed = False
+
+    def call(
+        self,
+        endpoint: str,
+        method: Method[Response],
+        request: Message,
+        metadata: Headers,
+        leave_gate: Callable[[bool], None] | None = None,
+    ) -> Call[Response]:
+        if self.is_closed:
+            raise Closed("the client is closed")
+        known = self._connections.get(endpoint, [])
+        connection = next((one for one in known if one.is_vital == method.is_vital and one.has_room), None)
+        if not connection:
+            self.read_certificate()
+            tls = self._certificate.context if self._certificate else None
+            resolve = functools.partial(self._resolve, endpoint)
+            connection = Connection(self._runtime, endpoint, resolve, tls, method.is_vital)
+            self._connections[endpoint] = [one for one in known if not one.is_closed] + [connection]
+        return Call(connection, method, request.SerializeToString(), metadata, leave_gate)
+
+    def leave(self, endpoint: str, is_silent: bool) -> None:
+        """Moves all streams away from a node. Silence may be the fault of the connections, so it retires them."""
+        for connection in self._connections.get(endpoint, ()):
+            for call in connection.calls.values():
+                if call.method.is_stream:
+                    call.fail(Failure(INTERRUPTED, "no answer yet"))
+            if is_silent:
+                connection.retire()
+
+    def tidy(self, wanted: list[str]) -> None:
+        """Closes the connections to other endpoints, and those that a past burst has left idle."""
+        for endpoint, connections in self._connections.items():
+            for number, connection in enumerate(connections):
+                if endpoint not in wanted or (number > 1 and not connection.is_vital and not connection.calls):
+                    connection.retire()
+
+    def close(self) -> None:
+        self.is_closed = True
+        self._close_connections()
+
+    def _close_connections(self) -> None:
+        for connections in self._connections.values():
+            for connection in connections:
+                connection.close()
+
+    async def _resolve(self, endpoint: str) -> list[Any]:
+        """A slow name server delays only the first connection. Later ones begin with the addresses known."""
+        host, _, port = endpoint.rpartition(":")
+        look_up = functools.partial(_socket.getaddrinfo, host.strip("[]").encode(), port, 0, _socket.SOCK_STREAM, 0)
+        try:
+            return list(look_up(_socket.AI_NUMERICHOST))
+        except _socket.gaierror:
+            pass
+
+        def note(lookup: asyncio.Future[list[Any]]) -> None:
+            del self._lookups[endpoint]
+            if has_result(lookup):
+                self._addresses[endpoint] = lookup.result()
+
+        if endpoint not in self._lookups:
+            self._lookups[endpoint] = self._runtime.aside(look_up)
+            self._lookups[endpoint].add_done_callback(note)
+        return self._addresses.get(endpoint) or await asyncio.shield(self._lookups[endpoint])
+
+    def read_certificate(self) -> asyncio.Future[Certificate] | None:
+        """Takes new files into use, but nothing waits for them. A set that is half copied changes nothing."""
+        known = self._certificate
+
+        def note(reading: asyncio.Future[Certificate]) -> None:
+            self._reading = None
+            if has_result(reading) and reading.result() is not known:
+                self._certificate = reading.result()
+                self._close_connections()
+
+        if known and not self._reading:
+            self._reading = self._runtime.aside(functools.partial(certificate_in, known.folder, known))
+            self._reading.add_done_callback(note)
+        return self._reading

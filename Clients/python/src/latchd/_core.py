@@ -4,18 +4,23 @@ import asyncio
 import logging
 import math
 import random
-import threading
+import weakref
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
+from google.protobuf.message import Message
+
 from . import _calls
-from ._calls import Failure
-from ._errors import Denied, GrantLost, LatchError, MixedClusters, Refused, Skipped, Unavailable
-from ._lease import Lease, Participant, busy, loss
-from ._nodes import ATTEMPT, Nodes, Retry, Settings, backoff
+from ._connection import Method
+from ._errors import UNIMPLEMENTED, Denied, Failure, GrantLost, LatchError, MixedClusters, Refused, Skipped, Unavailable
+from ._lease import Lease
+from ._nodes import Nodes
+from ._participant import Participant, busy
+from ._retry import Retry
+from ._rules import ATTEMPT, Rejoin, may_be_own_term
 from ._runtime import Job, Runtime, fulfil, has_result, now
 from ._session import Session
-from ._settings import Wish
+from ._settings import Settings, Wish
 from ._state import LatchState, state_of
 from .v1 import cluster_pb2
 from .v1 import latch_pb2 as wire
@@ -29,25 +34,10 @@ _MOST_IDLE_LEASES = 16
 _CLOSE_TIME = 1.0
 # The same for `release`. It leaves time to ask a second node.
 _RELEASE_TIME = 2 * ATTEMPT
-_LONGEST_PAUSE = 10.0
-_log = logging.getLogger("latchd")
-
-
-class Rejoin:
-    """The pauses of a participant that has lost its grant or its place."""
-
-    def __init__(self) -> None:
-        self._turn, self._began = 0, now()
-
-    def pause(self, reason: str) -> float:
-        if now() - self._began >= _LONGEST_PAUSE:
-            self._turn = 0
-        pause = backoff(self._turn, 0.1, _LONGEST_PAUSE)
-        # The operator wants the participant out for a while.
-        if reason == "evicted":
-            pause = max(pause, random.uniform(2.5, 5))
-        self._turn, self._began = self._turn + 1, now() + pause
-        return pause
+#: A wait without a limit is logged after this time, but only once in a minute for each latch.
+LONG_WAIT = 10.0
+# The newest grant of each latch and caller in this process, whichever client has it.
+_grants: weakref.WeakValueDictionary[tuple[str, str, int], Participant] = weakref.WeakValueDictionary()
 
 
 class Core:
@@ -59,86 +49,130 @@ class Core:
         self._newest: dict[float, Lease] = {}
         self._granting: dict[float, asyncio.Task[Lease]] = {}
         self._level_1_until = 0.0
+        self._logged_waits: set[tuple[str, int]] = set()
         self._tasks: set[asyncio.Task[Any]] = set()
         self._closing: asyncio.Task[None] | None = None
-        runtime.post(runtime.tenants.add, self)
+        self._is_dropped = False
+        runtime.post(None, runtime.tenants.add, self)
 
     def job(self, work: Callable[[], Coroutine[Any, Any, T]], undo: Callable[[T], object] | None = None) -> Job[T]:
-        return Job(self.runtime, lambda: self.spawn(work()), undo)
+        return Job(self.runtime, self.runtime.loop.calls, lambda: self.spawn(work()), undo)
 
     def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Starts a task that ends with the client."""
-        task = self.runtime.loop.create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        task = self.runtime.spawn(work, self.runtime.loop.calls, self._tasks)
         if self._closing:
             task.cancel()
         return task
 
+    def _retry(self) -> Retry:
+        return Retry(self.nodes, self.nodes.calls, self.nodes.settings.timeout)
+
     # Taking part
 
-    async def take(self, wish: Wish) -> Participant:
-        """Waits for a grant, and joins again if the place is lost before."""
-        limit, rejoin = now() + wish.timeout, None
+    async def take(self, wish: Wish, level: int = logging.WARNING) -> Participant:
+        """Waits for a grant. `level` is that of the line about a long wait."""
+        key, timer, is_queued = (wish.latch.namespace, wish.latch.name, wish.caller), None, False
+
+        def on_queued() -> None:
+            nonlocal is_queued
+            own, was_queued, is_queued = _grants.get(key), is_queued, True
+            if own and timer and not was_queued and not own.fault():
+                text = "%s waits for the latch %r, which the same thread or task has taken at %s"
+                self.runtime.log.warn(text, wish.site, wish.latch.name, own.wish.site)
+
+        if wish.timeout == math.inf:
+            timer = self.runtime.loop.call_later(LONG_WAIT, self._log_wait, wish, level)
+        try:
+            one = _grants[key] = await self._take(wish, on_queued)
+            return one
+        finally:
+            if timer:
+                timer.cancel()
+
+    def _log_wait(self, wish: Wish, level: int) -> None:
+        if (key := (wish.latch.name, level)) not in self._logged_waits:
+            self._logged_waits.add(key)
+            self.runtime.loop.call_later(60, self._logged_waits.discard, key)
+            cause = f"{wish.holder!r} holds it" if wish.holder else "no node has named its holder"
+            text = "%s has waited %g s for the latch %r, and has no timeout: %s"
+            self.runtime.log.log(level, text, wish.site, LONG_WAIT, wish.latch.name, cause)
+
+    async def _take(self, wish: Wish, on_queued: Callable[[], None]) -> Participant:
+        """Joins again if the place is lost before the grant."""
+        began, rejoin = now(), None
+        limit = began + wish.timeout
         while True:
             try:
                 lease = self._newest.get(wish.ttl)
-                if not lease or not lease.admits() or not self.nodes.is_settled:
+                if not lease or not lease.rules.admits(now()) or not self.nodes.is_settled:
                     lease = await self._lease_for(wish)
-                return await lease.take(wish, limit)
+                return await lease.take(wish, limit, on_queued)
+            except Skipped as skipped:
+                if rejoin and may_be_own_term(skipped.since_last_term, now() - began):
+                    message = f"{skipped}, perhaps by this call, whose answer was lost. No work ran under it here"
+                    raise Unavailable(message, "outcome-unknown") from None
+                raise
             except GrantLost as lost:
                 # Even a try is repeated once, because it may have met a lease that was over.
                 if rejoin and now() >= limit:
                     raise Unavailable(f"the place in the queue was lost: {lost}", lost.reason) from None
                 rejoin = rejoin or Rejoin()
-                pause = rejoin.pause(lost.reason)
+                pause = rejoin.pause(now(), lost.reason, random.random())
                 if lost.reason == "evicted" and now() + pause > limit:
                     raise busy(wish) from None
-                await asyncio.sleep(pause)
+                await asyncio.sleep(min(pause, max(limit - now(), 0.1)))
 
     async def take_turn(self, wish: Wish, rejoin: Rejoin, last: Participant | None) -> Participant:
-        """The next grant of an election, which outlasts every outage."""
-        if last:
-            error = last.fault()
-            await self.release(last)
-            if error and error.reason != "released":
-                await asyncio.sleep(rejoin.pause(error.reason))
+        """The next grant of an election, which outlasts every outage. `last` is released already."""
+        if last and last.error and last.error.reason != "released":
+            await asyncio.sleep(rejoin.pause(now(), last.error.reason, random.random()))
         while True:
             try:
-                return await self.take(wish)
+                # A candidate is meant to wait.
+                return await self.take(wish, logging.INFO)
             except Skipped as skipped:
-                await asyncio.sleep(wish.min_interval_ms / 1000 - skipped.since_last_term)
+                rest = wish.min_interval_ms / 1000 - skipped.since_last_term
+                self.runtime.log.log(logging.INFO, "the election waits for %g s: %s", rest, str(skipped))
+                await asyncio.sleep(rest)
             except (Unavailable, MixedClusters) as error:
                 if isinstance(error, MixedClusters) and error.reason != "passing":
                     raise
-                _log.warning("the election of %r tries again: %s", wish.latch.name, error)
-            await asyncio.sleep(rejoin.pause(""))
+                self.runtime.log.warn("the election of %r tries again: %s", wish.latch.name, str(error))
+            await asyncio.sleep(rejoin.pause(now(), "", random.random()))
 
-    def release(self, member: Participant | None) -> asyncio.Future[None]:
+    def release(self, one: Participant | None) -> asyncio.Future[None]:
         """The result waits a while for the cluster's answer. The release goes on without it."""
-        done: asyncio.Future[None] = self.runtime.loop.create_future()
+        loop = self.runtime.loop
+        done: asyncio.Future[None] = loop.create_future()
 
         def end(*_: object) -> None:
             timer.cancel()
-            fulfil(done)
+            if one and one.is_logged:
+                one.is_logged = False
+                self.runtime.spawn(self.runtime.flush_log(), loop.releases).add_done_callback(end)
+            else:
+                fulfil(done)
 
-        timer = self.runtime.loop.call_later(_RELEASE_TIME, end)
-        if member:
-            member.lease.release(member)
-        if member and member.releasing and not member.releasing.done():
-            member.releasing.add_done_callback(end)
+        timer = loop.call_later(_RELEASE_TIME, end)
+        if one:
+            one.lease.release(one)
+        if one and one.releasing and not one.releasing.done():
+            one.releasing.add_done_callback(end, context=loop.releases.context)
         else:
             end()
         return done
 
     async def _lease_for(self, wish: Wish) -> Lease:
-        await Retry(self.nodes, self.nodes.settings.timeout).next()
-        if (lease := self._newest.get(wish.ttl)) and lease.admits():
+        retry = self._retry()
+        while not await retry.next():
+            await retry.pause()
+        if (lease := self._newest.get(wish.ttl)) and lease.rules.admits(now()):
             return lease
         needs_lease = wish.slots > 1 or wish.min_interval_ms > 0
         if needs_lease or now() >= self._level_1_until:
             if wish.ttl not in self._granting:
-                task = self._granting[wish.ttl] = self.spawn(self._grant_lease(wish.ttl))
+                task = self._granting[wish.ttl] = self.runtime.spawn(self._grant_lease(wish.ttl), None, self._tasks)
                 task.add_done_callback(has_result)
             try:
                 return await asyncio.shield(self._granting[wish.ttl])
@@ -147,17 +181,18 @@ class Core:
                 if needs_lease or not (error.reason == "upgrade-needed" or isinstance(error, Denied)):
                     raise
         request = wire.OpenSessionRequest(latch=wish.latch, ttl_ms=round(wish.ttl * 1000))
-        opened, sent = await self._open(_calls.OPEN_SESSION, request)
-        session = Session(self.nodes, opened, wish.ttl, sent, self._leases.discard)
+        opened, sent = await self._open(self._retry(), _calls.OPEN_SESSION, request)
+        session = Session(self.nodes, opened, wish.ttl, sent, self._forget)
         self._leases.add(session)
         return session
 
     async def _grant_lease(self, ttl: float) -> Lease:
+        retry = Retry(self.nodes, None, self.nodes.settings.timeout)
         try:
-            granted, sent = await self._open(_calls.GRANT_LEASE, wire.GrantLeaseRequest(ttl_ms=round(ttl * 1000)))
+            granted, sent = await self._open(retry, _calls.GRANT_LEASE, wire.GrantLeaseRequest(ttl_ms=round(ttl * 1000)))
         finally:
             del self._granting[ttl]
-        idle = sorted((one for one in self._leases if not one.members), key=lambda one: -one.last_use)
+        idle = sorted((one for one in self._leases if not one.participants), key=lambda one: -one.last_use)
         for lease in idle[_MOST_IDLE_LEASES:]:
             # It ends at its next look at the clock.
             lease.last_use = -math.inf
@@ -165,29 +200,27 @@ class Core:
         self._leases.add(lease)
         return lease
 
-    async def _open(
-        self, method: _calls.Method[T], request: wire.GrantLeaseRequest | wire.OpenSessionRequest
-    ) -> tuple[T, float]:
+    async def _open(self, retry: Retry, method: Method[T], request: Message) -> tuple[T, float]:
         """Returns the answer, and when its request was sent. If an answer is lost, that lease expires unused."""
-        retry = Retry(self.nodes, self.nodes.settings.timeout)
         while True:
-            endpoint, sent = await retry.next(), now()
-            try:
-                with self.nodes.call(endpoint, method, request) as call:
+            with await retry.attempt(lambda: (method, request)) as call:
+                try:
                     answer = await call.read(retry.patience)
-                if retry.era == self.nodes.era:
-                    return answer, sent
-            except Failure as failure:
-                if failure.reason in ("upgrade-needed", _calls.UNIMPLEMENTED) and method is _calls.GRANT_LEASE:
-                    self._level_1_until = now() + _LEVEL_1_TIME
-                    message = f"slots and min_interval need level 2 (latchctl upgrade --finish): {failure}"
-                    raise Refused(message, "upgrade-needed") from None
-                retry.note(endpoint, failure)
+                    if retry.era == self.nodes.era:
+                        return answer, retry.sent
+                except Failure as failure:
+                    if failure.reason in ("upgrade-needed", UNIMPLEMENTED) and method is _calls.GRANT_LEASE:
+                        self._level_1_until = now() + _LEVEL_1_TIME
+                        message = f"slots and min_interval need level 2 (latchctl upgrade --finish): {failure}"
+                        raise Refused(message, "upgrade-needed") from None
+                    retry.note(call.endpoint, failure)
 
     def _forget(self, lease: Lease) -> None:
         self._leases.discard(lease)
         if self._newest.get(lease.ttl) is lease:
             del self._newest[lease.ttl]
+        if self._is_dropped:
+            self.drop()
 
     def _end_leases(self, error: LatchError) -> None:
         for lease in list(self._leases):
@@ -198,46 +231,43 @@ class Core:
     async def get(self, latch: wire.LatchName) -> LatchState:
         request = cluster_pb2.GetLatchRequest(namespace=latch.namespace, name=latch.name)
         try:
-            return state_of((await self.nodes.ask(_calls.GET_LATCH, request)).latch.state)
+            return state_of((await self._retry().ask(_calls.GET_LATCH, request)).latch.state)
         except Refused as error:
             if error.reason != "no-such-latch":
                 raise
         return LatchState()
 
     async def observe(self, latch: wire.LatchName, show: Callable[[LatchState], None]) -> None:
-        retry = Retry(self.nodes, self.nodes.settings.timeout)
+        retry = self._retry()
         index = era = failures = 0
+
+        def request() -> tuple[Method[wire.ObserveResponse], Message]:
+            after = index if era == retry.era else 0
+            return _calls.OBSERVE, wire.ObserveRequest(latch=latch, after_index=after, heartbeat_ms=1000)
+
         while True:
-            endpoint = await retry.next()
-            if era != retry.era:
-                index, era = 0, retry.era
-            request = wire.ObserveRequest(latch=latch, after_index=index, heartbeat_ms=1000)
-            try:
-                with self.nodes.call(endpoint, _calls.OBSERVE, request) as call:
+            with await retry.attempt(request) as call:
+                try:
                     response = await call.read(retry.patience)
                     while True:
                         retry.note_answer()
-                        index, failures = response.index, 0
+                        index, era, failures = response.index, retry.era, 0
                         show(state_of(response.state))
                         response = await call.read(3)
-            except Failure as failure:
-                retry.note(endpoint, failure)
-                failures += retry.is_failing
-                if retry.is_failing and failures == len(self.nodes.order) + 1:
-                    _log.warning("the observed state of %r may be out of date: %s", latch.name, retry.error())
+                except Failure as failure:
+                    retry.note(call.endpoint, failure)
+            failures += retry.is_failing
+            if retry.is_failing and failures == len(self.nodes.order) + 1:
+                text = "the observed state of %r may be out of date: %s"
+                self.runtime.log.warn(text, latch.name, str(retry.error()))
 
-    # What the runtime asks
+    # The end
 
-    def is_behind(self) -> bool:
-        return any(lease.members and lease.ttl / 2 < now() - lease.confirmed < lease.ttl for lease in self._leases)
-
-    def disown(self) -> None:
-        for lease in self._leases:
-            for member in lease.members.values():
-                member.error = member.error or loss("forked")
-                # A thread of the parent may have held the event's lock.
-                threading.Event.__init__(member.over)
-                member.over.set()
+    def drop(self) -> None:
+        """Nothing refers to the client. It closes when its last latch is released."""
+        self._is_dropped = True
+        if not any(lease.participants for lease in self._leases):
+            self.runtime.spawn(self.close())
 
     async def close(self) -> None:
         self._closing = self._closing or self.runtime.spawn(self._close())
@@ -247,7 +277,8 @@ class Core:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*(lease.revoke(_CLOSE_TIME) for lease in list(self._leases)))
-        await self.nodes.close()
+        self.nodes.close()
+        await self.runtime.flush_log()
         self.runtime.tenants.discard(self)
 
 
@@ -275,8 +306,8 @@ class Observer:
         return self._given
 
     def stop(self) -> None:
-        if self._task:
-            self._task.cancel()
+        """Any thread may call this."""
+        self._core.runtime.post(self._core.runtime.loop.calls, lambda: self._task and self._task.cancel())
 
     def _show(self, state: LatchState) -> None:
         self._newest = state

@@ -1,203 +1,226 @@
-"""A lease with its participants: renewals, deadlines, losses and releases. All of it runs in the package's thread."""
+"""Carries out the rules of one lease: it makes the calls, sets the timer, and tells the program.
+
+All of it runs in the package's thread.
+"""
 
 import asyncio
 import contextlib
-import copy
+import logging
 import math
-import threading
+import random
 from collections.abc import Callable, Coroutine
 from typing import Any
 
 from google.protobuf.message import Message
 
 from . import _calls
-from ._calls import Call, Failure, Method
-from ._errors import Busy, Denied, GrantLost, LatchError, Refused, Skipped, Unavailable
-from ._nodes import ATTEMPT, PATIENCE, Nodes, Retry, backoff
-from ._runtime import now
+from ._calls import Gate
+from ._connection import Call, Method
+from ._errors import INTERRUPTED, Failure, GrantLost, LatchError, Refused, Skipped, Unavailable
+from ._nodes import Nodes
+from ._participant import Participant, busy, loss
+from ._retry import PATIENCE, Retry
+from ._rules import ATTEMPT, LeaseRules, Loss, Place, backoff
+from ._runtime import Lane, fulfil, now
 from ._settings import Wish
 from .v1 import latch_pb2 as wire
 
-_LOSSES = {
-    "deadline": "no renewal was acknowledged for a whole TTL",
-    "evicted": "an operator took the participant out of the latch",
-    "handed-over": "the latch was handed over to another participant",
-    "deleted": "the latch was deleted",
-    "denied": "the right to hold the latch was withdrawn",
-    "ended": "the cluster has ended the lease or the participation",
-    "released": "the latch was released",
-    "closed": "the client is closed",
-    "forked": "the grant belongs to the parent process",
+CAUSES = {
+    wire.CAUSE_EVICTED: "evicted",
+    wire.CAUSE_HANDED_OVER: "handed-over",
+    wire.CAUSE_DELETED: "deleted",
+    wire.CAUSE_EXPIRED: "expired",
 }
-_CAUSES = {wire.CAUSE_EVICTED: "evicted", wire.CAUSE_HANDED_OVER: "handed-over", wire.CAUSE_DELETED: "deleted"}
-# The loop's timers stand still while the machine sleeps, so no timer of a deadline is longer than this.
+LIVES = {wire.SESSION_STATE_ALIVE: "alive", wire.SESSION_STATE_LOST: "lost"}
+_PLACES = {
+    wire.ACQUIRE_STATE_QUEUED: "queued",
+    wire.ACQUIRE_STATE_HOLDING: "holding",
+    wire.ACQUIRE_STATE_BUSY: "busy",
+    wire.ACQUIRE_STATE_SKIPPED: "skipped",
+    wire.ACQUIRE_STATE_OUT: "out",
+}
+# The wait of the loop stands still while the machine sleeps, so no timer of a deadline is longer than this.
 _LONGEST_TICK = 0.25
-
-
-def loss(reason: str) -> GrantLost:
-    return GrantLost(_LOSSES[reason], reason)
-
-
-def loss_by(cause: wire.Cause) -> GrantLost:
-    return loss(_CAUSES.get(cause, "ended"))
-
-
-class Participant:
-    """One place in a latch, with at most one grant. Callers' threads read it."""
-
-    def __init__(self, lease: "Lease", number: int, wish: Wish, limit: float) -> None:
-        self.lease, self.number, self.wish = lease, number, wish
-        #: The end of the wait.
-        self.limit = limit
-        #: The token is 0 until the grant begins.
-        self.token = self.slot = self.index = 0
-        self.holder = ""
-        #: Why the participation is over.
-        self.error: LatchError | None = None
-        self.over = threading.Event()
-        self.on_loss: Callable[[], object] | None = None
-        #: A deadline that renewals do not move, and the reason of the loss when a deadline passes.
-        self.cap, self.late_reason = math.inf, "deadline"
-        #: Whether the cluster may have the participant, now or later.
-        self.needs_release = False
-        self.call: Call[Any] | None = None
-        self.confirming: asyncio.Task[None] | None = None
-        self.releasing: asyncio.Task[None] | None = None
-        self._seen_late: GrantLost | None = None
-
-    @property
-    def deadline(self) -> float:
-        # A loss sets the cap before a renewal moves the lease's deadline, so they are read in the other order.
-        return min(self.lease.deadline, self.cap)
-
-    def fault(self) -> LatchError | None:
-        """Why the grant is over, by the clock alone if need be. Any thread may ask."""
-        if self.deadline <= now() and not self.error and not self._seen_late:
-            self._seen_late = loss(self.late_reason)
-            self.over.set()
-            self.lease.runtime.post(self.lease.end, self, self._seen_late)
-        return self._seen_late or self.error
-
-    def check(self) -> None:
-        if error := self.fault() if self.token else self.error:
-            raise copy.copy(error)
 
 
 class Lease:
     """Participants with one TTL share a lease. `forget` is called at its end."""
 
-    #: The end of a lease frees all its latches in one log entry.
-    capacity = 50_000
-    #: The cluster ends a wait itself. The client does it this much later, if the cluster is silent.
-    wait_delay = 0.1
-
     def __init__(
         self, nodes: Nodes, id: int, ttl: float, sent: float, valid_ms: int, forget: Callable[["Lease"], None]
     ) -> None:
         self.nodes, self.runtime, self.id, self.ttl, self._forget = nodes, nodes.runtime, id, ttl, forget
-        #: The lease certainly lives until `deadline`, because of a request that was sent at `confirmed`.
-        self.deadline = self.confirmed = 0.0
-        #: All who may need a release, by request id.
-        self.members: dict[int, Participant] = {}
-        self.is_over = False
+        self.rules = LeaseRules(ttl, sent, valid_ms / 1000)
+        #: Those that `rules.members` has.
+        self.participants: dict[int, Participant] = {}
         self.last_use = now()
-        # A timer is never early, so grants end this long before their deadline.
-        self._margin = min(ttl / 50, 0.02)
-        self._last_number = self._known_losses = 0
-        #: A grant that was reported up to this log index may be over.
-        self._doubt_index = 0
-        self._capped: set[Participant] = set()
+        #: The error for all that the end of the lease ends.
+        self._farewell: LatchError | None = None
+        self._is_stopped = False
         self._tasks: set[asyncio.Task[Any]] = set()
         self._timer: asyncio.TimerHandle | None = None
-        self._extend(sent, valid_ms)
         self._spawn(self._keep_alive())
         self._start()
 
     def _start(self) -> None:
         self._spawn(self._watch())
 
-    def _spawn(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
+    def _spawn(self, work: Coroutine[Any, Any, Any], lane: Lane | None = None) -> asyncio.Task[Any]:
         """Starts a task that ends with the lease."""
-        task = self.runtime.loop.create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        return task
+        return self.runtime.spawn(work, lane, self._tasks)
 
     def _check(self) -> None:
-        if self.is_over:
+        if self.rules.is_over:
             raise loss("ended")
 
-    def _retry(self, timeout: float, check: Callable[[], None] | None = None) -> Retry:
-        return Retry(self.nodes, timeout, check or self._check, min(1, max(self.ttl / 10, 0.05)))
+    def _retry(self, gate: Gate | None, timeout: float, check: Callable[[], None] | None = None) -> Retry:
+        return Retry(self.nodes, gate, timeout, check or self._check, min(1, max(self.ttl / 10, 0.05)))
 
-    def _note(self, retry: Retry, endpoint: str, failure: Failure) -> None:
-        """For a call that has a place to keep. Any other refusal may come from a proxy, so it is repeated."""
-        if failure.reason == "unknown-session":
-            self.finish(loss("ended"))
-        retry.note(endpoint, Failure(failure.reason, str(failure)))
+    # What the rules decide
+
+    def _obey(self) -> None:
+        """Follows each input of the rules."""
+        rules = self.rules
+        while rules.changed:
+            changed, rules.changed = rules.changed, []
+            for member in changed:
+                if one := self.participants.get(member.number):
+                    self._notice(one)
+        if rules.is_over:
+            self._stop()
+        elif (moment := rules.wake_at) < (self._timer.when() if self._timer else math.inf):
+            if self._timer:
+                self._timer.cancel()
+            self._timer = self.runtime.loop.call_at(min(moment, now() + _LONGEST_TICK), self._tick)
+
+    def _tick(self) -> None:
+        self._timer = None
+        self.rules.advance(now())
+        self._obey()
+
+    def _notice(self, one: Participant) -> None:
+        member, loop = one.member, self.runtime.loop
+        if one.change:
+            fulfil(one.change)
+        if member.end and not one.is_told:
+            one.is_told = True
+            if member.has_begun:
+                self._tell(one)
+            if one.asking and one.asking is not asyncio.current_task():
+                one.asking.cancel()
+        if member.has_begun and member.must_ask and not one.asking:
+            one.asking = self._spawn(self._confirm(one), loop.releases)
+        if member.must_release and not one.releasing:
+            one.releasing = self._spawn(self._release(one), loop.releases)
+        if member.number not in self.rules.members:
+            self._drop(one)
+
+    def _tell(self, one: Participant) -> None:
+        reason, wish = one.member.end, one.wish
+        error = self._farewell if self._farewell and reason == self._farewell.reason else loss(reason)
+        one.signal(error)
+        if reason != "released":
+            one.is_logged = True
+            text = "the latch %r was lost (token %d, taken at %s): %s"
+            level = logging.INFO if reason == "closed" else logging.WARNING
+            self.runtime.log.log(level, text, wish.latch.name, one.member.token, wish.site, str(error))
+
+    def _drop(self, one: Participant) -> None:
+        del self.participants[one.member.number]
+        self.last_use = now()
 
     # Taking a latch
 
-    def admits(self) -> bool:
-        """False if a renewal is late: a grant would then begin with little time before its deadline."""
-        return not self.is_over and len(self.members) < self.capacity and now() - self.confirmed < self.ttl * 5 / 12
-
-    def is_in_doubt(self) -> bool:
-        return now() - self.confirmed > self.ttl * 3 / 5
-
-    async def take(self, wish: Wish, limit: float) -> Participant:
+    async def take(self, wish: Wish, limit: float, on_queued: Callable[[], None]) -> Participant:
         """Waits for a grant until `limit`. Raises `GrantLost` if the place is lost before."""
         self._check()
-        self._last_number += 1
-        member = self.members[self._last_number] = Participant(self, self._last_number, wish, limit)
+        member = self.rules.join(now(), limit)
+        one = self.participants[member.number] = Participant(self, member, wish)
+        retry = self._retry(self.nodes.calls, self.nodes.settings.timeout)
+        task = one.asking = asyncio.current_task()
+        assert task
         try:
-            await self._wait_for_grant(member)
-        except BaseException as error:
-            self.release(member)
-            # The next try of this caller must not find its last one in the queue.
-            if isinstance(error, Busy) and member.releasing:
-                await asyncio.wait([member.releasing], timeout=ATTEMPT)
+            try:
+                while not member.has_begun and not member.end:
+                    await self._wait(one, retry, on_queued)
+            except asyncio.CancelledError:
+                # The end of the member cancels the task, wherever it waits.
+                if not one.is_told or task.uncancel():
+                    raise
+            finally:
+                one.asking = None
+            if not member.end:
+                self._notice(one)
+                return one
+            error = self._error(one, retry)
+        except BaseException:
+            self.release(one)
             raise
-        return member
+        self.release(one)
+        # The next try of this caller must not find its last one in the queue.
+        if member.end == "busy" and one.releasing:
+            await asyncio.wait([one.releasing], timeout=ATTEMPT)
+        raise error
 
-    async def _wait_for_grant(self, member: Participant) -> None:
-        retry = self._retry(self.nodes.settings.timeout, member.check)
-        timer, is_placed = None, False
-        try:
-            while True:
-                endpoint = await retry.next()
-                try:
-                    with self.nodes.call(endpoint, *self._request(member)) as member.call:
-                        member.needs_release = True
-                        place = self._place(await member.call.read(retry.patience))
-                        retry.note_answer()
-                        if self._begin(member, place):
-                            return
-                        if not is_placed and member.limit < math.inf:
-                            delay = member.limit + self.wait_delay - now()
-                            timer = self.runtime.loop.call_later(delay, self._end_wait, member, retry)
-                        is_placed = True
-                        while place.heartbeat or place.state == wire.ACQUIRE_STATE_QUEUED:
-                            place = self._place(await member.call.read(PATIENCE))
-                            if self._begin(member, place):
-                                return
-                    # The grant is in doubt, or it waits for a renewal.
-                    await asyncio.sleep(min(self.ttl / 20, 0.1))
-                except Failure as failure:
-                    if failure.reason == "unknown-session" or (is_placed and failure.final is not Denied):
-                        self._note(retry, endpoint, failure)
-                    else:
-                        retry.note(endpoint, failure)
-        finally:
-            member.call = None
-            if timer:
-                timer.cancel()
+    def _error(self, one: Participant, retry: Retry) -> LatchError:
+        reason = one.member.end
+        if reason == "busy" and one.releasing and one.wish.min_interval_ms:
+            return Unavailable("no node has ended the wait, so a term may have begun", "outcome-unknown")
+        if reason == "unavailable":
+            return retry.error() if retry.is_failing else Unavailable("no node has renewed the lease", "unreachable")
+        return one.error or (busy(one.wish) if reason == "busy" else loss(reason))
 
-    def _request(self, member: Participant) -> tuple[Method[Any], Message]:
-        wish, left = member.wish, member.limit - now()
-        request = wire.AcquireRequest(
+    async def _wait(self, one: Participant, retry: Retry, on_queued: Callable[[], None]) -> None:
+        """Makes one Acquire, or waits for the renewal that lets a reported grant begin."""
+        member = one.member
+        if not member.must_ask:
+            one.change = self.runtime.loop.create_future()
+            return await one.change
+        with await retry.attempt(lambda: self._request(one)) as call:
+            doubts, patience = self.rules.ask(now(), member), retry.patience
+            self._obey()
+            try:
+                while not member.end and self._follow(one, doubts, call, await call.read(patience)):
+                    retry.note_answer()
+                    on_queued()
+                    patience = PATIENCE
+            except Failure as failure:
+                return self._fail(one, retry, call, failure)
+        retry.note_answer()
+        if member.must_ask:
+            # The reported grant may be over already.
+            await asyncio.sleep(min(self.ttl / 20, 0.1))
+
+    def _follow(self, one: Participant, doubts: int, call: Call[Any], response: Any) -> bool:
+        """Applies a response. Returns whether the participant goes on waiting on this stream."""
+        told, member = self._place(one, call, response), one.member
+        if told.heartbeat or told.state not in _PLACES:
+            return True
+        state = _PLACES[told.state]
+        if not member.has_begun:
+            one.slot, one.wish.holder = told.slot, told.holder or one.wish.holder
+        place = Place(state, told.fencing_token, told.index, CAUSES.get(told.cause, ""))
+        self.rules.place(now(), member, doubts, place)
+        if member.end == "skipped":
+            since = told.since_last_term_ms / 1000
+            skipped = one.error = Skipped(f"a term of {one.wish.latch.name!r} began {since:g} s ago")
+            skipped.since_last_term = since
+        self._obey()
+        return state == "queued"
+
+    def _fail(self, one: Participant, retry: Retry, call: Call[Any], failure: Failure) -> None:
+        self.rules.fail(now(), one.member, failure.reason, bool(failure.final))
+        if failure.final and not one.member.has_begun and one.member.end == (failure.reason or "refused"):
+            one.error = failure.final(str(failure), failure.reason)
+        self._obey()
+        if not one.member.end:
+            retry.note(call.endpoint, failure, may_end=False)
+
+    def _request(self, one: Participant) -> tuple[Method[Any], Message]:
+        wish, left = one.wish, one.member.limit - now()
+        return _calls.CONFIRM if one.member.has_begun else _calls.ACQUIRE, wire.AcquireRequest(
             lease_id=self.id,
-            request_id=member.number,
+            request_id=one.member.number,
             latch=wish.latch,
             participant=wish.participant,
             value=wish.value,
@@ -205,247 +228,151 @@ class Lease:
             slots=wish.slots if wish.slots > 1 else 0,
             min_interval_ms=wish.min_interval_ms,
         )
-        # A repetition may find the participant in the queue, after a hand-over.
-        return _calls.TRY if left <= 0 and not member.needs_release else _calls.ACQUIRE, request
 
-    def _place(self, response: Any) -> wire.AcquireResponse:
+    def _place(self, one: Participant, call: Call[Any], response: Any) -> wire.AcquireResponse:
         place: wire.AcquireResponse = response
+        call.is_done = not place.heartbeat and place.state != wire.ACQUIRE_STATE_QUEUED
         return place
-
-    def _begin(self, member: Participant, place: wire.AcquireResponse) -> bool:
-        """Applies a response. Returns whether the grant has begun."""
-        member.check()
-        if place.state == wire.ACQUIRE_STATE_HOLDING:
-            if place.heartbeat or place.index <= self._doubt_index or now() >= self.deadline - self._margin:
-                return False
-            member.token, member.slot, member.index = place.fencing_token, place.slot, place.index
-            return True
-        member.holder = place.holder or member.holder
-        if place.state == wire.ACQUIRE_STATE_OUT:
-            raise loss_by(place.cause)
-        if place.state == wire.ACQUIRE_STATE_BUSY:
-            member.needs_release = False
-            raise busy(member.wish, member.holder)
-        if place.state == wire.ACQUIRE_STATE_SKIPPED:
-            member.needs_release = False
-            since = place.since_last_term_ms / 1000
-            skipped = Skipped(f"a term of {member.wish.latch.name!r} began {since:g} s ago")
-            skipped.since_last_term = since
-            raise skipped
-        return False
-
-    def _end_wait(self, member: Participant, retry: Retry) -> None:
-        """An outage must not look like a busy latch."""
-        if retry.is_failing:
-            self.end(member, retry.error())
-        elif self.is_in_doubt():
-            self.end(member, Unavailable("no node has renewed the lease in time", "unreachable"))
-        else:
-            self.end(member, busy(member.wish, member.holder))
 
     # Holding
 
-    async def publish(self, member: Participant, value: str) -> None:
-        request = wire.PublishRequest(fencing_token=member.token, value=value, slot=member.slot)
-        request.MergeFrom(self._owner(member))
+    async def _confirm(self, one: Participant) -> None:
+        """Repeats the Acquire of a grant that is in doubt."""
+        retry = self._retry(self.nodes.releases, math.inf)
         try:
-            await self.nodes.ask(_calls.PUBLISH, request, self._retry(self.nodes.settings.timeout, member.check))
+            while one.member.must_ask:
+                with await retry.attempt(lambda: self._request(one)) as call:
+                    doubts = self.rules.ask(now(), one.member)
+                    try:
+                        self._follow(one, doubts, call, await call.read(retry.patience))
+                    except Failure as failure:
+                        self._fail(one, retry, call, failure)
+                if one.member.must_ask:
+                    await asyncio.sleep(min(self.ttl / 20, 0.5))
+        finally:
+            one.asking = None
+
+    async def publish(self, one: Participant, value: str) -> None:
+        request = wire.PublishRequest(fencing_token=one.member.token, value=value, slot=one.slot)
+        request.MergeFrom(self._owner(one))
+        try:
+            await self._retry(self.nodes.calls, self.nodes.settings.timeout, one.check).ask(_calls.PUBLISH, request)
         except Refused as error:
             if error.reason not in ("token-moved", "unknown-session", "no-such-latch"):
                 raise
-            self.end(member, GrantLost(str(error), "ended"))
-            member.check()
+            one.error = one.fault() or GrantLost(str(error), "ended")
+            self.give_up(one, "ended")
+            one.check()
 
-    def _owner(self, member: Participant) -> wire.PublishRequest:
-        return wire.PublishRequest(lease_id=self.id, latch=member.wish.latch)
+    def _owner(self, one: Participant) -> wire.PublishRequest:
+        return wire.PublishRequest(lease_id=self.id, latch=one.wish.latch)
 
-    def end(self, member: Participant, error: LatchError) -> None:
-        """Ends a participation here. The work of a holder may still run, so its release waits for a TTL."""
-        if member.error:
-            return
-        member.cap = member.deadline
-        member.error = error
-        member.over.set()
-        self._capped.discard(member)
-        if member.on_loss:
-            member.on_loss()
-        if member.call:
-            member.call.interrupt()
-        if member.confirming:
-            member.confirming.cancel()
-        if member.token and error.reason != "released" and not self.is_over:
-            self._spawn(self._release_later(member, self.confirmed + self.ttl))
+    def give_up(self, one: Participant, reason: str) -> None:
+        self.rules.give_up(now(), one.member, reason)
+        self._obey()
 
-    async def _release_later(self, member: Participant, moment: float) -> None:
-        while not member.releasing and (left := moment - now()) > 0:
-            await asyncio.sleep(min(left, 1))
-        self.release(member)
-
-    def release(self, member: Participant) -> None:
+    def release(self, one: Participant) -> None:
         """Gives a place back in the background. Nothing else frees it while the lease lives."""
-        self.end(member, loss("released"))
-        if member.releasing or self.is_over:
-            return
-        if member.needs_release:
-            member.releasing = self._spawn(self._release(member))
-        else:
-            self._drop(member)
+        self.rules.release(now(), one.member)
+        self._obey()
 
-    async def _release(self, member: Participant) -> None:
-        while not self.is_over:
+    async def _release(self, one: Participant) -> None:
+        while True:
             try:
-                await self.nodes.ask(*self._goodbye(member), self._retry(math.inf))
-                return self._drop(member)
+                await self._retry(self.nodes.releases, math.inf).ask(*self._goodbye(one))
+                break
             except LatchError:
                 await asyncio.sleep(min(self.ttl / 10, 1))
+        self.rules.released(now(), one.member)
+        self._obey()
 
-    def _drop(self, member: Participant) -> None:
-        self.members.pop(member.number, None)
-        self.last_use = now()
-
-    # Time
-
-    def _extend(self, sent: float, valid_ms: int) -> None:
-        """Counts from the sending of the request, because the cluster begins to count later."""
-        valid = min(valid_ms / 1000, self.ttl)
-        self.confirmed = max(self.confirmed, sent)
-        # The clocks of two machines do not run at the same rate.
-        self.deadline = max(self.deadline, sent + valid - max(valid / 1000, 0.001))
-        self._tick()
-
-    def _tick(self) -> None:
-        """Ends the grants whose time is over. This needs no network."""
-        moment = now() + self._margin
-        for member in list(self.members.values() if moment >= self.deadline else self._capped):
-            if member.token and moment >= member.deadline:
-                self.end(member, loss(member.late_reason))
-        coming = [one - moment for one in (self.deadline, *(member.cap for member in self._capped)) if one > moment]
-        if self._timer:
-            self._timer.cancel()
-        self._timer = self.runtime.loop.call_later(min([_LONGEST_TICK, *coming]), self._tick)
+    # Renewals and losses
 
     async def _keep_alive(self) -> None:
-        """Renews every third of the TTL. A late answer still counts while the next node is asked."""
-        failures = 0
-        while not self.is_over and (self.members or now() - self.last_use < min(max(3 * self.ttl, 1), 30)):
-            if (left := self.confirmed + self.ttl / 3 - now()) > 0:
-                failures = 0
+        """A late answer still counts while the next node is asked."""
+        rules, failures = self.rules, 0
+        while self.participants or now() - self.last_use < min(max(3 * self.ttl, 1), 30):
+            if (left := rules.renew_at - now()) > 0:
                 await asyncio.sleep(min(left, 1))
                 continue
-            await self.runtime.gate.wait()
-            endpoint, began = self.nodes.order[0], now()
-            beat = self._spawn(self._beat(endpoint))
-            await asyncio.wait([beat], timeout=min(self.ttl / 5, ATTEMPT))
-            if self.confirmed >= began or (beat.done() and not beat.result()):
+            endpoint, sent = self.nodes.order[0], now()
+            rules.beat(sent)
+            self._obey()
+            beat = self._spawn(self._beat(endpoint, sent))
+            await asyncio.wait([beat], timeout=rules.patience)
+            if rules.confirmed >= sent or (beat.done() and not beat.result()):
+                failures = 0
                 continue
-            self.nodes.suspect(endpoint)
+            self.nodes.demote(endpoint)
+            self.nodes.pool.leave(endpoint, is_silent=not beat.done())
             failures += 1
             rounds, rest = divmod(failures, len(self.nodes.order))
             if not rest:
-                await asyncio.sleep(backoff(rounds - 1, min(self.ttl / 100, 0.1), min(max(self.ttl / 10, 0.05), 1)))
+                first, longest = min(self.ttl / 100, 0.1), min(max(self.ttl / 10, 0.05), 1)
+                await asyncio.sleep(backoff(rounds - 1, first, longest, random.random()))
         await self.revoke(ATTEMPT)
 
-    async def _beat(self, endpoint: str) -> bool:
+    async def _beat(self, endpoint: str, sent: float) -> bool:
         """Returns whether the node has had its chance."""
-        sent = now()
+        has_had_chance = True
         try:
             with self.nodes.call(endpoint, _calls.BEAT, self._renewal()) as call:
-                answer = await call.read(min(max(self.ttl, 1), PATIENCE))
+                self._receive(await call.read(min(max(self.ttl, 1), PATIENCE)), sent)
         except Failure as failure:
             if failure.reason == "other-cluster":
                 self.nodes.demote(endpoint, failure)
-            return failure.reason != _calls.INTERRUPTED
-        # A late renewal must not undo a loss.
-        self._tick()
-        self._receive(answer, sent)
-        return True
+            self.rules.renewed(now(), sent, "failed")
+            has_had_chance = failure.reason != INTERRUPTED
+        self._obey()
+        return has_had_chance
 
     def _renewal(self) -> wire.KeepAliveRequest:
-        return wire.KeepAliveRequest(leases=[wire.LeaseRenewal(lease_id=self.id, known_losses=self._known_losses)])
+        return wire.KeepAliveRequest(leases=[wire.LeaseRenewal(lease_id=self.id, known_losses=self.rules.known_losses)])
 
     def _receive(self, answer: wire.KeepAliveResponse, sent: float) -> None:
         if not answer.leases:
-            # A restore has brought a release without leases back, which will never report the end of this one.
-            if now() >= self.deadline:
-                self.finish(loss("ended"))
-            return
+            return self.rules.renewed(now(), sent, "omitted")
         news = answer.leases[0]
         self._apply(news)
-        if news.state == wire.SESSION_STATE_ALIVE and not self.is_over:
-            self._extend(sent, news.valid_for_ms)
-
-    # Losses
+        self.rules.renewed(now(), sent, LIVES.get(news.state, "jeopardy"), news.valid_for_ms / 1000)
 
     async def _watch(self) -> None:
         """Hears of a loss before the next renewal."""
-        retry = self._retry(math.inf)
-        with contextlib.suppress(GrantLost):
-            while True:
-                endpoint = await retry.next()
-                request = wire.WatchLeaseRequest(lease_id=self.id, known_losses=self._known_losses)
-                try:
-                    with self.nodes.call(endpoint, _calls.WATCH_LEASE, request) as call:
-                        while True:
-                            self._apply(await call.read(PATIENCE))
-                            retry.note_answer()
-                except Failure as failure:
-                    self._note(retry, endpoint, failure)
+        retry, rules = self._retry(None, math.inf), self.rules
 
-    def _apply(self, news: wire.LeaseState) -> None:
-        """Renewals and the watch both report each loss."""
-        unknown = news.loss_count - self._known_losses
-        if unknown > 0:
-            self._known_losses = news.loss_count
-            for one in news.losses[-unknown:]:
-                if not (member := self.members.get(one.request_id)):
-                    continue
-                if one.cause == wire.CAUSE_EXPIRED and member.token:
-                    self._doubt(member, "denied")
-                else:
-                    self.end(member, loss("denied") if one.cause == wire.CAUSE_EXPIRED else loss_by(one.cause))
-            if unknown > len(news.losses):
-                self._doubt_index = max(self._doubt_index, news.index)
-                for member in self.members.values():
-                    if member.token and member.index <= news.index:
-                        self._doubt(member, member.late_reason)
-        if news.state == wire.SESSION_STATE_LOST:
+        def request() -> tuple[Method[wire.LeaseState], Message]:
+            return _calls.WATCH_LEASE, wire.WatchLeaseRequest(lease_id=self.id, known_losses=rules.known_losses)
+
+        while not rules.is_over:
+            with await retry.attempt(request) as call:
+                try:
+                    while (news := await call.read(PATIENCE)).state != wire.SESSION_STATE_LOST:
+                        retry.note_answer()
+                        self._apply(news)
+                        self._obey()
+                    self._apply(news)
+                except Failure as failure:
+                    if failure.reason != "unknown-session":
+                        retry.note(call.endpoint, failure, may_end=False)
+                        continue
             self.finish(loss("ended"))
 
-    def _doubt(self, member: Participant, reason: str) -> None:
-        """Keeps the present deadline of a grant until a node confirms its token."""
-        if member.error:
-            return
-        member.cap, member.late_reason = member.deadline, reason
-        self._capped.add(member)
-        # Only a call that is sent after this loss can confirm the grant.
-        if member.confirming:
-            member.confirming.cancel()
-        member.confirming = self._spawn(self._confirm(member))
-
-    async def _confirm(self, member: Participant) -> None:
-        while True:
-            with contextlib.suppress(LatchError):
-                place = await self.nodes.ask(*self._request(member), self._retry(math.inf, member.check))
-                if place.state == wire.ACQUIRE_STATE_QUEUED:
-                    return self.end(member, loss("handed-over"))
-                if place.state != wire.ACQUIRE_STATE_HOLDING or place.fencing_token != member.token:
-                    reason = _CAUSES.get(place.cause, "denied" if member.late_reason == "denied" else "ended")
-                    return self.end(member, loss(reason))
-                if place.index > self._doubt_index and not member.fault():
-                    member.cap, member.late_reason, member.index = math.inf, "deadline", place.index
-                    return self._capped.discard(member)
-            await asyncio.sleep(min(self.ttl / 10, 1))
+    def _apply(self, news: wire.LeaseState) -> None:
+        losses = [Loss(one.request_id, one.fencing_token, CAUSES.get(one.cause, "")) for one in news.losses]
+        self.rules.news(now(), news.loss_count, news.index, losses)
 
     # The end
 
     def finish(self, error: LatchError) -> None:
         """Ends the lease here, without a message. The cluster ends it after its TTL."""
-        if self.is_over:
+        self._farewell = self._farewell or error
+        self.rules.finish(now(), error.reason)
+        self._obey()
+
+    def _stop(self) -> None:
+        if self._is_stopped:
             return
-        self.is_over = True
-        for member in self.members.values():
-            self.end(member, error)
-        self.members = {}
+        self._is_stopped = True
         for work in (self._timer, *self._tasks):
             if work and work is not asyncio.current_task():
                 work.cancel()
@@ -453,27 +380,24 @@ class Lease:
 
     async def revoke(self, timeout: float) -> None:
         """Ends the lease, and frees its latches. A grant that is not released stays until the TTL has passed."""
-        if self.is_over:
+        if self.rules.is_over:
             return
-        members, era = list(self.members.values()), self.nodes.era
-        if any(member.token and not member.releasing for member in members):
-            goodbyes = [self._goodbye(member) for member in members if member.releasing or not member.token]
-        else:
-            goodbyes = [self._goodbye(None)]
+        everyone, era = self.participants.values(), self.nodes.era
+        done = [one for one in everyone if one.member.must_release or not one.member.has_begun]
+        goodbyes = [self._goodbye(one) for one in done] if len(done) < len(everyone) else [self._goodbye(None)]
         self.finish(loss("closed"))
 
         def check() -> None:
             if self.nodes.era != era:
                 raise loss("ended")
 
-        calls = (self.nodes.ask(*goodbye, self._retry(timeout, check)) for goodbye in goodbyes)
-        await asyncio.gather(*calls, return_exceptions=True)
+        async def say(goodbye: tuple[Method[Any], Message]) -> None:
+            with contextlib.suppress(LatchError):
+                await self._retry(self.nodes.releases, timeout, check).ask(*goodbye)
 
-    def _goodbye(self, member: Participant | None) -> tuple[Method[Any], Message]:
-        if member:
-            return _calls.RELEASE, wire.ReleaseRequest(lease_id=self.id, request_id=member.number)
+        await asyncio.gather(*(self.runtime.spawn(say(one), self.runtime.loop.releases) for one in goodbyes))
+
+    def _goodbye(self, one: Participant | None) -> tuple[Method[Any], Message]:
+        if one:
+            return _calls.RELEASE, wire.ReleaseRequest(lease_id=self.id, request_id=one.member.number)
         return _calls.REVOKE_LEASE, wire.RevokeLeaseRequest(lease_id=self.id)
-
-
-def busy(wish: Wish, holder: str = "") -> Busy:
-    return Busy(f"{wish.latch.name!r} is held" + (f" by {holder!r}" if holder else ""))

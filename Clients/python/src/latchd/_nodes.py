@@ -6,42 +6,23 @@ import itertools
 import math
 import random
 import re
-import weakref
 from collections.abc import Callable
-from dataclasses import dataclass
-from pathlib import Path
 
 from google.protobuf.message import Message
 
 from . import _calls
-from ._calls import Call, Connection, Failure, Metadata, Method, Response
-from ._errors import Closed, Denied, GrantLost, Invalid, LatchError, MixedClusters, Unavailable, printable
+from ._calls import Gate, Pool
+from ._connection import Call, Headers, Method, Response
+from ._errors import INTERRUPTED, Closed, Denied, Failure, GrantLost, Invalid, LatchError, MixedClusters, printable
 from ._identity import Answer, Log
+from ._rules import ATTEMPT
 from ._runtime import Runtime, now
-from ._settings import Certificate, certificate_in, endpoints_of
+from ._settings import Settings, endpoints_of
 from .v1 import cluster_pb2
 
-#: The time limit for the answer of one node.
-ATTEMPT = 2.0
-#: How long a stream may be silent. A node sends a sign of life every 5 s.
-PATIENCE = 12.0
 # The time between two looks at the endpoints: while one fails, and otherwise.
 _SOON, _SELDOM = 5.0, 30.0
-_TLS_MISFIT = re.compile("CERTIFICATE_VERIFY_FAILED|WRONG_VERSION_NUMBER|_ALERT_|peer certificate|Hostname Verif")
-
-
-@dataclass(frozen=True)
-class Settings:
-    endpoints: list[str]
-    tls: Path | None
-    certificate: Certificate | None
-    cluster: str | None
-    timeout: float
-
-
-def backoff(turn: int, first: float, longest: float) -> float:
-    """A pause that doubles with every turn. It is random, so that clients do not return together."""
-    return min(first * 2.0 ** min(turn, 30), longest) * random.uniform(0.5, 1)
+_TLS_MISFIT = re.compile("CERTIFICATE_VERIFY_FAILED|WRONG_VERSION_NUMBER|RECORD_LAYER_FAILURE|_ALERT_")
 
 
 class Nodes:
@@ -55,14 +36,12 @@ class Nodes:
         self.era = 0
         #: Whether new work may begin without a look at the endpoints.
         self.is_settled = False
-        self._is_closed = False
-        self._connections: dict[str, Connection] = {}
-        #: Also the retired ones that still have calls.
-        self._all_connections: weakref.WeakSet[Connection] = weakref.WeakSet()
-        self._certificate = settings.certificate
+        self.pool = Pool(runtime, settings.certificate)
+        #: The program's calls and its releases take turns, each among themselves.
+        self.calls, self.releases = Gate(200), Gate(80)
         self._name = settings.cluster
         self._log: Log | None = None
-        self._metadata: Metadata = ()
+        self._metadata: Headers = ()
         self._answers: dict[str, Answer] = {}
         self._failures: dict[str, Failure] = {}
         #: The endpoints that have, or once had, the client's own log.
@@ -76,28 +55,11 @@ class Nodes:
 
     # Calls
 
-    def call(self, endpoint: str, method: Method[Response], request: Message) -> Call[Response]:
-        if self._is_closed:
-            raise Closed("the client is closed")
-        if not self.runtime.gate.is_set():
-            raise Failure(_calls.INTERRUPTED, "the process forks")
-        connection = self._connections.get(endpoint)
-        if not connection or connection.is_retired:
-            self._read_certificate()
-            connection = self._connections[endpoint] = Connection(self.runtime, endpoint, self._certificate)
-            self._all_connections.add(connection)
-        return Call(connection, method, request, () if method is _calls.STATUS else self._metadata)
-
-    async def ask(self, method: Method[Response], request: Message, retry: "Retry | None" = None) -> Response:
-        """Repeats a call until a node answers."""
-        retry = retry or Retry(self, self.settings.timeout)
-        while True:
-            endpoint = await retry.next()
-            try:
-                with self.call(endpoint, method, request) as call:
-                    return await call.read(retry.patience)
-            except Failure as failure:
-                retry.note(endpoint, failure)
+    def call(
+        self, endpoint: str, method: Method[Response], request: Message, gate: Gate | None = None
+    ) -> Call[Response]:
+        metadata = () if method is _calls.STATUS else self._metadata
+        return self.pool.call(endpoint, method, request, metadata, gate.leave if gate else None)
 
     def demote(self, endpoint: str, failure: Failure | None = None) -> None:
         if endpoint in self.order:
@@ -110,33 +72,11 @@ class Nodes:
         elif self._next_look > now() + _SOON:
             self._look_in(_SOON)
 
-    def suspect(self, endpoint: str) -> None:
-        """Moves all streams away from a node that renews nothing."""
-        self.demote(endpoint)
-        for connection in self._all_connections:
-            if connection.endpoint == endpoint:
-                for call in list(connection.calls):
-                    if call.method.is_stream:
-                        call.interrupt()
-
-    async def close(self) -> None:
-        self._is_closed = True
+    def close(self) -> None:
         for work in (self._timer, self._round):
             if work:
                 work.cancel()
-        for connection in list(self._all_connections):
-            await connection.close()
-
-    def _read_certificate(self) -> None:
-        """Takes new files into use. A set that is half copied changes nothing."""
-        if not self.settings.tls:
-            return
-        with contextlib.suppress(Invalid):
-            known, self._certificate = self._certificate, certificate_in(self.settings.tls, self._certificate)
-            if known != self._certificate:
-                for connection in self._connections.values():
-                    self.runtime.spawn(connection.close())
-                self._connections = {}
+        self.pool.close()
 
     # One cluster
 
@@ -152,8 +92,8 @@ class Nodes:
             if failure.final:
                 raise failure.final(str(failure), failure.reason)
             # A certificate that has worked before may be in the middle of a rotation.
-            if not self._members and _TLS_MISFIT.search(str(failure)):
-                raise Denied(f"the certificate in {str(self.settings.tls)!r} does not fit {endpoint}: {failure}")
+            if (certificate := self.settings.certificate) and not self._members and _TLS_MISFIT.search(str(failure)):
+                raise Denied(f"the certificate in {str(certificate.folder)!r} does not fit {endpoint}: {failure}")
         return dict(self._failures)
 
     def _look_in(self, pause: float) -> None:
@@ -163,13 +103,15 @@ class Nodes:
         self._timer = self.runtime.loop.call_later(pause, self._look)
 
     def _look(self) -> None:
-        if not self._is_closed and (not self._round or self._round.done()):
+        if not self.pool.is_closed and (not self._round or self._round.done()):
             self._verdict = asyncio.Event()
             self._round = self.runtime.spawn(self._ask_all())
 
     async def _ask_all(self) -> None:
         try:
-            self._read_certificate()
+            if reading := self.pool.read_certificate():
+                # New files are used in this round, unless they are slow.
+                await asyncio.wait([reading], timeout=0.2)
             self._answers, self._failures = {}, {}
             listed = self.settings.endpoints
             await self._ask_each(listed)
@@ -177,6 +119,7 @@ class Nodes:
                 await self._ask_each([endpoint for endpoint in self.order if endpoint not in listed])
             self._adopt_successor()
             self._judge()
+            self.pool.tidy(self.order)
             self._look_in(_SELDOM if self.is_settled and not self._failures else _SOON)
         finally:
             self._verdict.set()
@@ -206,7 +149,6 @@ class Nodes:
 
     async def _ask_one(self, endpoint: str) -> None:
         while True:
-            await self.runtime.gate.wait()
             sent = now()
             try:
                 with self.call(endpoint, _calls.STATUS, cluster_pb2.StatusRequest()) as call:
@@ -218,7 +160,7 @@ class Nodes:
             except Closed:
                 return
             except Failure as failure:
-                if failure.reason != _calls.INTERRUPTED:
+                if failure.reason != INTERRUPTED:
                     self._failures[endpoint] = failure.with_traceback(None)
                     return self.demote(endpoint)
 
@@ -228,13 +170,13 @@ class Nodes:
         self._name = self._name or answer.status.cluster
         if not self._is_foreign(answer):
             self._members.add(endpoint)
-            self._metadata = (("latchd-cluster", self._name),)
+            self._metadata = ((b"latchd-cluster", self._name.encode()),)
             if answer.log:
                 self._log = self._log or Log(answer.log.life, {}, False)
                 self._log.merge(answer.log)
             if self._log:
                 disks = ",".join(f"{disk:x}" for disk in self._log.disks.values())
-                self._metadata += (("latchd-known-disks", disks),)
+                self._metadata += ((b"latchd-known-disks", disks.encode()),)
             self._learn(endpoint, answer)
         if objection := self._objection():
             self.is_settled = False
@@ -252,8 +194,6 @@ class Nodes:
             return
         wanted = self.settings.endpoints + addresses
         self.order = [endpoint for endpoint in dict.fromkeys(self.order + wanted) if endpoint in wanted]
-        for endpoint in self._connections.keys() - set(wanted):
-            self._connections.pop(endpoint).retire()
 
     def _judge(self) -> bool:
         self.is_settled = bool(self._answers) and not self._objection()
@@ -321,85 +261,3 @@ def _vouches(answer: Answer, silent: set[str]) -> bool:
     """Whether a working node that meets no other cluster names all silent endpoints as its members."""
     members = {member.client_address for member in answer.status.members}
     return answer.is_ready and not answer.status.identity.rivals and silent <= members
-
-
-def describe(failures: dict[str, Failure]) -> str:
-    return "; ".join(f"{endpoint}: {failure}" for endpoint, failure in failures.items())
-
-
-class Retry:
-    """The attempts of one call: one node after the other, with a pause after each round.
-
-    A call under a lease passes `check`, which raises when the call has lost its purpose. Such a call goes on in its
-    own cluster. All other calls wait until the endpoints are known to be one cluster.
-    """
-
-    def __init__(
-        self, nodes: Nodes, timeout: float, check: Callable[[], None] | None = None, longest_pause: float = 1.0
-    ) -> None:
-        self._nodes, self._check, self._longest_pause = nodes, check, longest_pause
-        self._timeout, self._limit = timeout, now() + timeout
-        self._failures: dict[str, Failure] = {}
-        self._objection: MixedClusters | None = None
-        self._tried: set[str] = set()
-        self._rounds = 0
-        #: `Nodes.era` at the newest attempt.
-        self.era = nodes.era
-
-    @property
-    def patience(self) -> float:
-        return min(ATTEMPT, max(self._limit - now(), 0.05))
-
-    async def next(self) -> str:
-        """Returns the node to ask. The caller must begin its call before it awaits anything."""
-        nodes = self._nodes
-        while True:
-            if not nodes.runtime.gate.is_set():
-                await nodes.runtime.gate.wait()
-            if self._check:
-                self._check()
-            if (self._failures or self._rounds) and now() >= self._limit:
-                raise self._objection or self.error()
-            if self._check or nodes.is_settled or await self._settle():
-                for endpoint in nodes.order:
-                    if endpoint not in self._tried:
-                        self.era = nodes.era
-                        return endpoint
-            await asyncio.sleep(min(backoff(self._rounds, 0.05, self._longest_pause), max(self._limit - now(), 0)))
-            self._rounds += 1
-            self._tried.clear()
-
-    async def _settle(self) -> bool:
-        try:
-            self._failures |= await self._nodes.settle()
-            self._objection = None
-        except MixedClusters as objection:
-            if objection.reason != "passing":
-                raise
-            self._objection = objection
-        return self._nodes.is_settled
-
-    def note(self, endpoint: str, failure: Failure) -> None:
-        """Raises the caller's error if the failure is final."""
-        if failure.final:
-            raise failure.final(str(failure), failure.reason) from None
-        if failure.reason == _calls.INTERRUPTED:
-            self._failures.setdefault(endpoint, failure)
-        else:
-            self._failures[endpoint] = failure
-            self._tried.add(endpoint)
-            self._nodes.demote(endpoint, failure)
-
-    def note_answer(self) -> None:
-        """A stream that was answered once is repeated without a time limit."""
-        self._limit, self._rounds = math.inf, 0
-        self._failures.clear()
-
-    @property
-    def is_failing(self) -> bool:
-        return any(failure.reason != _calls.INTERRUPTED for failure in self._failures.values())
-
-    def error(self) -> Unavailable:
-        reasons = {failure.reason for failure in self._failures.values()}
-        reason = next((one for one in ("outcome-unknown", "overloaded", "no-leader") if one in reasons), "unreachable")
-        return Unavailable(f"no node could decide in time ({describe(self._failures)})", reason)

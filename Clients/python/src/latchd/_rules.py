@@ -1,4 +1,4 @@
-"""The rules of one lease and its participants. They have no I/O, and time is an argument.
+"""The rules of one lease, its participants and their pauses. They have no I/O, and time is an argument.
 
 Each input applies the passing of time first, so that a late answer undoes no loss. The libraries for Swift and Go
 have the same rules, and all three play the histories in Tests/Tools/Clients/histories.
@@ -11,12 +11,40 @@ from typing import NamedTuple
 
 #: The longest time that one node has for an answer.
 ATTEMPT = 2.0
+_LONGEST_PAUSE = 10.0
 # The end of a lease frees all its latches in one log entry.
 _CAPACITY = 50_000
 # These failures promise that the request had no effect.
 _NOTHING_DONE = ("no-leader", "overloaded", "other-cluster")
 # After these the cluster has no such participant.
 _GONE = ("evicted", "deleted")
+
+
+def backoff(turn: int, first: float, longest: float, chance: float) -> float:
+    """A pause that doubles with every turn. `chance` is from 0 to 1, so that clients do not return together."""
+    return min(first * 2.0 ** min(turn, 30), longest) * (1 + chance) / 2
+
+
+class Rejoin:
+    """The pauses of a participant that has lost its grant or its place."""
+
+    def __init__(self) -> None:
+        self._turn, self._began = 0, -math.inf
+
+    def pause(self, now: float, reason: str, chance: float) -> float:
+        if now - self._began >= _LONGEST_PAUSE:
+            self._turn = 0
+        pause = backoff(self._turn, 0.1, _LONGEST_PAUSE, chance)
+        # The operator wants the participant out for a while.
+        if reason == "evicted":
+            pause = max(pause, 2.5 * (1 + chance))
+        self._turn, self._began = self._turn + 1, now + pause
+        return pause
+
+
+def may_be_own_term(since: float, asked_ago: float) -> bool:
+    """Whether a term that began `since` ago may be that of a request whose outcome is unknown."""
+    return since <= asked_ago * 1.001 + 0.001
 
 
 class Place(NamedTuple):
@@ -313,7 +341,8 @@ class LeaseRules:
                 self._doubt(member, "denied")
             else:
                 reason = "denied" if loss.cause == "expired" else loss.cause or "ended"
-                self._end(member, reason, is_gone=reason in _GONE)
+                # An unknown cause may have left the latch with its holder.
+                self._end(member, reason, is_working=member.has_begun, is_gone=reason in _GONE)
         if unknown > len(losses):
             self._stale_index = max(self._stale_index, index)
             for member in self.members.values():

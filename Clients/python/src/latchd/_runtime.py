@@ -1,21 +1,27 @@
-"""The one thread in which all clients of a process work, the ways into it, and what happens at a fork.
+"""The one thread in which all clients of a process work, and the ways into it.
 
-The thread has an event loop of its own, so a caller that blocks its loop delays no renewal.
+The thread has an event loop of its own, so a caller that blocks its loop or its hub delays no renewal. A forked child
+has no such thread. It starts its own, and never touches the parent's sockets.
 """
 
 import asyncio
 import atexit
+import collections
 import contextlib
+import contextvars
 import functools
-import gc
+import logging
 import os
+import select
+import selectors
+import signal
 import sys
-import threading
 import time
 from collections.abc import Callable, Coroutine
 from typing import Any, Generic, Protocol, TypeVar
 
 from ._errors import Closed
+from ._hosts import Bell, Log, check_host, native, start_thread
 
 T = TypeVar("T")
 
@@ -24,136 +30,187 @@ T = TypeVar("T")
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
 now: Callable[[], float] = time.monotonic if _CLOCK is None else functools.partial(time.clock_gettime, _CLOCK)
 
+# The time that each lane has in one turn of the loop.
+_SLICE = 0.003
+# The longest wait for the program's log handlers.
+_LOG_TIME = 0.5
+
+
+class Lane:
+    """Work whose amount the program decides. Its tasks are known by their context."""
+
+    def __init__(self) -> None:
+        self.context = contextvars.Context()
+        self.backlog: collections.deque[tuple[Callable[..., object], tuple[object, ...]]] = collections.deque()
+
+
+class Loop(asyncio.SelectorEventLoop):
+    """Runs the lanes in slices. Renewals and deadlines are in no lane, so they wait for one turn at most."""
+
+    def __init__(self) -> None:
+        self.answers, self.releases, self.calls = Lane(), Lane(), Lane()
+        self._lanes = {id(lane.context): lane for lane in (self.answers, self.releases, self.calls)}
+        self._is_due = False
+        # A forked child would share an epoll descriptor, but poll has none.
+        selector: Any = selectors.SelectSelector
+        if hasattr(select, "poll"):
+            selector = type("Selector", (selectors.PollSelector,), {"_selector_cls": native("select", "poll")})
+        super().__init__(selector())
+        self.set_debug(False)
+        self._dummy = asyncio.Handle(print, (), self)
+
+    def time(self) -> float:
+        return now()
+
+    def call_soon(self, callback: Any, *arguments: Any, context: Any = None) -> asyncio.Handle:  # type: ignore[override]
+        lane = self._lanes.get(id(context))
+        if not lane:
+            return super().call_soon(callback, *arguments, context=context)
+        self.defer(lane, callback, *arguments)
+        # Tasks and futures never use the handle.
+        return self._dummy
+
+    def defer(self, lane: Lane, callback: Callable[..., object], *arguments: object) -> None:
+        lane.backlog.append((callback, arguments))
+        if not self._is_due:
+            self._is_due = True
+            super().call_soon(self._work)
+
+    def _work(self) -> None:
+        try:
+            for lane in self._lanes.values():
+                end = now() + _SLICE
+                while lane.backlog:
+                    callback, arguments = lane.backlog.popleft()
+                    lane.context.run(callback, *arguments)
+                    if now() > end:
+                        break
+        finally:
+            self._is_due = any(lane.backlog for lane in self._lanes.values())
+            if self._is_due:
+                super().call_soon(self._work)
+
 
 class Tenant(Protocol):
     """The part of a client that lives in the thread."""
 
     async def close(self) -> None: ...
 
-    def is_behind(self) -> bool:
-        """Whether a renewal is overdue."""
-
-    def disown(self) -> None:
-        """Ends all grants in a forked child."""
-
-
-class Connection(Protocol):
-    async def close(self) -> None: ...
-
 
 class Runtime:
     def __init__(self) -> None:
-        self.loop = asyncio.new_event_loop()
+        check_host()
+        self.loop, self.log, self.pid = Loop(), Log(), os.getpid()
+        self.loop.set_exception_handler(self._report)
         self.tenants: set[Tenant] = set()
-        self.connections: set[Connection] = set()
-        #: No gRPC call begins while this is clear.
-        self.gate = asyncio.Event()
-        self.gate.set()
-        #: Whether this process is a forked child of the one that has the thread.
-        self.is_inherited = False
         self._tasks: set[asyncio.Task[Any]] = set()
-        self._has_used_grpc = False
-        #: Whether other code kept gRPC running at the last fork. Waiting for its end would only delay renewals.
-        self._is_grpc_shared = False
-        self._thread = threading.Thread(target=self.loop.run_forever, name="latchd", daemon=True)
-        self._thread.start()
+        self._get_thread: Callable[[], int] = native("_thread", "get_ident")
+        self._thread = 0
+        start_thread(self._run)
 
-    def post(self, callback: Callable[..., object], *arguments: object) -> None:
-        """Calls a function in the thread."""
+    def _run(self) -> None:
+        self._thread = self._get_thread()
+        # The program's signals belong to its own threads, and a broken socket must not raise SIGPIPE.
+        if hasattr(signal, "pthread_sigmask"):
+            signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+        self.loop.run_forever()
+
+    def _report(self, _: object, facts: dict[str, Any]) -> None:
         if not self.is_inherited:
-            self.loop.call_soon_threadsafe(callback, *arguments)
+            self.log.log(logging.ERROR, "internal error: %s", facts["message"], error=facts.get("exception"))
 
-    def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
-        """Starts a task, and keeps it from the garbage collector."""
-        task = self.loop.create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        return task
-
-    def add(self, connection: Connection) -> None:
-        self.connections.add(connection)
-        self._has_used_grpc = True
+    @property
+    def is_inherited(self) -> bool:
+        """Whether this process is a forked child of the one that has the thread. Some hosts fork without hooks."""
+        return self.pid != os.getpid()
 
     @property
     def can_wait(self) -> bool:
         """False without the thread, and in the thread itself, where the collector may run a caller's `finally`."""
-        return threading.get_ident() != self._thread.ident and not self.is_inherited and not sys.is_finalizing()
+        return self._get_thread() != self._thread and not self.is_inherited and not sys.is_finalizing()
+
+    def post(self, lane: Lane | None, callback: Callable[..., object], *arguments: object) -> None:
+        """Calls a function in the thread."""
+        if self.is_inherited:
+            return
+        if lane:
+            self.loop.call_soon_threadsafe(self.loop.defer, lane, callback, *arguments)
+        else:
+            self.loop.call_soon_threadsafe(callback, *arguments)
+
+    def spawn(
+        self, work: Coroutine[Any, Any, T], lane: Lane | None = None, group: set[asyncio.Task[Any]] | None = None
+    ) -> asyncio.Task[T]:
+        """Starts a task. `group` keeps it from the garbage collector."""
+        context = lane.context if lane else contextvars.Context()
+        group = self._tasks if group is None else group
+        task = self.loop.create_task(work, context=context)
+        group.add(task)
+        task.add_done_callback(group.discard, context=context)
+        return task
+
+    def aside(self, work: Callable[[], T]) -> asyncio.Future[T]:
+        """Runs a function that may block, such as the reading of a file, in another thread."""
+        done: asyncio.Future[T] = self.loop.create_future()
+        done.add_done_callback(has_result)
+
+        def run() -> None:
+            try:
+                self.post(None, done.set_result, work())
+            except Exception as error:
+                self.post(None, done.set_exception, error)
+
+        try:
+            start_thread(run)
+        except RuntimeError as error:
+            done.set_exception(error)
+        return done
+
+    async def flush_log(self) -> None:
+        """Waits a moment for the log, because the program may end next."""
+        done: asyncio.Future[None] = self.loop.create_future()
+        self.log.then(functools.partial(self.post, None, fulfil, done))
+        await asyncio.wait([done], timeout=_LOG_TIME)
 
     def finale(self, start: Callable[[], asyncio.Future[None]]) -> "Job[None] | None":
         """A job that cleans up. If the caller cannot wait for it, it starts at once."""
         if self.can_wait:
-            return Job(self, start)
-        self.post(start)
+            return Job(self, self.loop.releases, start)
+        self.post(self.loop.releases, start)
         return None
 
-    def run(self, work: Coroutine[Any, Any, None], seconds: float) -> None:
-        future = asyncio.run_coroutine_threadsafe(work, self.loop)
-        try:
-            with contextlib.suppress(TimeoutError):
-                future.result(seconds)
-        finally:
-            future.cancel()
-
-    async def pause(self) -> None:
-        """Lets gRPC shut down. A child hangs in gRPC if its parent had a channel or a call at the fork.
-
-        Grants and places belong to leases, so they outlast the connections.
-        """
-        # One fork after the other must leave time for renewals.
-        for _ in range(100):
-            if not any(tenant.is_behind() for tenant in list(self.tenants)):
-                break
-            await asyncio.sleep(0.005)
-        self.gate.clear()
-        for connection in list(self.connections):
-            await connection.close()
-        if not self._has_used_grpc:
-            return
-        self._has_used_grpc = False
-        # gRPC shuts down when the cancelled calls have ended, and the last of its objects is freed.
-        for turn in range(1 if self._is_grpc_shared else 8):
-            await asyncio.sleep(0.005 * 2**turn)
-            gc.collect()
-            if not _is_grpc_running():
-                break
-        self._is_grpc_shared = _is_grpc_running()
-
     async def close(self) -> None:
-        await asyncio.gather(*(tenant.close() for tenant in list(self.tenants)))
-
-
-def _is_grpc_running() -> bool:
-    """gRPC tells this only by the thread that grpc.aio has while any of its objects lives."""
-    return any("_poll_wrapper" in thread.name for thread in threading.enumerate())
+        closing = [self.spawn(tenant.close()) for tenant in self.tenants]
+        await asyncio.wait([self.spawn(self.flush_log()), *closing], timeout=2)
 
 
 class Job(Generic[T]):
     """Work in the thread for one caller. If the caller gives up, the work is cancelled, or its result is undone."""
 
-    _task: asyncio.Future[T]
     _notify: Callable[[], object]
 
     def __init__(
         self,
         runtime: Runtime,
+        lane: Lane,
         start: Callable[[], asyncio.Future[T]],
         undo: Callable[[T], object] | None = None,
     ) -> None:
-        self._runtime, self._start, self._undo = runtime, start, undo
-        self._is_started = self._is_abandoned = False
+        self._runtime, self._lane, self._start, self._undo = runtime, lane, start, undo
+        self._task: asyncio.Future[T] | None = None
+        self._is_abandoned = False
 
     def wait(self) -> T:
-        done = threading.Lock()
-        done.acquire()
-        self._notify = done.release
+        bell = Bell()
+        self._notify = bell.ring
         try:
-            self._runtime.post(self._begin)
+            self._runtime.post(self._lane, self._begin)
             # On Windows only the end of a wait lets Ctrl-C through.
-            while not done.acquire(timeout=1):
+            while not bell.wait(1):
                 if self._runtime.is_inherited:
                     raise Closed("the call belongs to the parent process")
         except BaseException:
-            self._runtime.post(self._abort)
+            self._runtime.post(self._runtime.loop.releases, self._abort)
             raise
         return self._result()
 
@@ -163,17 +220,17 @@ class Job(Generic[T]):
         try:
             if self._runtime.is_inherited:
                 raise Closed("the call belongs to the parent process")
-            self._runtime.post(self._begin)
+            self._runtime.post(self._lane, self._begin)
             await done
         except BaseException:
-            self._runtime.post(self._abort)
+            self._runtime.post(self._runtime.loop.releases, self._abort)
             raise
         return self._result()
 
     def _begin(self) -> None:
-        self._task = self._start()
-        self._is_started = True
-        self._task.add_done_callback(self._end)
+        if not self._is_abandoned:
+            self._task = self._start()
+            self._task.add_done_callback(self._end, context=self._lane.context)
 
     def _end(self, task: asyncio.Future[T]) -> None:
         if has_result(task) and self._is_abandoned and self._undo:
@@ -182,10 +239,11 @@ class Job(Generic[T]):
 
     def _abort(self) -> None:
         self._is_abandoned = True
-        if self._is_started and not self._task.cancel() and has_result(self._task) and self._undo:
+        if self._task and not self._task.cancel() and has_result(self._task) and self._undo:
             self._undo(self._task.result())
 
     def _result(self) -> T:
+        assert self._task
         if self._task.cancelled():
             raise Closed("the client is closed")
         return self._task.result()
@@ -207,49 +265,37 @@ def call_in(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> 
         loop.call_soon_threadsafe(callback)
 
 
-_current: Runtime | None = None
-# A child shares the descriptors of its parent's loop, so it must never close that loop.
-_inherited: list[Runtime] = []
-#: Guards `_current`, and is held during a fork.
-lock = threading.RLock()
+# By process id. Another thread may have held the lock of a parent at the fork.
+_locks: dict[int, Any] = {}
+# A child keeps those of its ancestors, whose finalizers must not run.
+_runtimes: list[Runtime] = []
+
+
+def lock() -> Any:
+    """Guards the making of a runtime, and of a client's part in it."""
+    return _locks.setdefault(os.getpid(), native("_thread", "RLock")())
 
 
 def current() -> Runtime:
-    global _current
-    with lock:
-        _current = _current or Runtime()
-        return _current
-
-
-def _before_fork() -> None:
-    lock.acquire()
-    if _current and _current.can_wait:
-        _current.run(_current.pause(), 10)
-
-
-def _in_parent() -> None:
-    if _current:
-        _current.post(_current.gate.set)
-    lock.release()
+    with lock():
+        if not _runtimes or _runtimes[-1].is_inherited:
+            _runtimes.append(Runtime())
+        return _runtimes[-1]
 
 
 def _in_child() -> None:
-    global _current
-    if _current:
-        _current.is_inherited = True
-        _current.loop.set_exception_handler(lambda *_: None)
-        for tenant in _current.tenants:
-            tenant.disown()
-        _inherited.append(_current)
-        _current = None
-    lock.release()
+    """A descendant may get the process id of an ancestor that has ended."""
+    _locks.clear()
+    for runtime in _runtimes:
+        runtime.pid = 0
 
 
 @atexit.register
 def _at_exit() -> None:
-    if _current and _current.can_wait:
-        _current.run(_current.close(), 2)
+    for runtime in _runtimes[-1:]:
+        if runtime.can_wait:
+            Job(runtime, runtime.loop.answers, functools.partial(runtime.spawn, runtime.close())).wait()
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(before=_before_fork, after_in_parent=_in_parent, after_in_child=_in_child)
+    os.register_at_fork(after_in_child=_in_child)

@@ -1,6 +1,5 @@
-"""What stands in for a lease on a cluster of level 1: a session with one participant, and `Join`."""
+"""What stands in for a lease at cluster version 1: a session with one participant, and `Join`."""
 
-import contextlib
 import math
 from collections.abc import Callable
 from typing import Any
@@ -8,10 +7,13 @@ from typing import Any
 from google.protobuf.message import Message
 
 from . import _calls
-from ._calls import Failure, Method
-from ._errors import LatchError
-from ._lease import Lease, Participant, loss, loss_by
-from ._nodes import PATIENCE, Nodes
+from ._connection import Call, Method
+from ._errors import Failure
+from ._lease import CAUSES, LIVES, Lease
+from ._nodes import Nodes
+from ._participant import Participant, loss
+from ._retry import PATIENCE
+from ._rules import ATTEMPT
 from ._runtime import now
 from ._settings import Wish
 from .v1 import latch_pb2 as wire
@@ -24,9 +26,6 @@ _STATES = {
 
 
 class Session(Lease):
-    # Join has no time limit of its own.
-    wait_delay = 0.0
-
     def __init__(
         self, nodes: Nodes, opened: wire.OpenSessionResponse, ttl: float, sent: float, forget: Callable[[Lease], None]
     ) -> None:
@@ -34,25 +33,30 @@ class Session(Lease):
         super().__init__(nodes, opened.session.id, ttl, sent, opened.life.valid_for_ms, forget)
 
     def _start(self) -> None:
-        pass
+        # Join has no time limit of its own.
+        self.rules.wait_delay = 0
 
-    async def take(self, wish: Wish, limit: float) -> Participant:
-        member = await super().take(wish, limit)
-        self._spawn(self._follow(member))
+    async def take(self, wish: Wish, limit: float, on_queued: Callable[[], None]) -> Participant:
+        one = await super().take(wish, limit, on_queued)
+        one.asking = self._spawn(self._watch_place(one), self.runtime.loop.answers)
         try:
             if wish.value:
-                await self.publish(member, wish.value)
+                await self.publish(one, wish.value)
         except BaseException:
-            self.release(member)
+            self.release(one)
             raise
-        return member
+        return one
 
-    def _request(self, member: Participant) -> tuple[Method[Any], Message]:
-        return _calls.JOIN, wire.JoinRequest(session=self._session, participant=member.wish.participant, request_id=1)
+    def _request(self, one: Participant) -> tuple[Method[Any], Message]:
+        return _calls.JOIN, wire.JoinRequest(session=self._session, participant=one.wish.participant, request_id=1)
 
-    def _place(self, response: wire.JoinResponse) -> wire.AcquireResponse:
-        # Join gives no cause to a participant that only waited. If its session cannot have expired, an operator acted.
-        cause = response.cause or (wire.CAUSE_EVICTED if now() < self.deadline else None)
+    def _place(self, one: Participant, call: Call[Any], response: wire.JoinResponse) -> wire.AcquireResponse:
+        cause = response.cause
+        if response.state == wire.JOIN_STATE_OUT:
+            # Join gives no cause to one that only waited. If its session cannot have expired, an operator acted.
+            one.member.is_placed = True
+            if not cause and not one.member.has_begun and now() < self.rules.deadline:
+                cause = wire.CAUSE_EVICTED
         return wire.AcquireResponse(
             state=_STATES.get(response.state),
             heartbeat=response.heartbeat,
@@ -62,52 +66,40 @@ class Session(Lease):
             cause=cause,
         )
 
-    async def _follow(self, member: Participant) -> None:
+    async def _watch_place(self, one: Participant) -> None:
         """Hears of a loss before the next renewal."""
-        retry = self._retry(math.inf, member.check)
-        with contextlib.suppress(LatchError):
-            while True:
-                endpoint = await retry.next()
+        retry = self._retry(None, math.inf)
+        while not one.member.end:
+            with await retry.attempt(lambda: self._request(one)) as call:
                 try:
-                    with self.nodes.call(endpoint, *self._request(member)) as member.call:
-                        while True:
-                            place: wire.JoinResponse = await member.call.read(PATIENCE)
-                            retry.note_answer()
-                            if place.state == wire.JOIN_STATE_OUT:
-                                self.end(member, loss_by(place.cause))
-                            elif not place.heartbeat and place.index >= member.index:
-                                self._compare(member, place.fencing_token, wire.CAUSE_HANDED_OVER)
+                    while not one.member.end:
+                        self._follow(one, 0, call, await call.read(PATIENCE))
+                        retry.note_answer()
                 except Failure as failure:
-                    self._note(retry, endpoint, failure)
+                    self._fail(one, retry, call, failure)
 
-    def _compare(self, member: Participant, token: int, cause: wire.Cause) -> None:
-        if token != member.token:
-            self.end(member, loss_by(wire.CAUSE_HANDED_OVER if token else cause))
-
-    def _owner(self, member: Participant) -> wire.PublishRequest:
+    def _owner(self, one: Participant) -> wire.PublishRequest:
         return wire.PublishRequest(session=self._session)
 
     def _renewal(self) -> wire.KeepAliveRequest:
         return wire.KeepAliveRequest(sessions=[self._session])
 
     def _receive(self, answer: wire.KeepAliveResponse, sent: float) -> None:
-        for life in answer.sessions[:1]:
-            if life.state == wire.SESSION_STATE_LOST:
-                return self.finish(loss("ended"))
-            is_alive = life.state == wire.SESSION_STATE_ALIVE
-            for member in list(self.members.values()):
-                if life.denied or is_alive:
-                    member.late_reason = "denied" if life.denied else "deadline"
-                if is_alive and member.token and life.index >= member.index:
-                    self._compare(member, life.fencing_token, life.cause)
-            if is_alive:
-                if not life.fencing_token:
-                    # The report of a grant that is over may still be on its way.
-                    self._doubt_index = max(self._doubt_index, life.index)
-                self._extend(sent, life.valid_for_ms)
+        life, rules = answer.sessions[0] if answer.sessions else wire.SessionLife(), self.rules
+        state, cause = LIVES.get(life.state, "jeopardy"), CAUSES.get(life.cause, "ended").replace("expired", "ended")
+        if life.denied or state == "alive":
+            rules.late_reason = "denied" if life.denied else "deadline"
+        if state == "alive":
+            for member in list(rules.members.values()):
+                rules.shows(now(), member, life.fencing_token, life.index, cause)
+        rules.renewed(now(), sent, state, life.valid_for_ms / 1000)
 
-    def _drop(self, member: Participant) -> None:
-        self.finish(loss("released"))
+    def _drop(self, one: Participant) -> None:
+        super()._drop(one)
+        if one.releasing:
+            self.finish(loss("released"))
+        else:
+            self.runtime.spawn(self.revoke(ATTEMPT))
 
-    def _goodbye(self, member: Participant | None) -> tuple[Method[Any], Message]:
+    def _goodbye(self, one: Participant | None) -> tuple[Method[Any], Message]:
         return _calls.CLOSE_SESSION, wire.CloseSessionRequest(session=self._session)

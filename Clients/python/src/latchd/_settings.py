@@ -5,15 +5,19 @@ import os
 import re
 import socket
 import ssl
+from datetime import timedelta
 from pathlib import Path
 from typing import NamedTuple
 
 from ._errors import Invalid
+from ._hosts import call_site, caller
 from .v1 import latch_pb2 as wire
 
 _DEFAULT_ENDPOINTS = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403"
 _ENDPOINT = re.compile(r"(?:(?:https?|grpc|tcp)://|dns:///)?((?:[\w.-]+|\[[\w:.%]+\]):(\d{1,5}))/?", re.ASCII)
 _DAY = 86_400
+
+Seconds = float | timedelta
 
 
 def endpoints_of(given: str | list[str] | tuple[str, ...] | None) -> list[str]:
@@ -31,30 +35,39 @@ def endpoints_of(given: str | list[str] | tuple[str, ...] | None) -> list[str]:
 
 
 class Certificate(NamedTuple):
-    authorities: bytes
-    key: bytes
-    chain: bytes
+    folder: Path
+    files: list[bytes]
+    context: ssl.SSLContext
 
 
 def certificate_in(folder: Path, known: Certificate | None = None) -> Certificate:
-    """Reads the files, and checks that they fit together, unless they are those of `known`."""
+    """Reads the files, and checks that they fit together. Returns `known` if they are the same."""
     chain = folder / "tls.crt"
     key = folder / "tls.key" if os.path.exists(folder / "tls.key") else chain
     paths = (folder / "ca.crt", key, chain)
     try:
-        found = Certificate(*map(Path.read_bytes, paths))
-        if found != known:
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-            context.load_verify_locations(paths[0])
-            # Without a password, OpenSSL would ask for one at the terminal.
-            context.load_cert_chain(chain, key, password=lambda: b"")
-            if found != Certificate(*map(Path.read_bytes, paths)):
-                raise OSError("they are being changed")
+        files = [path.read_bytes() for path in paths]
+        if known and files == known.files:
+            return known
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.set_alpn_protocols(["h2"])
+        context.load_verify_locations(paths[0])
+        # Without a password, OpenSSL would ask for one at the terminal.
+        context.load_cert_chain(chain, key, password=lambda: b"")
+        if files != [path.read_bytes() for path in paths]:
+            raise OSError("they are being changed")
     except OSError as error:
         raise Invalid(
             f"{str(folder)!r} must have ca.crt, tls.crt and its tls.key, as PEM and without a passphrase: {error}"
         ) from None
-    return found
+    return Certificate(folder, files, context)
+
+
+class Settings(NamedTuple):
+    endpoints: list[str]
+    certificate: Certificate | None
+    cluster: str | None
+    timeout: float
 
 
 def text(what: str, value: str, may_be_empty: bool = False) -> str:
@@ -71,33 +84,38 @@ def text(what: str, value: str, may_be_empty: bool = False) -> str:
     return value
 
 
-def seconds(what: str, value: float, least: float, most: float = math.inf) -> float:
+def seconds(what: str, value: Seconds, least: float, most: float = math.inf) -> float:
+    if isinstance(value, timedelta):
+        value = value.total_seconds()
     if not isinstance(value, (int, float)) or not least <= value <= most:
         bounds = f"at least {least}" if most == math.inf else f"from {least} to {most}"
-        raise Invalid(f"{what} must be a number of seconds, {bounds}, not {value!r}")
+        raise Invalid(f"{what} must be a number of seconds or a timedelta, {bounds}, not {value!r}")
     return value
 
 
 class Wish:
-    """The checked arguments of `latch` or `elect`."""
+    """The checked arguments of `latch`, `lock` or `elect`."""
 
     def __init__(
         self,
         latch: wire.LatchName,
-        timeout: float | None,
-        ttl: float,
+        timeout: Seconds | None,
+        ttl: Seconds,
         slots: int,
-        min_interval: float,
+        min_interval: Seconds,
         participant: str | None,
         value: str,
     ) -> None:
         if not isinstance(slots, int) or not 1 <= slots <= 1000:
             raise Invalid(f"slots must be a whole number from 1 to 1000, not {slots!r}")
         self.latch, self.slots = latch, slots
-        self.timeout = math.inf if timeout is None or seconds("timeout", timeout, 0) > 36_500 * _DAY else timeout
+        timeout = math.inf if timeout is None else seconds("timeout", timeout, 0)
+        self.timeout = math.inf if timeout > 36_500 * _DAY else timeout
         self.ttl = round(seconds("ttl", ttl, 0.01, _DAY), 3)
         self.min_interval_ms = math.ceil(seconds("min_interval", min_interval, 0, 400 * _DAY) * 1000)
         if participant is None:
             participant = f"{socket.gethostname()}-{os.getpid()}"
         self.participant = text("participant", participant)
         self.value = text("value", value, may_be_empty=True)
+        #: For the log: the line of the program, its thread or task, and the holder that it has last waited for.
+        self.site, self.caller, self.holder = call_site(), id(caller()), ""

@@ -1,27 +1,74 @@
-"""The client for threads."""
+"""The client for threads and greenlets."""
 
 import asyncio
+import functools
+import inspect
+import math
 import threading
-from collections.abc import Generator, Iterator
-from typing import Self
+from collections.abc import Callable, Generator, Iterator
+from typing import Any, NoReturn, ParamSpec, Self, TypeVar, cast
 
 from ._base import BaseClient, BaseGrant, give_back
-from ._core import Observer, Rejoin
-from ._errors import Closed
-from ._lease import Participant
-from ._runtime import Job
-from ._settings import Wish
+from ._core import LONG_WAIT, Core, Observer
+from ._errors import Busy, Closed, GrantLost
+from ._hosts import Bell, caller, has_ended
+from ._locks import BaseLock, Entry
+from ._participant import Participant
+from ._rules import Rejoin
+from ._runtime import Job, now
+from ._settings import Seconds, Wish
 from ._state import LatchState
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+class _Lost(threading.Event):
+    """Reads the clock whenever it is asked, because after a pause the work may run before the package's thread.
+
+    It takes no lock, so the package's thread never waits for one.
+    """
+
+    def __init__(self, grant: "Grant") -> None:
+        self._grant, self._is_set = grant, False
+
+    def is_set(self) -> bool:
+        return self._is_set or not self._grant.valid
+
+    def set(self) -> None:
+        self._is_set = True
+        for alarm in list(self._grant._one.alarms):
+            alarm()
+
+    def clear(self) -> None:
+        self._is_set = False
+
+    def wait(self, timeout: float | None = None) -> bool:
+        end, alarms, bell = math.inf if timeout is None else now() + timeout, self._grant._one.alarms, Bell()
+        alarms.append(bell.ring)
+        try:
+            while not self.is_set() and (left := end - now()) > 0 and not bell.wait(min(left, 1)):
+                pass
+        finally:
+            alarms.remove(bell.ring)
+        return self.is_set()
+
+    def __repr__(self) -> str:
+        return f"<the loss of {self._grant!r}>"
 
 
 class Grant(BaseGrant):
-    """A held latch. The end of its `with` block releases it. Any thread may use it."""
+    """A held latch. The end of its `with` block releases it. Any thread may use it, but only one block."""
+
+    def __init__(self, core: Core, one: Participant) -> None:
+        super().__init__(core, one)
+        self._entry = [None]
 
     @property
     def lost(self) -> threading.Event:
-        """Set when the grant is over, for any reason, and at the deadline at the latest."""
-        self._member.fault()
-        return self._member.over
+        """Set when the grant is over, for any reason, and before the deadline at the latest."""
+        lost: threading.Event = vars(self).get("_lost") or vars(self).setdefault("_lost", _Lost(self))
+        return lost
 
     def publish(self, value: str) -> None:
         """Shows a text of up to 1,024 bytes to `get` and `observe`, until the latch changes hands."""
@@ -33,10 +80,94 @@ class Grant(BaseGrant):
             job.wait()
 
     def __enter__(self) -> Self:
+        try:
+            self._entry.pop()
+        except IndexError:
+            self.check()
+            raise RuntimeError("the grant is in use; for a lock that many blocks share, call client.lock()") from None
+        if not self.valid:
+            self.release()
+            self.check()
         return self
 
     def __exit__(self, *_: object) -> None:
         self.release()
+
+    def __call__(self, function: object) -> NoReturn:
+        if self._entry and callable(function):
+            self.release()
+        raise TypeError("latch() takes the latch at once, so it is no decorator; use @client.lock(…)")
+
+
+class Lock(BaseLock[Grant]):
+    """A latch that any number of blocks, functions and threads take in turn. `Client.lock` makes it."""
+
+    def acquire(self, blocking: bool = True, timeout: Seconds | None = None) -> bool:
+        """Returns False if others held the latch for all of the timeout. None: the lock's timeout. -1: no limit."""
+        try:
+            self._enter(self._wish(blocking, timeout), None)
+        except Busy:
+            return False
+        return True
+
+    def release(self) -> None:
+        """Gives back what the caller has acquired. Then it raises `GrantLost` if the latch was lost meanwhile."""
+        self._exit(is_block=False, may_raise=True)
+
+    def __enter__(self) -> Grant:
+        return self._enter(self._wish(True, None), True)
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        self._exit(is_block=True, may_raise=kind is None)
+
+    def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
+        """Runs each call of a function under the lock. A generator holds it from its first step to its end."""
+        refusal = "its work would run after the release; for a coroutine, use the lock of AsyncClient"
+        if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
+            raise TypeError(f"{function!r} is asynchronous, so {refusal}")
+
+        def run(*arguments: P.args, **keywords: P.kwargs) -> T:
+            with self:
+                result = function(*arguments, **keywords)
+                if inspect.iscoroutine(result) or inspect.isgenerator(result):
+                    result.close()
+                    raise TypeError(f"{function!r} has returned {result!r}, so {refusal}")
+                return result
+
+        def generate(*arguments: P.args, **keywords: P.kwargs) -> Generator[Any, Any, Any]:
+            # Another thread may take the later steps, so the generator is the owner.
+            grant = self._held_again() or self._take(self._wish(True, None))
+            entry = Entry(None, grant, None)
+            self._entries.append(entry)
+            try:
+                result = yield from cast(Generator[Any, Any, Any], function(*arguments, **keywords))
+            except BaseException:
+                self._exit(is_block=False, may_raise=False, entry=entry)
+                raise
+            self._exit(is_block=False, may_raise=True, entry=entry)
+            return result
+
+        wrapper = generate if inspect.isgeneratorfunction(function) else run
+        return cast(Callable[P, T], functools.wraps(function)(wrapper))
+
+    def _take(self, wish: Wish) -> Grant:
+        return _take(self._client._core, wish).__enter__()
+
+    def _enter(self, wish: Wish, block: bool | None) -> Grant:
+        grant = self._held_again() or self._take(wish)
+        self._entries.append(Entry(caller(), grant, block))
+        return grant
+
+    def _exit(self, is_block: bool, may_raise: bool, entry: Entry[Grant] | None = None) -> None:
+        entry, is_last, error = self._leave(is_block, entry)
+        if is_last:
+            entry.grant.release()
+        if error and may_raise:
+            raise error
+
+
+def _take(core: Core, wish: Wish) -> Grant:
+    return Grant(core, core.job(lambda: core.take(wish), give_back).wait())
 
 
 class Election:
@@ -47,44 +178,64 @@ class Election:
     """
 
     def __init__(self, client: "Client", wish: Wish) -> None:
-        self._core, self._wish, self._rejoin = client._core, wish, Rejoin()
-        self._is_closed = self._has_block = False
+        self._client, self._core, self._wish, self._rejoin = client, client._core, wish, Rejoin()
+        self._is_closed = self._has_block = self._has_loop = False
+        #: The newest grant, and the thread that works under it.
+        self._grant: Grant | None = None
+        self._worker: Any = None
         # Only the package's thread changes these.
-        self._member: Participant | None = None
+        self._one: Participant | None = None
         self._turn: asyncio.Task[Participant | None] | None = None
 
     def __iter__(self) -> Iterator[Grant]:
+        self._has_loop = True
         try:
             while grant := next(self, None):
                 yield grant
         finally:
-            if not self._has_block:
-                self.close()
+            self._has_loop = False
+            if self._is_closed or not self._has_block:
+                self._close(is_work_over=True)
 
     def __next__(self) -> Grant:
-        core = self._core
+        core, self._worker = self._core, caller()
         try:
             if core.runtime.is_inherited:
                 raise Closed("the election belongs to the parent process")
-            if member := Job(core.runtime, self._begin_turn, give_back).wait():
-                return Grant(core, member)
+            if self._grant:
+                self._grant.release()
+            if one := Job(core.runtime, core.runtime.loop.calls, self._begin_turn, give_back).wait():
+                grant = self._grant = Grant(core, one)
+                if not self._is_closed:
+                    return grant
+                grant.release()
         except Closed:
             if not self._is_closed:
                 raise
         raise StopIteration
 
     def close(self) -> None:
-        """Releases the grant, or leaves the queue. A thread that waits for a grant then ends its loop."""
-        self._is_closed = True
-        if job := self._core.runtime.finale(self._leave):
-            job.wait()
+        """Ends the grant, or leaves the queue. A step that runs keeps the latch until the loop goes on, and ends."""
+        # In a loop even the worker's own thread may be in the middle of a step, as with a signal handler.
+        self._close(is_work_over=not self._has_loop and self._is_own_work())
 
     def __enter__(self) -> Self:
         self._has_block = True
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.close()
+        self._has_block = False
+        self._close(is_work_over=self._is_own_work())
+
+    def _is_own_work(self) -> bool:
+        return self._worker is not None and (self._worker is caller() or has_ended(self._worker))
+
+    def _close(self, is_work_over: bool) -> None:
+        self._is_closed = True
+        if is_work_over and self._grant:
+            self._grant._is_released = True
+        if job := self._core.runtime.finale(functools.partial(self._leave, is_work_over)):
+            job.wait()
 
     def _begin_turn(self) -> asyncio.Task[Participant | None]:
         self._turn = self._core.spawn(self._take_turn())
@@ -93,26 +244,57 @@ class Election:
     async def _take_turn(self) -> Participant | None:
         if self._is_closed:
             return None
-        self._member = await self._core.take_turn(self._wish, self._rejoin, self._member)
-        return self._member
+        self._one = await self._core.take_turn(self._wish, self._rejoin, self._one)
+        return self._one
 
-    def _leave(self) -> asyncio.Future[None]:
+    def _leave(self, is_work_over: bool) -> asyncio.Future[None]:
         if self._turn:
             self._turn.cancel()
-        return self._core.release(self._member)
+        if self._one and not is_work_over:
+            self._one.signal(GrantLost("the election is closed", "released"))
+            if not self._has_loop and not self._has_block:
+                # No later step may come, so the work has the rest of the TTL.
+                self._one.lease.give_up(self._one, "released")
+            self._core.runtime.loop.call_later(LONG_WAIT, self._log_wait, self._one)
+        return self._core.release(self._one if is_work_over else None)
+
+    def _log_wait(self, one: Participant) -> None:
+        if not one.member.end:
+            text = "the election of %r at %s is closed, but keeps the latch until its loop takes the next step"
+            self._core.runtime.log.warn(text, self._wish.latch.name, self._wish.site)
 
 
 class Client(BaseClient):
     """A client of one cluster. All threads of a process may share it, and a forked child may go on using it."""
 
+    def lock(
+        self,
+        name: str,
+        *,
+        timeout: Seconds | None = None,
+        ttl: Seconds = 10,
+        slots: int = 1,
+        min_interval: Seconds = 0,
+        participant: str | None = None,
+        value: str = "",
+        reentrant: bool = False,
+    ) -> Lock:
+        """Makes a lock for `with`, for decorating functions, and for `acquire` and `release`. It takes nothing yet.
+
+        A block gets the grant, and raises `GrantLost` at its end if the latch was lost meanwhile.
+
+        reentrant: whether the holder may take the lock again. The other arguments are those of `latch`.
+        """
+        return Lock(self, name, reentrant, timeout, (ttl, slots, min_interval, participant, value))
+
     def latch(
         self,
         name: str,
         *,
-        timeout: float | None = None,
-        ttl: float = 10,
+        timeout: Seconds | None = None,
+        ttl: Seconds = 10,
         slots: int = 1,
-        min_interval: float = 0,
+        min_interval: Seconds = 0,
         participant: str | None = None,
         value: str = "",
     ) -> Grant:
@@ -125,16 +307,15 @@ class Client(BaseClient):
         participant: the name that others see. Default: host name and process id.
         value: a text to publish with the grant.
         """
-        core, wish = self._core, Wish(self._latch(name), timeout, ttl, slots, min_interval, participant, value)
-        return Grant(core, core.job(lambda: core.take(wish), give_back).wait())
+        return _take(self._core, Wish(self._latch(name), timeout, ttl, slots, min_interval, participant, value))
 
     def elect(
         self,
         name: str,
         *,
-        ttl: float = 10,
+        ttl: Seconds = 10,
         slots: int = 1,
-        min_interval: float = 0,
+        min_interval: Seconds = 0,
         participant: str | None = None,
         value: str = "",
     ) -> Election:
@@ -160,7 +341,7 @@ class Client(BaseClient):
             while True:
                 yield core.job(observer.next).wait()
         finally:
-            core.runtime.post(observer.stop)
+            observer.stop()
 
     def close(self) -> None:
         """Ends all waits and grants. A latch that was not released stays held until its TTL has passed."""

@@ -1,0 +1,113 @@
+"""The process that the package lives in: its threads or greenlets, and its log."""
+
+import _queue
+import asyncio
+import contextlib
+import functools
+import importlib
+import logging
+import sys
+import threading
+from collections.abc import Callable
+from typing import Any
+
+from ._errors import Refused
+
+_MOST_LINES = 10_000
+
+
+def native(module: str, name: str) -> Any:
+    """A function as it was before gevent patched it. Renewals need a real thread, which no greenlet can hold up."""
+    if monkey := sys.modules.get("gevent.monkey"):
+        return monkey.get_original(module, name)
+    return getattr(importlib.import_module(module), name)
+
+
+def start_thread(work: Callable[[], object]) -> None:
+    native("_thread", "start_new_thread")(work, ())
+
+
+def check_host() -> None:
+    if (patcher := sys.modules.get("eventlet.patcher")) and any(map(patcher.is_monkey_patched, ("thread", "select"))):
+        raise Refused("latchd cannot renew latches in a process that eventlet has patched; use gevent or threads")
+
+
+class Bell:
+    """Lets one thread or greenlet wait until any thread rings. Other greenlets run meanwhile."""
+
+    def __init__(self) -> None:
+        self.ring: Callable[[], object]
+        self.wait: Callable[[float], bool]
+        hubs = sys.modules.get("gevent._hub_local")
+        hub = hubs.get_hub_if_exists() if hubs else None
+        # A signal handler may run in the hub itself, which cannot switch.
+        if hub is not None and hub is not sys.modules["greenlet"].getcurrent():
+            event = importlib.import_module("gevent.event").Event()
+            self.ring, self.wait = functools.partial(hub.loop.run_callback_threadsafe, event.set), event.wait
+        else:
+            self._rings: _queue.SimpleQueue[None] = _queue.SimpleQueue()
+            self.ring, self.wait = functools.partial(self._rings.put, None), self._wait
+
+    def _wait(self, timeout: float) -> bool:
+        try:
+            self._rings.get(timeout=timeout)
+        except _queue.Empty:
+            return False
+        return True
+
+
+def caller() -> Any:
+    """The task, greenlet or thread that runs."""
+    loop = asyncio._get_running_loop()
+    if loop and (task := asyncio.current_task(loop)):
+        return task
+    if (greenlets := sys.modules.get("greenlet")) and greenlets.getcurrent().parent is not None:
+        return greenlets.getcurrent()
+    return threading.current_thread()
+
+
+def has_ended(one: Any) -> bool:
+    """For a result of `caller`."""
+    if isinstance(one, threading.Thread):
+        return one not in threading.enumerate()
+    return bool(one.done() if asyncio.isfuture(one) else one.dead)
+
+
+def call_site() -> str:
+    """The file and line of the program that has called the package."""
+    frame = sys._getframe(1)
+    while frame.f_back and frame.f_globals.get("__package__") == __package__:
+        frame = frame.f_back
+    return f"{frame.f_code.co_filename}:{frame.f_lineno}"
+
+
+class Log:
+    """The program's log handlers may block, so they run in a thread of their own. A finalizer may log too."""
+
+    def __init__(self) -> None:
+        self._logger = logging.getLogger("latchd")
+        self._lines: _queue.SimpleQueue[Callable[[], object]] = _queue.SimpleQueue()
+        self._dropped = 0
+        start_thread(self._write)
+
+    def log(self, level: int, text: str, *arguments: object, error: BaseException | None = None) -> None:
+        if self._lines.qsize() >= _MOST_LINES:
+            self._dropped += 1
+        else:
+            self._lines.put(functools.partial(self._logger.log, level, text, *arguments, exc_info=error))
+
+    def warn(self, text: str, *arguments: object) -> None:
+        self.log(logging.WARNING, text, *arguments)
+
+    def then(self, callback: Callable[[], object]) -> None:
+        """Calls a function when the present lines are written."""
+        self._lines.put(callback)
+
+    def _write(self) -> None:
+        while True:
+            # A handler that fails must not end the log.
+            with contextlib.suppress(Exception, SystemExit):
+                self._lines.get()()
+                if self._dropped and self._lines.empty():
+                    dropped, self._dropped = self._dropped, 0
+                    self._logger.warning("%d lines were dropped, because the log took none", dropped)
