@@ -2,8 +2,10 @@ package latchd
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"time"
+
+	"example.com/latchd/internal/rules"
 )
 
 // Acquire waits for a latch. The caller must release the grant, also after a loss.
@@ -15,46 +17,106 @@ func (c *Client) Acquire(ctx context.Context, name string, options ...Option) (*
 	if err != nil {
 		return nil, err
 	}
-	return c.acquire(ctx, r)
+	return c.take(ctx, r)
 }
 
 // TryAcquire is Acquire with Wait(0): it fails with [ErrBusy] if the latch is not free.
 func (c *Client) TryAcquire(ctx context.Context, name string, options ...Option) (*Grant, error) {
-	return c.Acquire(ctx, name, append(options[:len(options):len(options)], Wait(0))...)
+	r, err := c.newRequest(name, append(options[:len(options):len(options)], Wait(0)))
+	if err != nil {
+		return nil, err
+	}
+	return c.take(ctx, r)
 }
 
-func (c *Client) acquire(ctx context.Context, r *request) (*Grant, error) {
-	r.began = time.Now()
+func (c *Client) take(ctx context.Context, r *request) (*Grant, error) {
+	w := c.startWait(ctx, r, r.hasLimit)
+	defer w.timer.Stop()
+	return c.acquire(ctx, w)
+}
+
+// A wait is the time from a call to its grant, over all its places. c.mu guards its fields.
+type wait struct {
+	*request
+	c     *Client
+	trail rules.Trail
+	// The holder that the participant last waited for, and the last failure since.
+	holder  string
+	setback error
+	// timer logs a long wait.
+	timer *time.Timer
+}
+
+func (c *Client) startWait(ctx context.Context, r *request, hasLimit bool) *wait {
+	w := &wait{request: r, c: c}
+	_, hasDeadline := ctx.Deadline()
+	w.timer = time.AfterFunc(c.longWait, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if at := now(); at >= c.toldUntil {
+			c.told, c.toldUntil = map[seat]bool{}, at+time.Minute
+		}
+		if cause, isOwn := w.cause(); (isOwn || !hasLimit && !hasDeadline) && !c.told[r.seat(0)] {
+			c.told[r.seat(0)] = true
+			c.log.add(roomForWaits, "a call has waited %v for %v: %s", c.longWait, r, cause)
+		}
+	})
+	return w
+}
+
+// cause says what the call waits for, and whether that is a grant of the same client. It needs c.mu.
+func (w *wait) cause() (_ string, isOwn bool) {
+	for slot := 0; slot < w.slots; slot++ {
+		if own := w.c.held[w.seat(uint32(slot))]; own != nil && own.wait != w {
+			return fmt.Sprintf("this client holds it itself (%s:%d)", own.file, own.line), true
+		}
+	}
+	switch {
+	case w.setback != nil:
+		return w.setback.Error(), false
+	case w.holder != "":
+		return fmt.Sprintf("it is held by %q", w.holder), false
+	}
+	return "no node has named its holder", false
+}
+
+func (w *wait) note(setback error) {
+	w.c.mu.Lock()
+	defer w.c.mu.Unlock()
+	w.setback = setback
+}
+
+// pause reports a setback that the call outlasts, and waits before the next round.
+func (w *wait) pause(ctx context.Context, setback *Error, round int, shortest, longest time.Duration) error {
+	w.note(setback)
+	w.report(setback)
+	pause := rules.Rejoin(round, setback.Reason == LostEvicted, dice())
+	return w.c.sleep(ctx, least(most(pause, shortest), longest))
+}
+
+func (c *Client) acquire(ctx context.Context, w *wait) (*Grant, error) {
+	w.trail = rules.Trail{}
+	until := rules.Never
+	if w.hasLimit {
+		until = now() + least(w.limit, rules.Never/2)
+	}
 	for round := 1; ; round++ {
-		grant, err := c.participate(ctx, r)
-		if !errors.Is(err, ErrLost) {
+		grant, err := c.participate(ctx, w, until)
+		setback, _ := err.(*Error)
+		if setback == nil || setback.Kind != ErrLost && !setback.rejoins {
 			return grant, err
 		}
-		pause := pauseAfter(err, round)
-		if r.hasLimit {
-			// Even a try is repeated once, because it may have met a lease that was over.
-			if round > 1 && r.timeLeft() <= 0 {
-				if reasonOf(err) == LostEvicted {
-					return nil, r.errBusy("")
-				}
-				return nil, newError(ErrUnavailable, reasonOf(err), "the place in the queue was lost: %v", err)
+		// Even a try is repeated once, because it may have met a lease that was over.
+		if round > 1 && now() >= until {
+			if setback.Reason == LostEvicted {
+				return nil, w.errBusy("")
 			}
-			pause = least(pause, r.timeLeft())
+			return nil, newError(ErrUnavailable, setback.Reason, "the place in the queue was lost: %v", err)
 		}
-		r.report(err)
-		if err := c.sleep(ctx, pause); err != nil {
+		if err := w.pause(ctx, setback, round, 0, until-now()); err != nil {
 			return nil, err
 		}
 	}
-}
-
-// pauseAfter keeps an evicted participant out for a while, as the operator wants.
-func pauseAfter(loss error, round int) time.Duration {
-	pause := backoff(round, 10*time.Second)
-	if reasonOf(loss) == LostEvicted {
-		return most(pause, jitter(5*time.Second))
-	}
-	return pause
 }
 
 // Elect takes part in a latch for a long time, and runs work under each grant. The context of work
@@ -71,39 +133,38 @@ func (c *Client) Elect(
 	if err != nil {
 		return err
 	}
+	w := c.startWait(ctx, r, false)
+	defer w.timer.Stop()
 	for round := 1; ; round++ {
-		began := time.Now()
-		// A lost grant may still read its request.
-		own := *r
-		grant, setback := c.acquire(ctx, &own)
-		var rest time.Duration
-		if setback == nil {
+		began := now()
+		grant, err := c.acquire(ctx, w)
+		setback, _ := err.(*Error)
+		if err == nil {
+			w.timer.Stop()
 			if setback, err = grant.run(ctx, work); setback == nil && ctx.Err() == nil {
 				return err
 			}
-		} else if known, ok := setback.(*Error); !ok || !known.mayPass() {
-			return setback
-		} else {
-			rest = known.rest
+			w.timer.Reset(c.longWait)
+		} else if setback == nil || !setback.mayPass() {
+			return err
 		}
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		r.report(setback)
-		if time.Since(began) > 10*time.Second+c.timeout {
+		if now()-began > 10*time.Second+c.timeout {
 			round = 1
 		}
-		if err := c.sleep(ctx, most(rest, pauseAfter(setback, round))); err != nil {
+		if err := w.pause(ctx, setback, round, setback.rest, rules.Never); err != nil {
 			return err
 		}
 	}
 }
 
 // run releases the grant even if work panics. loss is nil if the grant has lasted.
-func (g *Grant) run(ctx context.Context, work func(context.Context, *Grant) error) (loss, result error) {
+func (g *Grant) run(ctx context.Context, work func(context.Context, *Grant) error) (loss *Error, result error) {
 	defer g.Release()
 	result = work(g.bind(ctx), g)
-	if loss = g.Err(); loss == errReleased {
+	if loss, _ = g.Err().(*Error); loss == errReleased {
 		// The work has released its grant itself.
 		return nil, result
 	}

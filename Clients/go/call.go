@@ -7,38 +7,52 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"example.com/latchd/internal/rules"
 	pb "example.com/latchd/latchdv1"
 )
 
 const (
-	// patience is the time for one answer. After it the client asks the next node.
-	patience = 2 * time.Second
 	// streamPatience is the longest silence of a stream. Nodes send a sign of life every 5 s.
 	streamPatience = 12 * time.Second
+	// gateWidth limits the calls of one kind that wait for their first answer. The rest of a burst
+	// waits in the client, where it costs no connection and delays no renewal.
+	gateWidth = 512
 )
 
-// A plan has the limits of a call.
+// A gate has a value for each call that has passed it.
+type gate chan struct{}
+
+// A plan has the limits and the route of a call.
 type plan struct {
+	rules.Retry
+	lane lane
+	// gate is nil for the calls that keep a lease.
+	gate gate
 	// lease is the one whose id the call names, if any.
 	lease *lease
 	// isNew makes the call wait until the endpoints are known to be of one cluster.
 	isNew bool
-	// timeout limits all attempts together, unless it is zero. patience limits each of them.
-	timeout, patience time.Duration
-	// longestPause limits the pause after all nodes have failed. Zero: a second.
-	longestPause time.Duration
 	// isStubborn repeats the call after a refusal too, because the deadline decides what is lost.
 	isStubborn bool
-	onRetry    func(error)
+	// onFailure hears of each failure that a call without a timeout outlasts.
+	onFailure func(err *Error, retry rules.Retry)
+}
+
+// newPlan is for a call of the program.
+func (c *Client) newPlan() plan {
+	return plan{
+		Retry: rules.Retry{Timeout: c.timeout, Patience: rules.Patience}, lane: programLane, gate: c.asking, isNew: true,
+	}
 }
 
 // An attempt is one call to one node.
 type attempt struct {
 	ctx    context.Context
 	cancel context.CancelFunc
-	conn   *grpc.ClientConn
+	conn   *connection
 	node   *node
 	era    int
+	gate   gate
 	// watchdog cancels the attempt if the node is silent for too long.
 	watchdog *time.Timer
 	trailer  metadata.MD
@@ -57,151 +71,162 @@ func (a *attempt) establish(silence time.Duration) {
 	a.watchdog.Reset(silence)
 }
 
+func (a *attempt) leaveGate() {
+	if a.gate != nil {
+		<-a.gate
+		a.gate = nil
+	}
+}
+
 // receive reads the next response of a stream.
 func receive[Response any](a *attempt, stream interface {
 	Recv() (*Response, error)
 	Trailer() metadata.MD
 }) (*Response, error) {
 	response, err := stream.Recv()
+	a.leaveGate()
 	if err != nil && a.ctx.Err() == nil {
 		a.trailer = stream.Trailer()
 	}
 	return response, err
 }
 
-func (n *node) judge(err error, trailer metadata.MD) *Error {
-	if known, ok := err.(*Error); ok {
-		return known
+func (a *attempt) judge(err error) *Error {
+	if _, isOwn := err.(*Error); !isOwn && a.ctx.Err() != nil && len(a.trailer) == 0 {
+		return passing(ErrUnavailable, "", "no answer in time")
 	}
-	if trouble := n.handshake.Load(); trouble != nil && len(trailer) == 0 {
-		return passing(ErrUnavailable, "certificate", "%s", *trouble)
-	}
-	return judge(err, trailer)
+	return a.conn.judge(err, a.trailer)
 }
 
 // call runs try against one node after the other, until it succeeds or is refused for good.
 func (c *Client) call(ctx context.Context, p plan, try func(*attempt) error) error {
-	began := time.Now()
+	p.Began = now()
 	var failed failures
-	for count := 1; ; count++ {
-		a, err := c.begin(ctx, &p, began)
-		if err == nil {
-			err = c.finish(ctx, a, &p, try(a))
-		}
+	for {
+		a, err := c.attempt(ctx, &p, try)
 		if err == nil {
 			return nil
 		}
 		if a != nil && a.isEstablished {
+			p.Establish(now())
 			// A participant with a place goes on in its own cluster, whatever other endpoints say.
-			p.timeout, p.isNew, count, failed = 0, p.isNew && p.lease == nil, 1, nil
+			p.isNew, failed = p.isNew && p.lease == nil, nil
 		}
 		failure, isKnown := err.(*Error)
 		if !isKnown {
-			return interrupted(err, failed, began)
+			return interrupted(err, failed, p.Began)
 		}
 		if !failure.passing && (!p.isStubborn || a == nil) {
 			return failure
 		}
-		c.mu.Lock()
-		nodes := len(c.cluster.nodes)
-		c.unlock()
-		round := count - 1
+		// A survey has asked all nodes. A stream that begins and breaks must not cause a busy loop.
+		address, nodes := "", 1
 		if a != nil {
-			failed.note(a.node.address, failure)
-			round = (count - 1) / nodes
-		} else {
-			// A survey has asked all nodes.
-			failed = failures{{"", failure}}
+			address = a.node.address
 		}
-		if p.timeout == 0 && count == 1 && p.onRetry != nil {
-			p.onRetry(passing(failure.Kind, failure.Reason, "%v", failed))
+		if a != nil && !a.isEstablished {
+			c.mu.Lock()
+			nodes = len(c.cluster.nodes)
+			c.mu.Unlock()
 		}
-		var pause time.Duration
-		// A stream that begins and breaks at once must not cause a busy loop either.
-		if a == nil || a.isEstablished || count%nodes == 0 {
-			pause = backoff(round, p.pauseLimit())
+		failed.note(address, failure)
+		pause, goesOn := p.Fail(now(), nodes, dice())
+		if !goesOn {
+			return failed.summary(p.Timeout)
 		}
-		if p.timeout > 0 && time.Since(began)+pause >= p.timeout {
-			return failed.summary(time.Since(began))
+		if p.Timeout == 0 && p.onFailure != nil {
+			p.onFailure(passing(failure.Kind, failure.Reason, "%v", failed), p.Retry)
 		}
 		if err := c.sleep(ctx, pause); err != nil {
-			return interrupted(err, failed, began)
+			return interrupted(err, failed, p.Began)
 		}
 	}
-}
-
-func (p *plan) pauseLimit() time.Duration {
-	if p.longestPause > 0 {
-		return least(p.longestPause, time.Second)
-	}
-	return time.Second
 }
 
 // interrupted adds the failures of the nodes to the deadline of the caller, so that an outage does
 // not look like a busy latch.
-func interrupted(err error, failed failures, began time.Time) error {
+func interrupted(err error, failed failures, began instant) error {
 	if err != context.DeadlineExceeded || len(failed) == 0 {
 		return err
 	}
-	summary := *failed.summary(time.Since(began))
+	summary := *failed.summary(now() - began)
 	summary.cause = err
 	return &summary
 }
 
-// begin chooses the node for an attempt.
-func (c *Client) begin(ctx context.Context, p *plan, began time.Time) (*attempt, error) {
-	if err := ctx.Err(); err != nil {
+// attempt frees its stream even if a callback of the program panics in try.
+func (c *Client) attempt(ctx context.Context, p *plan, try func(*attempt) error) (a *attempt, err error) {
+	if err := c.awaitTurn(ctx, p); err != nil {
 		return nil, err
 	}
-	a := &attempt{}
+	a = &attempt{gate: p.gate}
+	defer a.leaveGate()
 	a.ctx, a.cancel = context.WithCancel(ctx)
-	c.mu.Lock()
-	k := &c.cluster
-	if p.isNew && k.isUnsettled() && !c.isClosed {
-		s := c.startSurvey()
-		c.unlock()
-		if err := c.awaitSurvey(ctx, s); err != nil {
-			a.cancel()
-			return nil, err
-		}
-		c.mu.Lock()
+	defer a.cancel()
+	if err := c.begin(a, p); err != nil {
+		return nil, err
 	}
-	defer c.unlock()
+	defer func() { err = c.finish(ctx, a, p, err) }()
+	return a, try(a)
+}
+
+// awaitTurn returns nil when the call has passed its gate.
+func (c *Client) awaitTurn(ctx context.Context, p *plan) error {
+	err := ctx.Err()
+	if err == nil && p.isNew {
+		err = c.awaitSurvey(ctx)
+	}
+	if err != nil || p.gate == nil {
+		return err
+	}
+	select {
+	case p.gate <- struct{}{}:
+		return nil
+	default:
+	}
+	timer := time.NewTimer(p.Left(now()))
+	defer timer.Stop()
+	select {
+	case p.gate <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-timer.C:
+		return passing(ErrUnavailable, "", "%d earlier calls of this client wait for an answer", gateWidth)
+	}
+}
+
+// begin chooses the node for an attempt.
+func (c *Client) begin(a *attempt, p *plan) (err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.refresh()
-	var err error
+	k := &c.cluster
 	switch {
 	case c.ctx.Err() != nil || c.isClosed && p.isNew:
-		err = errClosed()
+		return errClosed()
+	case p.isNew && k.objection != nil:
+		return k.objection
 	case p.lease != nil && p.lease.era != k.era:
-		err = errRestored()
-	default:
-		a.node, a.era = k.best(), k.era
-		a.conn, err = c.connect(a.node)
+		return errRestored()
 	}
-	if err != nil {
-		c.cancelSoon(a.cancel)
-		return nil, err
+	a.node, a.era = k.best(), k.era
+	if a.conn, err = c.connect(a.node, p.lane); err != nil {
+		return err
 	}
-	limit := p.patience
-	if p.timeout > 0 {
-		limit = least(limit, p.timeout-time.Since(began))
-	}
-	a.watchdog = time.AfterFunc(limit, a.cancel)
+	a.watchdog = time.AfterFunc(least(p.Patience, p.Left(now())), a.cancel)
 	a.ctx = metadata.NewOutgoingContext(a.ctx, k.signature)
 	if p.lease != nil {
 		p.lease.attempts[a] = struct{}{}
 	}
-	return a, nil
+	return nil
 }
 
 // finish ends an attempt. It returns nil, an *Error, or the error of ctx.
 func (c *Client) finish(ctx context.Context, a *attempt, p *plan, err error) error {
 	var failure *Error
 	if err != nil {
-		failure = a.node.judge(err, a.trailer)
-		if _, isOwn := err.(*Error); !isOwn && a.ctx.Err() != nil && len(a.trailer) == 0 {
-			failure = passing(ErrUnavailable, "", "no answer in time")
-		}
+		failure = a.judge(err)
 	}
 	a.watchdog.Stop()
 	a.cancel()
@@ -212,7 +237,8 @@ func (c *Client) finish(ctx context.Context, a *attempt, p *plan, err error) err
 	ctxErr := ctx.Err()
 
 	c.mu.Lock()
-	defer c.unlock()
+	defer c.mu.Unlock()
+	a.node.free(a.conn)
 	if p.lease != nil {
 		delete(p.lease.attempts, a)
 	}
@@ -224,7 +250,7 @@ func (c *Client) finish(ctx context.Context, a *attempt, p *plan, err error) err
 	case failure.Reason == "other-cluster":
 		c.cluster.doubts++
 		c.startSurvey()
-	case p.lease != nil && first(a.trailer, "latchd-reason") == "unknown-session":
+	case p.lease != nil && failure.status.EndsLease():
 		p.lease.end(failure)
 	}
 	if failure.passing || p.isStubborn {

@@ -17,8 +17,11 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unicode"
+
+	"example.com/latchd/internal/rules"
 )
 
 // Config says how to reach a cluster. The zero value takes the settings of latchctl.
@@ -44,19 +47,28 @@ type Client struct {
 	// ctx ends with Close.
 	ctx  context.Context
 	stop context.CancelFunc
-	// releasing limits the releases that run in the background.
-	releasing chan struct{}
-	closing   sync.Once
+	// The gates of the program's calls, of releases, and of confirmations. cleaning limits the releases
+	// that are repeated in the background.
+	asking, releasing, confirming, cleaning gate
+	// longWait is the time after which a wait is logged.
+	longWait time.Duration
+	log      journal
+	hadLease atomic.Bool
+	closing  sync.Once
 
-	// mu guards all state of the client, its nodes, leases and grants. Use unlock to free it.
-	mu sync.Mutex
-	// deferred has the cancellations that wait for unlock.
-	deferred []context.CancelFunc
+	// mu guards all state of the client, its nodes, leases and grants. No code of the program runs
+	// under it, and that includes the methods of its contexts.
+	mu       sync.Mutex
 	isClosed bool
 	cluster  cluster
 	leases   map[*lease]struct{}
 	// pools has the lease for new participants, by TTL.
 	pools map[time.Duration]*pool
+	// held has the valid grants.
+	held map[seat]*place
+	// told has the latches whose long wait was logged. Their other waiters add no line before toldUntil.
+	told      map[seat]bool
+	toldUntil instant
 	// The client uses sessions until then, because the cluster has refused a lease.
 	sessionsUntil time.Time
 }
@@ -69,13 +81,18 @@ func New(config Config) (*Client, error) {
 		return nil, err
 	}
 	if config.Timeout < 0 {
-		return nil, newError(ErrInvalid, "", "the timeout is negative")
+		return nil, newError(ErrInvalid, "", "the timeout is negative: %v", config.Timeout)
 	}
 	host, _ := os.Hostname()
 	c := &Client{
 		timeout:     config.Timeout,
 		participant: either(host, "go") + "-" + strconv.Itoa(os.Getpid()),
-		releasing:   make(chan struct{}, 32),
+		asking:      make(gate, gateWidth),
+		releasing:   make(gate, gateWidth),
+		confirming:  make(gate, gateWidth),
+		cleaning:    make(gate, gateWidth/8),
+		longWait:    10 * time.Second,
+		held:        map[seat]*place{},
 		leases:      map[*lease]struct{}{},
 		pools:       map[time.Duration]*pool{},
 	}
@@ -84,14 +101,14 @@ func New(config Config) (*Client, error) {
 	}
 	if directory := either(config.TLS, os.Getenv("LATCHCTL_TLS")); directory != "" {
 		c.certificate = &certificate{directory: directory}
-		if _, err := c.certificate.newest(); err != nil {
+		if _, err := c.certificate.newest(most(c.timeout, time.Second)); err != nil {
 			return nil, newError(ErrInvalid, "", "the certificate in %q cannot be used: %v", directory, err)
 		}
 	}
 	c.cluster = cluster{name: config.Cluster, doubts: 1}
 	c.cluster.sign()
 	// A random start spreads the clients over the nodes.
-	offset := int(random(int64(len(addresses))))
+	offset := int(dice() * float64(len(addresses)))
 	for i := range addresses {
 		c.cluster.nodes = append(c.cluster.nodes, &node{address: addresses[(offset+i)%len(addresses)], isListed: true})
 	}
@@ -100,7 +117,7 @@ func New(config Config) (*Client, error) {
 }
 
 // Close ends all grants and calls, and closes the connections. It waits at most a second for the
-// cluster, and always returns nil.
+// cluster and the log, and always returns nil.
 //
 // Release the grants first. The work of any other grant may still run, so its latch stays held
 // until the TTL has passed.
@@ -112,9 +129,9 @@ func (c *Client) Close() error {
 		for l := range c.leases {
 			farewells = append(farewells, l.farewell()...)
 		}
-		c.unlock()
+		c.mu.Unlock()
 
-		ctx, cancel := context.WithTimeout(c.ctx, time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		var all sync.WaitGroup
 		for _, farewell := range farewells {
@@ -125,29 +142,23 @@ func (c *Client) Close() error {
 			}(farewell)
 		}
 		all.Wait()
+		c.log.flush(ctx.Done())
 
 		c.stop()
+		var connections []*connection
 		c.mu.Lock()
 		for _, n := range c.cluster.nodes {
-			c.disconnect(n)
+			connections = append(connections, n.disconnect()...)
 		}
-		c.unlock()
+		c.mu.Unlock()
+		go func() {
+			closeAll(connections)
+			cancel()
+		}()
+		<-ctx.Done()
 	})
 	return nil
 }
-
-// unlock frees mu, and then runs the cancellations that became due under it. A cancellation calls
-// the parent context, which may be that of a grant and need mu.
-func (c *Client) unlock() {
-	deferred := c.deferred
-	c.deferred = nil
-	c.mu.Unlock()
-	for _, cancel := range deferred {
-		cancel()
-	}
-}
-
-func (c *Client) cancelSoon(cancel context.CancelFunc) { c.deferred = append(c.deferred, cancel) }
 
 // sleep returns the error of ctx, or ErrClosed, if one of them ends the pause.
 func (c *Client) sleep(ctx context.Context, pause time.Duration) error {
@@ -162,6 +173,9 @@ func (c *Client) sleep(ctx context.Context, pause time.Duration) error {
 		return errClosed()
 	}
 }
+
+func least(a, b time.Duration) time.Duration { return rules.Least(a, b) }
+func most(a, b time.Duration) time.Duration  { return rules.Most(a, b) }
 
 func either(texts ...string) string {
 	for _, text := range texts {

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"example.com/latchd/internal/rules"
 	pb "example.com/latchd/latchdv1"
 )
 
@@ -50,6 +51,7 @@ func TestBadArgumentsNeedNoNetwork(t *testing.T) {
 	for want, options := range map[string][]Option{
 		"participant is empty": {Participant("")}, "TTL": {TTL(time.Millisecond)}, "slots": {Slots(0)},
 		"interval": {MinInterval(-1)}, "1025 bytes": {Value(strings.Repeat("x", 1025))}, "UTF-8": {Namespace("\xff")},
+		"not 10ns (a bare number counts nanoseconds": {TTL(10)}, "not 9.5ms": {TTL(9500 * time.Microsecond)},
 	} {
 		_, err := client.Acquire(ctx, "a", options...)
 		if expect(t, err, ErrInvalid, ""); !strings.Contains(err.Error(), want) {
@@ -77,18 +79,14 @@ func TestEndpointsAsPeopleTypeThem(t *testing.T) {
 	}
 }
 
-func TestGrantEndsBeforeTheDeadlineWithoutTheNetwork(t *testing.T) {
+func TestGrantEndsWithoutTheNetwork(t *testing.T) {
 	f, client, ctx := start(t)
 	f.onBeat(func(*pb.KeepAliveResponse) bool { return false })
 	grant, err := client.Acquire(ctx, "a", TTL(4*time.Second))
 	must(t, err)
 	deadline, done := grant.Deadline(), grant.Context().Done()
 	next(t, grant.Jeopardy())
-	must(t, grant.Err())
 	next(t, done)
-	if late := time.Since(deadline); late > 0 {
-		t.Errorf("the context ended %v after the deadline", late)
-	}
 	expect(t, grant.Err(), ErrLost, LostDeadline)
 	// The lease may come back, so the client frees the latch, but not while the work may run.
 	if next(t, f.released); time.Now().Before(deadline) {
@@ -114,27 +112,46 @@ func TestDeadlineCountsFromSending(t *testing.T) {
 	}
 }
 
-// The clock goes on in a sleep, and the timers do not. Moving the deadline has the same effect.
-func TestContextReadsTheClockAfterASleep(t *testing.T) {
+func TestTimerIsNeverLaterThanTheRulesDemand(t *testing.T) {
 	_, client, ctx := start(t)
 	grant, err := client.Acquire(ctx, "a", TTL(time.Hour))
 	must(t, err)
-	// A nested participant makes the cancellations of one client meet.
-	inner, err := client.Acquire(grant.Context(), "b", TTL(time.Hour))
-	must(t, err)
-	child, cancel := context.WithCancel(inner.bind(grant.Context()))
-	defer cancel()
+	l := grant.handle.lease
 	client.mu.Lock()
-	grant.place.lease.deadline -= time.Hour
-	client.unlock()
-	if grant.Context().Err() != context.Canceled {
+	defer client.mu.Unlock()
+	// A timer that stands still in a sleep of the machine must look at the clock soon after it.
+	if l.tick(now()); l.wakeAt > now()+100*time.Millisecond {
+		t.Errorf("the timer sleeps for %v", l.wakeAt-now())
+	}
+	l.wakeAt = rules.Never
+	if l.settle(); l.wakeAt != l.core.WakeAt() {
+		t.Errorf("the timer is set for %v, not %v", l.wakeAt, l.core.WakeAt())
+	}
+}
+
+// The clock goes on in a sleep of the machine, while timers and renewals stand still.
+func TestContextReadsTheClockAfterASleep(t *testing.T) {
+	_, client, ctx := start(t)
+	grant, err := client.Acquire(ctx, "a", TTL(2*time.Second))
+	must(t, err)
+	// A nested participant makes the cancellations of one client meet.
+	inner, err := client.Acquire(grant.Context(), "b", TTL(2*time.Second))
+	must(t, err)
+	work := inner.bind(grant.Context())
+	child, cancel := context.WithCancel(work)
+	defer cancel()
+	l := inner.handle.lease
+	client.mu.Lock()
+	l.stop()
+	l.timer.Stop()
+	l.timer = time.NewTimer(long)
+	client.mu.Unlock()
+	time.Sleep(time.Until(inner.Deadline()))
+	if work.Err() != context.Canceled {
 		t.Error("the context outlived the deadline")
 	}
 	next(t, child.Done())
-	client.mu.Lock()
-	grant.place.lease.confirm(3_600_000, now())
-	client.unlock()
-	expect(t, grant.Err(), ErrLost, LostDeadline)
+	expect(t, inner.Err(), ErrLost, LostDeadline)
 }
 
 func TestWallAidedClock(t *testing.T) {
@@ -179,20 +196,27 @@ func TestBeatOfASessionShowsTheLoss(t *testing.T) {
 		return true
 	})
 	expectLoss(t, grant, LostEvicted)
+	next(t, f.revoked)
 }
 
-func TestLossThatOvertakesItsGrant(t *testing.T) {
+func TestHandOverThatOvertakesItsGrant(t *testing.T) {
 	f, client, ctx := start(t)
+	var count atomic.Uint64
 	f.onAcquire(func(r *pb.AcquireRequest, stream acquireStream) error {
-		if r.RequestId == 1 {
+		if count.Add(1) == 1 {
 			f.losses <- loss(1, 1, pb.Cause_CAUSE_HANDED_OVER)
-			<-stream.Context().Done()
+			until(t, client, func() (isKnown bool) {
+				for l := range client.leases {
+					isKnown = l.core.KnownLosses == 1
+				}
+				return isKnown
+			})
 		}
-		return stream.Send(holding(r.RequestId))
+		return stream.Send(holding(count.Load()))
 	})
 	grant, err := client.Acquire(ctx, "a")
-	if must(t, err); grant.Token != 2 || next(t, f.released).RequestId != 1 {
-		t.Errorf("token %d began, or the first place stays", grant.Token)
+	if must(t, err); grant.Token == 1 || grant.handle.member.ID != 1 {
+		t.Errorf("token %d began, or the place was given up", grant.Token)
 	}
 }
 
@@ -252,11 +276,7 @@ func TestRequestIDChangesOnlyWhenItIsUsedUp(t *testing.T) {
 
 func TestWaiterLeavesTheQueue(t *testing.T) {
 	f, client, ctx := start(t)
-	f.onAcquire(func(_ *pb.AcquireRequest, stream acquireStream) error {
-		_ = stream.Send(&pb.AcquireResponse{State: pb.AcquireState_ACQUIRE_STATE_QUEUED, Holder: "ada"})
-		<-stream.Context().Done()
-		return nil
-	})
+	f.onAcquire(stayQueued)
 	// The node does not end the wait, so the client must.
 	_, err := client.Acquire(ctx, "a", Wait(50*time.Millisecond))
 	if expect(t, err, ErrBusy, ""); next(t, f.released).RequestId != next(t, f.acquired).RequestId {

@@ -30,20 +30,6 @@ func (c *wallAidedClock) read(monotonic, wall time.Duration) instant {
 	return monotonic + c.slept
 }
 
-func least(a, b time.Duration) time.Duration {
-	if a < b {
-		return a
-	}
-	return b
-}
-
-func most(a, b time.Duration) time.Duration {
-	if a > b {
-		return a
-	}
-	return b
-}
-
 // milliseconds rounds up, so that a short time does not become "none".
 func milliseconds(d time.Duration) uint64 {
 	if d <= 0 {
@@ -52,27 +38,14 @@ func milliseconds(d time.Duration) uint64 {
 	return uint64((d-1)/time.Millisecond) + 1
 }
 
-// random returns a number below n. The shared source has the same seed in every process of Go 1.19.
-func random(n int64) int64 {
-	dice.Lock()
-	defer dice.Unlock()
-	return dice.Int63n(n)
+// dice returns a number from 0 to 1. The shared source has the same seed in every process of Go 1.19.
+func dice() float64 {
+	source.Lock()
+	defer source.Unlock()
+	return source.Float64()
 }
 
-var dice = struct {
+var source = struct {
 	sync.Mutex
 	*rand.Rand
 }{Rand: rand.New(rand.NewSource(time.Now().UnixNano()))}
-
-// backoff returns a pause that doubles with each round. Jitter shortens it by up to a half.
-func backoff(round int, longest time.Duration) time.Duration {
-	bound := least(50*time.Millisecond, longest)
-	for ; round > 0 && bound < longest; round-- {
-		bound *= 2
-	}
-	return jitter(least(bound, longest))
-}
-
-func jitter(bound time.Duration) time.Duration {
-	return bound/2 + time.Duration(random(int64(bound/2)+1))
-}

@@ -2,7 +2,6 @@ package latchd
 
 import (
 	"context"
-	"fmt"
 	"strconv"
 	"strings"
 	"time"
@@ -10,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"example.com/latchd/internal/rules"
 	pb "example.com/latchd/latchdv1"
 )
 
@@ -96,14 +96,21 @@ func (c *Client) refresh() {
 }
 
 // awaitSurvey returns nil if the endpoints are of one cluster.
-func (c *Client) awaitSurvey(ctx context.Context, s *survey) error {
+func (c *Client) awaitSurvey(ctx context.Context) error {
+	c.mu.Lock()
+	if !c.cluster.isUnsettled() || c.isClosed {
+		c.mu.Unlock()
+		return nil
+	}
+	s := c.startSurvey()
+	c.mu.Unlock()
 	select {
 	case <-s.done:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	c.mu.Lock()
-	defer c.unlock()
+	defer c.mu.Unlock()
 	switch {
 	case c.isClosed:
 		return errClosed()
@@ -124,7 +131,7 @@ func (c *Client) runSurvey(s *survey, doubts int) {
 		failed = append(failed, more...)
 	}
 	c.mu.Lock()
-	defer c.unlock()
+	defer c.mu.Unlock()
 	k := &c.cluster
 	if answers > 0 {
 		k.settled = doubts
@@ -136,6 +143,13 @@ func (c *Client) runSurvey(s *survey, doubts int) {
 	}
 	if k.objection != nil {
 		k.nextSurvey = time.Now().Add(surveySoon)
+	}
+	for _, n := range k.nodes {
+		n.prune()
+	}
+	if c.certificate != nil {
+		// A renewal takes the files of the last read.
+		_, _ = c.certificate.newest(0)
 	}
 	k.survey = nil
 	close(s.done)
@@ -180,7 +194,7 @@ func (c *Client) askAll(listed bool) (answers, silent int, failed failures) {
 			}(n)
 		}
 	}
-	c.unlock()
+	c.mu.Unlock()
 
 	began := time.Now()
 	var late <-chan time.Time
@@ -205,7 +219,7 @@ func (c *Client) askAll(listed bool) (answers, silent int, failed failures) {
 			for n := range waiting {
 				c.cluster.demote(n)
 			}
-			c.unlock()
+			c.mu.Unlock()
 			if !isMixed {
 				return answers, len(waiting), failed
 			}
@@ -228,28 +242,29 @@ func vouchesFor(i *identity, nodes map[*node]bool) bool {
 func (c *Client) ask(n *node) (*identity, *Error) {
 	c.mu.Lock()
 	if c.isClosed {
-		c.unlock()
+		c.mu.Unlock()
 		return nil, errClosed()
 	}
-	conn, err := c.connect(n)
-	c.unlock()
-	var status *pb.StatusResponse
+	conn, err := c.connect(n, ownLane)
+	c.mu.Unlock()
+	if err != nil {
+		return nil, err.(*Error)
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, least(rules.Patience, c.timeout))
+	defer cancel()
 	var trailer metadata.MD
 	asked := now()
-	if err == nil {
-		ctx, cancel := context.WithTimeout(c.ctx, least(patience, c.timeout))
-		defer cancel()
-		status, err = pb.NewClusterClient(conn).Status(ctx, &pb.StatusRequest{}, grpc.Trailer(&trailer))
-	}
+	status, err := pb.NewClusterClient(conn).Status(ctx, &pb.StatusRequest{}, grpc.Trailer(&trailer))
 
 	c.mu.Lock()
-	defer c.unlock()
+	defer c.mu.Unlock()
+	n.free(conn)
 	k := &c.cluster
 	defer c.compare()
 	n.identity = nil
 	if err != nil {
 		k.demote(n)
-		return nil, n.judge(err, trailer)
+		return nil, conn.judge(err, trailer)
 	}
 	answer := newIdentity(status, asked, now())
 	k.name = either(k.name, status.Cluster)
@@ -300,7 +315,7 @@ func (c *Client) learn(from *node, answer *identity) {
 		if n.isListed || answer.hasAddress(n.address) {
 			nodes, known[n.address] = append(nodes, n), true
 		} else {
-			c.disconnect(n)
+			go closeAll(n.disconnect())
 		}
 	}
 	for _, member := range answer.Members {
@@ -310,102 +325,4 @@ func (c *Client) learn(from *node, answer *identity) {
 		}
 	}
 	k.nodes = nodes
-}
-
-// A mixture says how the last answers of the nodes differ.
-type mixture struct {
-	facts []string
-	// Whether two answers contradict each other, and whether both nodes work, so that it stays so.
-	hasPair, isLasting bool
-	// Whether another client with the same endpoints may hold this client's latches elsewhere. An
-	// address that another cluster took over later does not count.
-	endangersHolds bool
-	// Whether another log than the client's own has a leader.
-	hasSuccessor bool
-}
-
-func (k *cluster) mixture() (m mixture) {
-	note := func(format string, arguments ...any) { m.facts = append(m.facts, fmt.Sprintf(format, arguments...)) }
-	for _, n := range k.nodes {
-		if n.stranger != "" {
-			note("%s belongs to cluster %q, not %q", n.address, n.stranger, k.name)
-			m.isLasting, m.endangersHolds = true, m.endangersHolds || !n.hadName
-		}
-		one := n.identity
-		if one == nil {
-			continue
-		}
-		isForeign := k.own.differs(one.history)
-		if isForeign {
-			note("%s has another log than this client has used", n.address)
-			m.hasSuccessor = m.hasSuccessor || one.isReady()
-		}
-		if one.standsBack() {
-			note("%s meets nodes with another log: %s", n.address, strings.Join(one.Identity.Rivals, ", "))
-		}
-		for _, peer := range k.nodes {
-			other := peer.identity
-			if other == nil {
-				continue
-			}
-			hasOtherLog := one.hasOtherLog(other)
-			isTwin := !hasOtherLog && (one.hasTwin(other) || other.hasTwin(one))
-			if !hasOtherLog && !isTwin {
-				continue
-			}
-			if n.address <= peer.address {
-				note("%s is not of one cluster with %s", n.address, peer.address)
-			}
-			m.hasPair = true
-			if (one.isReady() || one.standsBack()) && (other.isReady() || other.standsBack()) {
-				m.isLasting = true
-			}
-			if one.isReady() && other.isReady() && (isTwin || isForeign && !n.hadLog) {
-				m.endangersHolds = true
-			}
-		}
-	}
-	return m
-}
-
-// compare draws the consequences of the last answers. It needs c.mu.
-func (c *Client) compare() {
-	k := &c.cluster
-	m := k.mixture()
-	k.objection = nil
-	if len(m.facts) == 0 {
-		return
-	}
-	k.objection = newError(ErrMixedClusters, "", "nothing was done: %s", strings.Join(m.facts, "; "))
-	k.objection.passing = !m.isLasting
-	if m.endangersHolds {
-		for l := range c.leases {
-			l.end(newError(ErrLost, LostOther, "the endpoints belong to different clusters: %s", strings.Join(m.facts, "; ")))
-		}
-	}
-}
-
-// adoptSuccessor goes over to another log if only that one answers: the cluster was restored, or
-// founded anew. It needs c.mu, and an answer or a failure of every endpoint.
-func (c *Client) adoptSuccessor() {
-	k := &c.cluster
-	if m := k.mixture(); !m.hasSuccessor || m.hasPair {
-		return
-	}
-	for l := range c.leases {
-		l.end(errRestored())
-	}
-	k.era++
-	k.own = nil
-	for _, n := range k.nodes {
-		n.hadLog = false
-		if n.identity != nil {
-			k.absorb(n)
-		}
-	}
-	c.compare()
-}
-
-func errRestored() *Error {
-	return newError(ErrLost, LostEnded, "the cluster was restored, or founded anew")
 }

@@ -1,16 +1,6 @@
 package latchd
 
 import (
-	"context"
-	"crypto/tls"
-	"crypto/x509"
-	"errors"
-	"fmt"
-	"net"
-	"os"
-	"path/filepath"
-	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,15 +8,33 @@ import (
 	grpcbackoff "google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
+
+	"example.com/latchd/internal/rules"
 )
+
+// A lane is a kind of calls with connections of its own.
+type lane int
+
+const (
+	// ownLane has what keeps or frees a latch: renewals, losses, confirmations and releases.
+	ownLane lane = iota
+	// programLane has the waiters, observers and reads of the program.
+	programLane
+)
+
+// streamsPerConnection is below the limit of common proxies, which is 100.
+const streamsPerConnection = 90
 
 // A node is one address of the cluster.
 type node struct {
 	address string
 	// isListed is true for the user's endpoints, and false for the members that nodes have named.
-	isListed bool
-	conn     *grpc.ClientConn
+	isListed    bool
+	connections map[*connection]struct{}
+	// roomy has the connections of each lane that can take a further stream.
+	roomy [2][]*connection
 	// failedAt orders the nodes: calls go to the one whose last failure is the oldest.
 	failedAt uint64
 	// identity is the last answer to Status. It is nil if the node has failed to answer since.
@@ -35,44 +43,106 @@ type node struct {
 	stranger string
 	// Whether the node ever had the name, and the log, of the client's cluster.
 	hadName, hadLog bool
-	// handshake is the trouble with certificates on the last connection.
+}
+
+type connection struct {
+	*grpc.ClientConn
+	lane    lane
+	streams int
+	// handshake is the trouble with certificates in the last handshake.
 	handshake atomic.Pointer[string]
 }
 
-// connect needs c.mu. It does not wait for the network.
-func (c *Client) connect(n *node) (*grpc.ClientConn, error) {
-	if n.conn != nil {
-		return n.conn, nil
+// connect reserves a stream until node.free, so that no call waits for one. It needs c.mu, and does
+// not wait for the network.
+func (c *Client) connect(n *node, lane lane) (*connection, error) {
+	if len(n.roomy[lane]) == 0 {
+		if err := c.dial(n, lane); err != nil {
+			return nil, err
+		}
 	}
+	last := len(n.roomy[lane]) - 1
+	conn := n.roomy[lane][last]
+	if conn.streams++; conn.streams == streamsPerConnection {
+		n.roomy[lane] = n.roomy[lane][:last]
+	}
+	return conn, nil
+}
+
+func (n *node) free(conn *connection) {
+	if _, isOpen := n.connections[conn]; isOpen && conn.streams == streamsPerConnection {
+		n.roomy[conn.lane] = append(n.roomy[conn.lane], conn)
+	}
+	conn.streams--
+}
+
+func (c *Client) dial(n *node, lane lane) (err error) {
+	conn := &connection{lane: lane}
 	// The successors of WithInsecure and Dial are missing in Debian 12.
 	security := grpc.WithInsecure()
 	if c.certificate != nil {
-		security = grpc.WithTransportCredentials(transport{credentials.NewTLS(nil), c.certificate, n})
+		security = grpc.WithTransportCredentials(transport{credentials.NewTLS(nil), c, conn})
 	}
-	conn, err := grpc.Dial("passthrough:///"+n.address, security, grpc.WithNoProxy(),
+	conn.ClientConn, err = grpc.Dial("passthrough:///"+n.address, security, grpc.WithNoProxy(),
 		grpc.WithDefaultCallOptions(grpc.ForceCodec(codec{}), grpc.MaxCallRecvMsgSize(64<<20)),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff: grpcbackoff.Config{
 				BaseDelay: 50 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: time.Second,
 			},
-			MinConnectTimeout: 2 * patience,
+			MinConnectTimeout: 2 * rules.Patience,
 		}),
 		// Pings replace a connection whose packets vanish.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 20 * time.Second, Timeout: 10 * time.Second}),
 		// Fixed windows switch off the pings with which gRPC estimates the bandwidth.
 		grpc.WithInitialWindowSize(1<<20), grpc.WithInitialConnWindowSize(16<<20))
 	if err != nil {
-		return nil, newError(ErrInvalid, "", "%s: %v", n.address, err)
+		return newError(ErrInvalid, "", "%s: %v", n.address, err)
 	}
-	n.conn = conn
-	return conn, nil
+	if n.connections == nil {
+		n.connections = map[*connection]struct{}{}
+	}
+	n.connections[conn], n.roomy[lane] = struct{}{}, append(n.roomy[lane], conn)
+	return nil
 }
 
-func (c *Client) disconnect(n *node) {
-	if conn := n.conn; conn != nil {
-		n.conn = nil
-		c.cancelSoon(func() { _ = conn.Close() })
+// prune closes the connections that a burst has left behind. Each lane keeps one with room.
+func (n *node) prune() {
+	for lane, roomy := range n.roomy {
+		n.roomy[lane] = nil
+		for i, conn := range roomy {
+			if conn.streams > 0 || i == len(roomy)-1 {
+				n.roomy[lane] = append(n.roomy[lane], conn)
+			} else {
+				delete(n.connections, conn)
+				go conn.Close()
+			}
+		}
 	}
+}
+
+// disconnect returns the connections. The caller closes them without c.mu, because that may block.
+func (n *node) disconnect() (all []*connection) {
+	for conn := range n.connections {
+		all = append(all, conn)
+	}
+	n.connections, n.roomy = nil, [2][]*connection{}
+	return all
+}
+
+func closeAll(connections []*connection) {
+	for _, conn := range connections {
+		_ = conn.Close()
+	}
+}
+
+func (c *connection) judge(err error, trailer metadata.MD) *Error {
+	if known, ok := err.(*Error); ok {
+		return known
+	}
+	if trouble := c.handshake.Load(); trouble != nil && len(trailer) == 0 {
+		return passing(ErrUnavailable, "certificate", "%s", *trouble)
+	}
+	return judge(err, trailer)
 }
 
 // codec is needed where gRPC has the first generation of Protobuf, as in Debian 12.
@@ -82,150 +152,4 @@ func (codec) Name() string                        { return "proto" }
 func (codec) Marshal(message any) ([]byte, error) { return proto.Marshal(message.(proto.Message)) }
 func (codec) Unmarshal(bytes []byte, message any) error {
 	return proto.Unmarshal(bytes, message.(proto.Message))
-}
-
-// A certificate is the directory with the files of this program.
-type certificate struct {
-	directory string
-	mu        sync.Mutex
-	last      *tls.Config
-}
-
-// newest returns the newest files that can be used. A set that is half copied changes nothing.
-func (c *certificate) newest() (*tls.Config, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	config, err := readCertificate(c.directory)
-	if err == nil {
-		c.last = config
-	} else if c.last == nil {
-		return nil, err
-	}
-	return c.last.Clone(), nil
-}
-
-func readCertificate(directory string) (*tls.Config, error) {
-	chain, key := filepath.Join(directory, "tls.crt"), filepath.Join(directory, "tls.key")
-	if _, err := os.Stat(key); errors.Is(err, os.ErrNotExist) {
-		key = chain
-	}
-	own, err := tls.LoadX509KeyPair(chain, key)
-	if err != nil {
-		return nil, fmt.Errorf("tls.crt and tls.key: %w", err)
-	}
-	text, err := os.ReadFile(filepath.Join(directory, "ca.crt"))
-	if err != nil {
-		return nil, err
-	}
-	authorities := x509.NewCertPool()
-	if !authorities.AppendCertsFromPEM(text) {
-		return nil, errors.New("ca.crt has no certificate in PEM")
-	}
-	parsed := make([]*x509.Certificate, len(own.Certificate))
-	for i, bytes := range own.Certificate {
-		if parsed[i], err = x509.ParseCertificate(bytes); err != nil {
-			return nil, fmt.Errorf("tls.crt: %w", err)
-		}
-	}
-	cluster, _, err := verify(parsed, authorities, x509.ExtKeyUsageClientAuth)
-	if err != nil {
-		return nil, fmt.Errorf("tls.crt: %w", err)
-	}
-	return &tls.Config{
-		MinVersion:           tls.VersionTLS13,
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &own, nil },
-		// A node is known by its URI name, whatever address leads to it. VerifyConnection checks
-		// that name and the chain, in the place of the host name.
-		InsecureSkipVerify: true,
-		VerifyConnection: func(state tls.ConnectionState) error {
-			theirs, role, err := verify(state.PeerCertificates, authorities, x509.ExtKeyUsageServerAuth)
-			if err == nil && (theirs != cluster || role != "node") {
-				err = fmt.Errorf("it is that of a %s of %q, not of a node of %q", role, theirs, cluster)
-			}
-			if err != nil {
-				return untrusted{err}
-			}
-			return nil
-		},
-	}, nil
-}
-
-// verify checks a chain, and reads its name spiffe://CLUSTER/ROLE/NAME.
-func verify(chain []*x509.Certificate, authorities *x509.CertPool, use x509.ExtKeyUsage) (cluster, role string, err error) {
-	if len(chain) == 0 {
-		return "", "", errors.New("there is no certificate")
-	}
-	options := x509.VerifyOptions{
-		Roots: authorities, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{use},
-	}
-	for _, intermediate := range chain[1:] {
-		options.Intermediates.AddCert(intermediate)
-	}
-	if _, err := chain[0].Verify(options); err != nil {
-		return "", "", err
-	}
-	if names := chain[0].URIs; len(names) == 1 {
-		if parts := strings.Split(names[0].String(), "/"); len(parts) == 5 && parts[0] == "spiffe:" {
-			return parts[2], parts[3], nil
-		}
-	}
-	return "", "", errors.New("it needs exactly one URI name, spiffe://CLUSTER/ROLE/NAME")
-}
-
-type untrusted struct{ error }
-
-// A transport makes each TLS connection of a node with the newest files.
-type transport struct {
-	credentials.TransportCredentials
-	certificate *certificate
-	node        *node
-}
-
-func (t transport) Clone() credentials.TransportCredentials { return t }
-
-func (t transport) ClientHandshake(
-	ctx context.Context, authority string, raw net.Conn,
-) (net.Conn, credentials.AuthInfo, error) {
-	config, err := t.certificate.newest()
-	if err != nil {
-		return nil, nil, err
-	}
-	t.node.handshake.Store(nil)
-	conn, info, err := credentials.NewTLS(config).ClientHandshake(ctx, authority, raw)
-	if err != nil {
-		t.node.noteHandshake(err)
-		return nil, nil, err
-	}
-	return watchedConn{conn, t.node}, info, nil
-}
-
-// A watchedConn notes the refusal of the client's certificate. TLS 1.3 sends it after the
-// handshake, and gRPC only says that the connection has closed.
-type watchedConn struct {
-	net.Conn
-	node *node
-}
-
-func (c watchedConn) Read(buffer []byte) (int, error) {
-	count, err := c.Conn.Read(buffer)
-	if err != nil {
-		c.node.noteHandshake(err)
-	}
-	return count, err
-}
-
-func (n *node) noteHandshake(err error) {
-	var alert *net.OpError
-	var trouble string
-	switch {
-	case errors.As(err, &untrusted{}):
-		trouble = "the node's certificate is not trusted: " + err.Error()
-	case errors.As(err, &alert) && alert.Op == "remote error":
-		trouble = "the node refuses this certificate: " + alert.Err.Error()
-	case errors.As(err, &tls.RecordHeaderError{}):
-		trouble = "the node does not speak TLS"
-	default:
-		return
-	}
-	n.handshake.Store(&trouble)
 }

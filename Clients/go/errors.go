@@ -10,9 +10,10 @@ import (
 	"time"
 	"unicode"
 
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"example.com/latchd/internal/rules"
 )
 
 // The kinds of an [Error]. Test for them with [errors.Is].
@@ -66,7 +67,11 @@ type Error struct {
 	cause error
 	// Whether another node, or a later attempt, may do better.
 	passing bool
-	// For ErrSkipped: the rest of the minimum interval.
+	// Whether the participant has lost its place, and may join again.
+	rejoins bool
+	// The failure as the node has reported it.
+	status rules.Failure
+	// For a skipped request: the rest of the minimum interval.
 	rest time.Duration
 }
 
@@ -125,8 +130,12 @@ func first(fields metadata.MD, key string) string {
 	return ""
 }
 
-// judge converts the error of a gRPC call. The status decides if the reason is not known, because
-// a newer server may have more reasons.
+var kinds = map[rules.Kind]error{
+	rules.KindUnavailable: ErrUnavailable, rules.KindLost: ErrLost, rules.KindInvalid: ErrInvalid,
+	rules.KindDenied: ErrDenied, rules.KindRefused: ErrRefused, rules.KindUnimplemented: ErrRefused,
+}
+
+// judge converts the error of a gRPC call.
 func judge(err error, trailer metadata.MD) *Error {
 	if err == io.EOF {
 		return passing(ErrUnavailable, "", "the node ended the stream")
@@ -136,27 +145,19 @@ func judge(err error, trailer metadata.MD) *Error {
 	if text, err := url.PathUnescape(first(trailer, "latchd-message")); err == nil && text != "" {
 		message = text
 	}
-	switch reason {
-	case "unknown-session":
-		return newError(ErrLost, LostEnded, "%s", message)
-	case "token-moved":
-		return newError(ErrLost, LostOther, "%s", message)
-	case "limit":
-		return newError(ErrUnavailable, reason, "%s", message)
-	case "other-cluster":
-		return passing(ErrRefused, reason, "%s", message)
+	failure := rules.Failure{Code: uint32(answer.Code()), Reason: reason}
+	kind, isFinal := failure.Judge()
+	switch {
+	case failure.EndsLease():
+		reason = LostEnded
+	case kind == rules.KindLost:
+		reason = LostOther
+	case kind == rules.KindUnimplemented:
+		reason, message = "unimplemented", "the node does not serve this call"
 	}
-	switch answer.Code() {
-	case codes.InvalidArgument, codes.OutOfRange:
-		return newError(ErrInvalid, reason, "%s", message)
-	case codes.PermissionDenied, codes.Unauthenticated:
-		return newError(ErrDenied, reason, "%s", message)
-	case codes.FailedPrecondition, codes.NotFound, codes.AlreadyExists:
-		return newError(ErrRefused, reason, "%s", message)
-	case codes.Unimplemented:
-		return passing(ErrRefused, "unimplemented", "the node does not serve this call")
-	}
-	return passing(ErrUnavailable, reason, "%s", message)
+	known := newError(kinds[kind], reason, "%s", message)
+	known.status, known.passing = failure, !isFinal
+	return known
 }
 
 // A failure is the last error of one node in one call. The address is empty for all nodes.
@@ -197,5 +198,8 @@ func (f failures) summary(elapsed time.Duration) *Error {
 			kind, reason = one.err.Kind, one.err.Reason
 		}
 	}
-	return passing(kind, reason, "no node could do it within %v (%v)", elapsed.Round(time.Millisecond), f)
+	if elapsed > time.Millisecond {
+		elapsed = elapsed.Round(time.Millisecond)
+	}
+	return passing(kind, reason, "no node could do it within %v (%v)", elapsed, f)
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
+	"log"
 	"net"
 	"net/url"
 	"os"
@@ -43,11 +45,12 @@ func TestMain(m *testing.M) {
 const long = 30 * time.Second
 
 // A fake is a node whose answers a test can replace, to give them an order that is rare in a real
-// cluster. By default it grants everything.
+// cluster. By default it grants everything. It takes 100 streams on a connection, as proxies do.
 type fake struct {
 	pb.UnimplementedLatchServiceServer
 	pb.UnimplementedClusterServer
 	address string
+	stop    func()
 
 	mu       sync.Mutex
 	name     string
@@ -56,6 +59,7 @@ type fake struct {
 	ids      uint64
 	isLevel1 bool
 	acquire  func(*pb.AcquireRequest, pb.LatchService_AcquireServer) error
+	release  func(context.Context) error
 	// beat may change the answer, or return false to leave it out.
 	beat func(*pb.KeepAliveResponse) bool
 
@@ -70,14 +74,15 @@ func newFake(t *testing.T) *fake {
 	must(t, err)
 	f := &fake{
 		address: listener.Addr().String(), name: "test", life: 1, losses: make(chan *pb.LeaseState, 10),
-		acquired: make(chan *pb.AcquireRequest, 1000), released: make(chan *pb.ReleaseRequest, 1000),
-		revoked: make(chan uint64, 100),
+		acquired: make(chan *pb.AcquireRequest, 100_000), released: make(chan *pb.ReleaseRequest, 100_000),
+		revoked: make(chan uint64, 1000),
 	}
-	server := grpc.NewServer()
+	server := grpc.NewServer(grpc.MaxConcurrentStreams(100))
 	pb.RegisterLatchServiceServer(server, f)
 	pb.RegisterClusterServer(server, f)
 	go server.Serve(listener)
-	t.Cleanup(server.Stop)
+	f.stop = server.Stop
+	t.Cleanup(f.stop)
 	return f
 }
 
@@ -93,6 +98,7 @@ func start(t *testing.T) (*fake, *Client, context.Context) {
 func open(t *testing.T, config Config) *Client {
 	client, err := New(config)
 	must(t, err)
+	client.SetLogger(log.New(io.Discard, "", 0))
 	t.Cleanup(func() { client.Close() })
 	return client
 }
@@ -118,8 +124,15 @@ func holding(token uint64) *pb.AcquireResponse {
 	return &pb.AcquireResponse{State: pb.AcquireState_ACQUIRE_STATE_HOLDING, FencingToken: token, Index: token}
 }
 
+// stayQueued answers with a place behind "ada".
+func stayQueued(_ *pb.AcquireRequest, stream acquireStream) error {
+	_ = stream.Send(&pb.AcquireResponse{State: pb.AcquireState_ACQUIRE_STATE_QUEUED, Holder: "ada"})
+	<-stream.Context().Done()
+	return nil
+}
+
 func loss(count, requestID uint64, cause pb.Cause) *pb.LeaseState {
-	return &pb.LeaseState{LossCount: count, Losses: []*pb.Loss{{RequestId: requestID, Cause: cause}}}
+	return &pb.LeaseState{LossCount: count, Losses: []*pb.Loss{{RequestId: requestID, FencingToken: requestID, Cause: cause}}}
 }
 
 func (f *fake) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
@@ -169,9 +182,27 @@ func (f *fake) Acquire(r *pb.AcquireRequest, stream pb.LatchService_AcquireServe
 	return stream.Send(holding(r.RequestId))
 }
 
-func (f *fake) Release(_ context.Context, r *pb.ReleaseRequest) (*pb.ReleaseResponse, error) {
-	f.released <- r
-	return &pb.ReleaseResponse{}, nil
+func (f *fake) Release(ctx context.Context, r *pb.ReleaseRequest) (_ *pb.ReleaseResponse, err error) {
+	f.mu.Lock()
+	answer := f.release
+	f.mu.Unlock()
+	if f.released <- r; answer != nil {
+		err = answer(ctx)
+	}
+	return &pb.ReleaseResponse{}, err
+}
+
+// Observe reports a latch without holders, and then only signs of life.
+func (f *fake) Observe(_ *pb.ObserveRequest, stream pb.LatchService_ObserveServer) error {
+	for response := (&pb.ObserveResponse{}); stream.Send(response) == nil; time.Sleep(time.Second) {
+		response = &pb.ObserveResponse{Heartbeat: true}
+	}
+	return nil
+}
+
+func (f *fake) CloseSession(_ context.Context, r *pb.CloseSessionRequest) (*pb.CloseSessionResponse, error) {
+	f.revoked <- r.Session.Id
+	return &pb.CloseSessionResponse{}, nil
 }
 
 func (f *fake) OpenSession(_ context.Context, r *pb.OpenSessionRequest) (*pb.OpenSessionResponse, error) {
@@ -237,4 +268,53 @@ func expectLoss(t *testing.T, grant *Grant, reason string) {
 	t.Helper()
 	next(t, grant.Context().Done())
 	expect(t, grant.Err(), ErrLost, reason)
+}
+
+// until polls a condition on the state of the client.
+func until(t *testing.T, client *Client, condition func() bool) {
+	t.Helper()
+	for end := time.Now().Add(long); time.Now().Before(end); time.Sleep(time.Millisecond) {
+		client.mu.Lock()
+		isMet := condition()
+		client.mu.Unlock()
+		if isMet {
+			return
+		}
+	}
+	t.Error("the condition was not met in time")
+}
+
+// A writer is a log that calls a function for each line.
+type writer func(line string)
+
+func (w writer) Write(line []byte) (int, error) {
+	w(string(line))
+	return len(line), nil
+}
+
+func logOf(client *Client) <-chan string {
+	lines := make(chan string, 1000)
+	client.SetLogger(log.New(writer(func(line string) { lines <- line }), "", 0))
+	return lines
+}
+
+func expectText(t *testing.T, text string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			t.Errorf("%q lacks %q", text, part)
+		}
+	}
+}
+
+// awaitBeat returns when a renewal has arrived.
+func (f *fake) awaitBeat(t *testing.T) {
+	t.Helper()
+	arrived := make(chan struct{})
+	var once sync.Once
+	f.onBeat(func(*pb.KeepAliveResponse) bool {
+		once.Do(func() { close(arrived) })
+		return true
+	})
+	next(t, arrived)
 }

@@ -2,13 +2,18 @@ package latchd
 
 import (
 	"context"
+	"runtime"
 	"time"
 
+	"example.com/latchd/internal/rules"
 	pb "example.com/latchd/latchdv1"
 )
 
 // A Grant is the right to act as the holder of a latch until a deadline. Each renewal moves the
 // deadline. A grant that is over never becomes valid again. It is safe for concurrent use.
+//
+// If the program refers neither to a valid grant nor to its context, the client logs a warning
+// after the next garbage collection. The latch stays held, because work may still run under it.
 type Grant struct {
 	// Token grows with every grant of the slot. Send it with every write, and let the store refuse
 	// a smaller token than the largest it has seen for this slot.
@@ -18,73 +23,71 @@ type Grant struct {
 	// Slot is between 0 and the number of [Slots] less one.
 	Slot int
 
-	place *place
-	// suspicion says why renewals may not keep this grant. Its deadline is then frozen.
-	suspicion *Error
-	frozen    instant
-	endedAt   instant
-	// jeopardy is closed while isInJeopardy is set. It and ctx are made at their first use.
-	isInJeopardy bool
-	jeopardy     chan struct{}
-	ctx          context.Context
-	cancels      []context.CancelFunc
+	handle *handle
 }
 
-var errReleased = newError(ErrLost, LostReleased, "the grant was released")
+// A handle is the program's way to a place. The client never refers to it.
+type handle struct{ *place }
+
+func newGrant(p *place) *Grant {
+	h := &handle{p}
+	runtime.SetFinalizer(h, func(h *handle) {
+		if h.err() == nil {
+			h.lease.c.log.add(roomForLosses,
+				"nothing refers to the grant of %v, so it cannot be released; it stays held until Close", h.request)
+		}
+	})
+	return &Grant{Token: p.answer.FencingToken, Term: p.answer.Term, Slot: int(p.answer.Slot), handle: h}
+}
 
 // Context returns a context that is cancelled when the grant is over: at a loss, at its release,
 // or shortly before its deadline. [Grant.Err] has the reason.
 func (g *Grant) Context() context.Context {
-	c := g.place.lease.c
-	c.mu.Lock()
-	defer c.unlock()
-	if g.ctx == nil {
-		g.ctx = g.attach(context.WithCancel(context.Background()))
+	p := g.handle.place
+	p.lease.c.mu.Lock()
+	defer p.lease.c.mu.Unlock()
+	if p.ctx == nil {
+		if p.ctx, p.cancel = context.WithCancel(context.Background()); p.over != nil {
+			p.cancel()
+		}
 	}
-	return g.ctx
+	return grantContext{p.ctx, &p.cancel, g.handle}
 }
 
 // Err returns nil while the grant is valid, and then an [ErrLost]. It needs no network. Call it
 // before each important step.
-func (g *Grant) Err() error {
-	c := g.place.lease.c
-	c.mu.Lock()
-	defer c.unlock()
-	if g.advance(now()) {
-		return nil
-	}
-	return g.place.over
-}
+func (g *Grant) Err() error { return g.handle.err() }
 
 // Deadline returns the moment before which no other participant gets the latch, unless an operator
 // steps in. It counts from the sending of the last acknowledged renewal. The grant ends a twentieth
 // of the TTL earlier, at most 250 ms. After that the deadline moves no more. A release or any other
 // loss moves it into the past.
-func (g *Grant) Deadline() time.Time {
-	c := g.place.lease.c
-	c.mu.Lock()
-	defer c.unlock()
-	wall, at := time.Now(), now()
-	if !g.advance(at) && g.place.over.Reason != LostDeadline {
-		return wall.Add(least(g.frozen, g.endedAt) - at)
-	}
-	return wall.Add(g.deadline() - at)
+func (g *Grant) Deadline() (deadline time.Time) {
+	g.handle.look(func(m *rules.Member) {
+		end := m.Deadline()
+		if m.End != "" && m.End != rules.Deadline {
+			end = least(end, m.EndedAt)
+		}
+		wall := time.Now()
+		deadline = wall.Add(end - now())
+	})
+	return deadline
 }
 
 // Jeopardy returns a channel that is closed when the cluster stops confirming the grant, or when
 // the grant is over. It warns of a loss: finish the present step, and begin no long one. If the
 // cluster confirms the grant again, later calls return a new channel.
-func (g *Grant) Jeopardy() <-chan struct{} {
-	c := g.place.lease.c
-	c.mu.Lock()
-	defer c.unlock()
-	g.advance(now())
-	if g.jeopardy == nil {
-		if g.jeopardy = make(chan struct{}); g.isInJeopardy {
-			close(g.jeopardy)
+func (g *Grant) Jeopardy() (jeopardy <-chan struct{}) {
+	p := g.handle.place
+	p.look(func(*rules.Member) {
+		if p.jeopardy == nil {
+			if p.jeopardy = make(chan struct{}); p.isInJeopardy {
+				close(p.jeopardy)
+			}
 		}
-	}
-	return g.jeopardy
+		jeopardy = p.jeopardy
+	})
+	return jeopardy
 }
 
 // Publish shows a text of at most 1024 bytes to those who read the latch, until it changes hands.
@@ -92,18 +95,7 @@ func (g *Grant) Publish(ctx context.Context, value string) error {
 	if err := checkText("value", value); err != nil {
 		return err
 	}
-	if err := g.Err(); err != nil {
-		return err
-	}
-	p, l := g.place, g.place.lease
-	request := &pb.PublishRequest{Session: l.session, FencingToken: p.token, Value: value, Slot: uint32(g.Slot)}
-	if l.session == nil {
-		request.LeaseId, request.Latch = l.id, p.latch
-	}
-	return l.c.call(ctx, plan{lease: l, timeout: l.c.timeout, patience: patience}, func(a *attempt) error {
-		_, err := a.latches().Publish(a.ctx, request, a.withTrailer())
-		return err
-	})
+	return g.handle.publish(ctx, value)
 }
 
 // Release ends the grant, and lets the next participant hold the latch. Call it when the work has
@@ -112,19 +104,24 @@ func (g *Grant) Publish(ctx context.Context, value string) error {
 // It fails if no node confirms it before the deadline or within [Config.Timeout]. The client then
 // goes on trying in the background, so most callers can ignore the error.
 func (g *Grant) Release() error {
-	p, c := g.place, g.place.lease.c
-	c.mu.Lock()
-	at := now()
-	isValid, left := g.advance(at), g.deadline()-at
-	isRepeated := p.isReleased
-	p.isReleased = true
-	p.end(errReleased)
-	// After a withdrawn right the servers end the term. The ledger must not say that the holder left.
-	if !isValid && !isRepeated && p.over.Reason != LostDenied {
-		p.releaseAfter(0)
+	p, l, c := g.handle.place, g.handle.lease, g.handle.lease.c
+	var left time.Duration
+	var cancelWork context.CancelFunc
+	l.step(func(at instant) {
+		if l.core.Advance(at); p.member.End == "" {
+			left, p.isReleasing = p.member.Deadline()-at, true
+		}
+		cancelWork, p.cancelWork = p.cancelWork, nil
+		// After a withdrawn right the servers end the term. The ledger must not say that the holder left.
+		if p.member.End != rules.Denied {
+			p.member.Release(at)
+		}
+	})
+	runtime.SetFinalizer(g.handle, nil)
+	if cancelWork != nil {
+		cancelWork()
 	}
-	c.unlock()
-	if !isValid {
+	if left == 0 {
 		return nil
 	}
 	err := p.sendRelease(c.ctx, least(left, c.timeout))
@@ -132,107 +129,80 @@ func (g *Grant) Release() error {
 		return nil
 	}
 	c.mu.Lock()
-	defer c.unlock()
-	p.releaseAfter(0)
-	if c.isClosed {
+	defer c.mu.Unlock()
+	p.isReleasing = false
+	if p.settle(); c.isClosed {
 		return errClosed()
 	}
 	return err
 }
 
-// The methods below need c.mu, except bind.
-
-func (g *Grant) deadline() instant {
-	if g.suspicion != nil || g.place.over != nil {
-		return g.frozen
-	}
-	return g.place.lease.deadline
+// look shows the member as it is now. It takes c.mu.
+func (p *place) look(see func(*rules.Member)) {
+	l := p.lease
+	l.step(func(at instant) {
+		l.core.Advance(at)
+		l.settle()
+		see(p.member)
+	})
 }
 
-// advance applies the passing of time, and reports whether the grant is valid.
-func (g *Grant) advance(at instant) bool {
-	p, l := g.place, g.place.lease
-	if p.over != nil {
-		return false
-	}
-	if at < g.deadline()-l.lead() {
-		g.setJeopardy(g.suspicion != nil || l.isInDoubt(at))
-		return true
-	}
-	switch {
-	case g.suspicion != nil:
-		p.end(g.suspicion)
-	case l.isDenied:
-		p.end(newError(ErrLost, LostDenied, "the right to hold the latch was withdrawn"))
-	default:
-		p.end(newError(ErrLost, LostDeadline, "no renewal was acknowledged before the deadline"))
-	}
-	// The work may still run. It keeps the latch for as long as it would if this program had died.
-	p.releaseAfter(most(l.confirmedAt+l.ttl, l.deadline) - at)
-	return false
+// err takes c.mu.
+func (p *place) err() (err error) {
+	p.look(func(*rules.Member) {
+		if p.over != nil {
+			err = p.over
+		}
+	})
+	return err
 }
 
-func (g *Grant) setJeopardy(isInJeopardy bool) {
-	if isInJeopardy == g.isInJeopardy {
-		return
+func (p *place) publish(ctx context.Context, value string) error {
+	if err := p.err(); err != nil {
+		return err
 	}
-	g.isInJeopardy = isInJeopardy
-	if !isInJeopardy {
-		g.jeopardy = nil
-		return
+	l := p.lease
+	request := &pb.PublishRequest{Session: l.session, FencingToken: p.answer.FencingToken, Value: value, Slot: p.answer.Slot}
+	if l.session == nil {
+		request.LeaseId, request.Latch = l.id, p.latch
 	}
-	g.place.lease.isTroubled = true
-	if g.jeopardy != nil {
-		close(g.jeopardy)
-	}
+	plan := l.c.newPlan()
+	plan.lease, plan.isNew = l, false
+	return l.c.call(ctx, plan, func(a *attempt) error {
+		_, err := a.latches().Publish(a.ctx, request, a.withTrailer())
+		return err
+	})
 }
 
-// end runs before the place is marked as over.
-func (g *Grant) end() {
-	g.frozen, g.endedAt = g.deadline(), now()
-	if !g.isInJeopardy && g.jeopardy != nil {
-		close(g.jeopardy)
-	}
-	g.isInJeopardy = true
-	for _, cancel := range g.cancels {
-		g.place.lease.c.cancelSoon(cancel)
-	}
-}
-
-// bind returns a context that ends with parent and with the grant.
+// bind returns the context of the work, which ends with parent and with the grant.
 func (g *Grant) bind(parent context.Context) context.Context {
 	ctx, cancel := context.WithCancel(parent)
-	c := g.place.lease.c
-	c.mu.Lock()
-	defer c.unlock()
-	return g.attach(ctx, cancel)
-}
-
-func (g *Grant) attach(ctx context.Context, cancel context.CancelFunc) context.Context {
-	if g.place.over != nil {
-		g.place.lease.c.cancelSoon(cancel)
-	} else {
-		g.cancels = append(g.cancels, cancel)
-	}
-	return &grantContext{ctx, cancel, g}
+	p := g.handle.place
+	p.look(func(*rules.Member) {
+		if p.cancelWork = cancel; p.over != nil {
+			go cancel()
+		}
+	})
+	return grantContext{ctx, &cancel, g.handle}
 }
 
 // A grantContext reads the clock whenever it is asked. After a pause of the process, the work may
 // run before the timer that ends the grant.
 type grantContext struct {
 	context.Context
-	cancel context.CancelFunc
-	grant  *Grant
+	// cancel is a pointer, so that contexts can be compared.
+	cancel *context.CancelFunc
+	handle *handle
 }
 
-func (c *grantContext) Done() <-chan struct{} {
-	c.Err()
+func (c grantContext) Done() <-chan struct{} {
+	_ = c.Err()
 	return c.Context.Done()
 }
 
-func (c *grantContext) Err() error {
-	if c.Context.Err() == nil && c.grant.Err() != nil {
-		c.cancel()
+func (c grantContext) Err() error {
+	if c.Context.Err() == nil && c.handle.err() != nil {
+		(*c.cancel)()
 	}
 	return c.Context.Err()
 }

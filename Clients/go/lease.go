@@ -4,46 +4,28 @@ import (
 	"context"
 	"time"
 
+	"example.com/latchd/internal/rules"
 	pb "example.com/latchd/latchdv1"
 )
 
-const (
-	// leaseCapacity limits the participants of a lease. Its end frees them all in one log entry.
-	leaseCapacity = 50_000
-	// An idle lease is kept for later use only while the client has at most this many.
-	sparedLeases = 16
-)
-
-// A lease keeps its participants alive on the servers. On a cluster of level 1 it stands for the
-// session of one participant. Its methods need c.mu, unless they take a context.
+// A lease drives the rules of one lease. At cluster version 1 it stands for the session of one
+// participant. Its methods need c.mu, except step and those that take a context or an attempt.
 type lease struct {
-	c   *Client
-	id  uint64
-	era int
+	c    *Client
+	core *rules.Lease
+	id   uint64
+	era  int
 	// session is nil for a real lease.
 	session *pb.Session
-	ttl     time.Duration
 	// ctx ends when the client stops renewing.
 	ctx  context.Context
 	stop context.CancelFunc
-
-	// The lease certainly lives until deadline. confirmedAt is the moment at which the newest
-	// acknowledged request was sent.
-	deadline, confirmedAt instant
-	// Whether a node could not renew since then, and whether the reason was a missing right.
-	isDoubted, isDenied bool
-	// isTroubled is set while a grant may be in jeopardy.
-	isTroubled bool
-	// renewed is closed and replaced at each renewal.
-	renewed chan struct{}
 	// over says why the lease has ended.
 	over *Error
-
-	// places has the participants that the servers may know, by request id.
-	places                     map[uint64]*place
-	lastRequestID, knownLosses uint64
-	lastUse                    time.Time
-	attempts                   map[*attempt]struct{}
+	// timer applies the passing of time at wakeAt.
+	timer    *time.Timer
+	wakeAt   instant
+	attempts map[*attempt]struct{}
 }
 
 // A pool has the lease for the new participants of one TTL.
@@ -54,25 +36,32 @@ type pool struct {
 	done chan struct{}
 }
 
+func (p *pool) ready() *lease {
+	if p == nil {
+		return nil
+	}
+	return p.lease
+}
+
 // admit gives a participant its place under a lease, or under a session if there are no leases.
 func (c *Client) admit(ctx context.Context, p *place) error {
-	began := time.Now()
+	began := now()
 	var awaited *pool
 	for {
 		c.mu.Lock()
 		current := c.pools[p.ttl]
 		if c.isClosed {
-			c.unlock()
+			c.mu.Unlock()
 			return errClosed()
 		}
 		// A caller that has waited for a lease takes it, because another would be no better.
-		if current != nil && current.lease != nil && current.lease.admits(current == awaited) {
-			current.lease.add(p)
-			c.unlock()
+		if l := current.ready(); l != nil && (l.core.Admits(now()) || current == awaited && l.core.HasRoom()) {
+			l.add(p)
+			c.mu.Unlock()
 			return nil
 		}
 		if !p.needsLease() && time.Now().Before(c.sessionsUntil) {
-			c.unlock()
+			c.mu.Unlock()
 			return c.openSession(ctx, p)
 		}
 		isOwn := current == nil || current.lease != nil
@@ -81,7 +70,7 @@ func (c *Client) admit(ctx context.Context, p *place) error {
 			c.pools[p.ttl] = current
 			go c.grantLease(current, p.ttl)
 		}
-		c.unlock()
+		c.mu.Unlock()
 
 		select {
 		case <-current.done:
@@ -93,7 +82,7 @@ func (c *Client) admit(ctx context.Context, p *place) error {
 		switch {
 		case current.err == nil:
 		case failure != nil && refusesLeases(failure) && !p.needsLease():
-		case failure != nil && failure.passing && !isOwn && time.Since(began) < c.timeout/2:
+		case failure != nil && failure.passing && !isOwn && now()-began < c.timeout/2:
 			// The call of another participant had used up most of its time before this one came.
 		case c.ctx.Err() != nil:
 			return errClosed()
@@ -110,7 +99,9 @@ func refusesLeases(err *Error) bool { return err.Reason == "upgrade-needed" || e
 // nothing, and it expires.
 func (c *Client) grantLease(into *pool, ttl time.Duration) {
 	defer close(into.done)
-	err := c.call(c.ctx, c.newPlan(), func(a *attempt) error {
+	plan := c.newPlan()
+	plan.lane, plan.gate = ownLane, nil
+	err := c.call(c.ctx, plan, func(a *attempt) error {
 		sentAt := now()
 		response, err := a.latches().GrantLease(a.ctx, &pb.GrantLeaseRequest{TtlMs: milliseconds(ttl)}, a.withTrailer())
 		if err != nil && judge(err, a.trailer).Reason == "unimplemented" {
@@ -120,15 +111,15 @@ func (c *Client) grantLease(into *pool, ttl time.Duration) {
 			return err
 		}
 		c.mu.Lock()
-		defer c.unlock()
-		into.lease, err = c.startLease(a, &lease{id: response.LeaseId, ttl: ttl}, response.ValidForMs, sentAt)
+		defer c.mu.Unlock()
+		into.lease, err = c.startLease(a, &lease{id: response.LeaseId}, ttl, response.ValidForMs, sentAt)
 		return err
 	})
 	if err == nil {
 		return
 	}
 	c.mu.Lock()
-	defer c.unlock()
+	defer c.mu.Unlock()
 	into.err = err
 	delete(c.pools, ttl)
 	if failure, ok := err.(*Error); ok && refusesLeases(failure) {
@@ -146,19 +137,17 @@ func (c *Client) openSession(ctx context.Context, p *place) error {
 			return err
 		}
 		c.mu.Lock()
-		defer c.unlock()
-		l := &lease{id: response.Session.GetId(), session: response.Session, ttl: p.ttl}
-		if _, err = c.startLease(a, l, response.Life.GetValidForMs(), sentAt); err == nil {
+		defer c.mu.Unlock()
+		l := &lease{id: response.Session.GetId(), session: response.Session}
+		if _, err = c.startLease(a, l, p.ttl, response.Life.GetValidForMs(), sentAt); err == nil {
 			l.add(p)
 		}
 		return err
 	})
 }
 
-func (c *Client) newPlan() plan { return plan{isNew: true, timeout: c.timeout, patience: patience} }
-
 // startLease begins to renew what a node has granted in the attempt. It needs c.mu.
-func (c *Client) startLease(a *attempt, l *lease, validForMs uint64, sentAt instant) (*lease, error) {
+func (c *Client) startLease(a *attempt, l *lease, ttl time.Duration, validForMs uint64, sentAt instant) (*lease, error) {
 	switch {
 	case c.isClosed:
 		return nil, errClosed()
@@ -167,83 +156,111 @@ func (c *Client) startLease(a *attempt, l *lease, validForMs uint64, sentAt inst
 	case a.era != c.cluster.era:
 		return nil, passing(ErrUnavailable, "", "the cluster was restored meanwhile")
 	}
-	l.c, l.era, l.lastUse = c, a.era, time.Now()
-	l.places, l.attempts, l.renewed = map[uint64]*place{}, map[*attempt]struct{}{}, make(chan struct{})
+	l.c, l.era, l.attempts = c, a.era, map[*attempt]struct{}{}
 	l.ctx, l.stop = context.WithCancel(c.ctx)
-	l.confirm(validForMs, sentAt)
-	c.leases[l] = struct{}{}
-	go l.renew(l.ctx)
-	go l.watchTime(l.ctx)
 	if l.session == nil {
+		l.core = rules.NewLease(now(), ttl, sentAt, duration(validForMs))
 		go l.watchLosses(l.ctx)
+	} else {
+		l.core = rules.NewSession(now(), ttl, sentAt, duration(validForMs))
 	}
+	c.leases[l] = struct{}{}
+	c.hadLease.Store(true)
+	l.timer = time.AfterFunc(0, func() { l.step(l.tick) })
+	go l.renew(l.ctx)
 	return l, nil
 }
 
-// admits is false if a renewal is late, because a grant would then begin with little time.
-func (l *lease) admits(evenIfLate bool) bool {
-	return l.over == nil && len(l.places) < leaseCapacity && (evenIfLate || now() < l.confirmedAt+l.ttl/3*5/4)
-}
-
 func (l *lease) add(p *place) {
-	l.lastRequestID++
-	p.lease, p.id = l, l.lastRequestID
-	l.places[p.id] = p
+	p.lease, p.member = l, l.core.Join(now(), p.until, p)
+	l.settle()
 }
 
-// forget removes a participant that the servers no longer have.
-func (l *lease) forget(p *place) {
-	delete(l.places, p.id)
-	l.lastUse = time.Now()
-	if l.session != nil {
-		l.end(p.over)
+// step gives the rules an input, and does what follows from it.
+func (l *lease) step(input func(at instant)) {
+	l.c.mu.Lock()
+	defer l.c.mu.Unlock()
+	input(now())
+	l.settle()
+}
+
+// settle does what the rules demand after an input.
+func (l *lease) settle() {
+	c := l.c
+	if l.core.IsOver && l.over == nil {
+		l.over = errEnded()
+	}
+	for _, m := range l.core.Changed() {
+		m.Owner.(*place).settle()
+	}
+	if l.over == nil {
+		if at := l.core.WakeAt(); at < l.wakeAt {
+			l.wakeAt = at
+			l.timer.Reset(at - now())
+		}
+	} else if l.ctx.Err() == nil {
+		delete(c.leases, l)
+		if c.pools[l.core.TTL].ready() == l {
+			delete(c.pools, l.core.TTL)
+		}
+		l.timer.Stop()
+		l.stop()
+	}
+}
+
+// tick ends the grants in time, without the network. It also ends an idle lease.
+func (l *lease) tick(at instant) {
+	l.core.Advance(at)
+	if l.core.IsSpare(at, len(l.c.leases)) {
+		l.end(newError(ErrLost, LostEnded, "the lease was idle"))
+		go l.revoke(l.c.ctx)
+	}
+	if l.over == nil {
+		// Timers may stand still while the machine sleeps, so every pause is short.
+		l.wakeAt = at + least(l.core.TTL/4, 100*time.Millisecond)
+		l.timer.Reset(l.wakeAt - at)
 	}
 }
 
 // end ends all participants, and stops renewing.
 func (l *lease) end(why *Error) {
-	if l.over != nil {
-		return
+	if !l.core.IsOver {
+		l.over = why
+		l.core.Finish(now())
 	}
-	l.over = why
-	l.advance(now())
-	for _, p := range l.places {
-		p.end(why)
-	}
-	delete(l.c.leases, l)
-	if current := l.c.pools[l.ttl]; current != nil && current.lease == l {
-		delete(l.c.pools, l.ttl)
-	}
-	l.c.cancelSoon(l.stop)
+	l.settle()
 }
 
 // farewell ends the lease for Close. It returns the calls that free what no work can use any more.
 func (l *lease) farewell() (calls []func(context.Context)) {
-	isInUse := false
-	for _, p := range l.places {
-		if p.grant != nil && !p.isReleased {
-			isInUse = true
-		} else {
-			p := p
-			calls = append(calls, func(ctx context.Context) { _ = p.sendRelease(ctx, time.Second) })
-		}
+	l.over = newError(ErrLost, LostReleased, "the client is closed")
+	unused, areAll := l.core.Close(now())
+	l.settle()
+	if areAll {
+		return []func(context.Context){l.revoke}
 	}
-	l.end(newError(ErrLost, LostReleased, "the client is closed"))
-	if isInUse || l.session != nil {
-		return calls
+	for _, m := range unused {
+		p := m.Owner.(*place)
+		calls = append(calls, func(ctx context.Context) { _ = p.sendRelease(ctx, time.Second) })
 	}
-	return []func(context.Context){l.revoke}
+	return calls
 }
 
 // revoke tries for a second. Without an answer the lease expires.
 func (l *lease) revoke(ctx context.Context) {
-	_ = l.c.call(ctx, l.planToLeave(time.Second), func(a *attempt) error {
-		_, err := a.latches().RevokeLease(a.ctx, &pb.RevokeLeaseRequest{LeaseId: l.id}, a.withTrailer())
-		return err
-	})
+	_ = l.c.call(ctx, l.newPlan(l.c.releasing, time.Second), l.sendEnd)
 }
 
-// planToLeave has time for at least two nodes.
-func (l *lease) planToLeave(timeout time.Duration) plan {
-	return plan{lease: l, timeout: timeout, patience: least(patience, timeout/2)}
+func (l *lease) sendEnd(a *attempt) (err error) {
+	if l.session != nil {
+		_, err = a.latches().CloseSession(a.ctx, &pb.CloseSessionRequest{Session: l.session}, a.withTrailer())
+	} else {
+		_, err = a.latches().RevokeLease(a.ctx, &pb.RevokeLeaseRequest{LeaseId: l.id}, a.withTrailer())
+	}
+	return err
+}
+
+// newPlan is for a release or a confirmation. It has time for at least two nodes.
+func (l *lease) newPlan(through gate, timeout time.Duration) plan {
+	return plan{Retry: rules.Retry{Timeout: timeout, Patience: least(rules.Patience, timeout/2)}, gate: through, lease: l}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"example.com/latchd/internal/rules"
 	pb "example.com/latchd/latchdv1"
 )
 
@@ -71,7 +72,17 @@ func (c *Client) Observe(ctx context.Context, name string, see func(Latch) error
 	var era int
 	var stopped error
 	p := c.newPlan()
-	p.onRetry = r.onRetry
+	isTold := false
+	p.onFailure = func(err *Error, retry rules.Retry) {
+		if retry.Failures == 1 {
+			isTold = false
+			r.report(err)
+		}
+		if !isTold && now()-retry.Began >= c.longWait {
+			isTold = true
+			c.log.add(roomForWaits, "the observer of %v has waited %v for a node: %s", r, c.longWait, err.Message)
+		}
+	}
 	err = c.call(ctx, p, func(a *attempt) error {
 		if a.era != era {
 			era, index = a.era, 0

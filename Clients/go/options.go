@@ -1,6 +1,8 @@
 package latchd
 
 import (
+	"fmt"
+	"runtime"
 	"time"
 	"unicode/utf8"
 
@@ -20,7 +22,7 @@ func Participant(name string) Option { return func(r *request) { r.participant =
 // TTL sets how long the latch stays held after this program has died: 10 ms to 24 h. The default
 // is 10 s. A grant survives an outage of half the TTL.
 func TTL(ttl time.Duration) Option {
-	return func(r *request) { r.ttl = ttl.Truncate(time.Millisecond) }
+	return func(r *request) { r.ttl = ttl }
 }
 
 // Wait limits the time in the queue. After it the call fails with [ErrBusy]. Zero only tries. The
@@ -54,12 +56,14 @@ type request struct {
 	hasLimit           bool
 	limit              time.Duration
 	onRetry            func(error)
-	// began is the start of the time to wait.
-	began time.Time
+	// The place of the call in the program.
+	file string
+	line int
 }
 
 const longestTTL = 24 * time.Hour
 
+// newRequest must be called by the exported method itself, because it notes the caller of that.
 func (c *Client) newRequest(name string, options []Option) (*request, error) {
 	r := &request{
 		latch:       &pb.LatchName{Namespace: "default", Name: name},
@@ -68,13 +72,16 @@ func (c *Client) newRequest(name string, options []Option) (*request, error) {
 	for _, option := range options {
 		option(r)
 	}
+	ttl := r.ttl
+	r.ttl = ttl.Truncate(time.Millisecond)
+	_, r.file, r.line, _ = runtime.Caller(2)
 	switch {
 	case name == "":
 		return nil, newError(ErrInvalid, "", "the name is empty")
 	case r.participant == "":
 		return nil, newError(ErrInvalid, "", "the participant is empty")
 	case r.ttl < 10*time.Millisecond || r.ttl > longestTTL:
-		return nil, newError(ErrInvalid, "", "the TTL must be between 10 ms and 24 h, not %v", r.ttl)
+		return nil, newError(ErrInvalid, "", "the TTL must be between 10 ms and 24 h, not %s", withUnit(ttl))
 	case r.slots < 1 || r.slots > 1000:
 		return nil, newError(ErrInvalid, "", "the slots must be between 1 and 1000, not %d", r.slots)
 	case r.minInterval < 0 || r.minInterval > 400*24*time.Hour:
@@ -87,7 +94,27 @@ func (c *Client) newRequest(name string, options []Option) (*request, error) {
 			return nil, err
 		}
 	}
+	if r.minInterval > 0 && r.minInterval < time.Millisecond {
+		c.log.add(roomForWaits, "the interval of %v skips almost nothing: it is %s", r, withUnit(r.minInterval))
+	}
 	return r, nil
+}
+
+// withUnit explains a duration that may have been meant as seconds or milliseconds.
+func withUnit(d time.Duration) string {
+	if d > 0 && d < time.Millisecond {
+		return fmt.Sprintf("%v (a bare number counts nanoseconds; for seconds write %d*time.Second)", d, int64(d))
+	}
+	return d.String()
+}
+
+// String names the latch and the call, for the log.
+func (r *request) String() string {
+	name := fmt.Sprintf("%q", r.latch.Name)
+	if r.latch.Namespace != "default" {
+		name += fmt.Sprintf(" in %q", r.latch.Namespace)
+	}
+	return fmt.Sprintf("the latch %s (%s:%d)", name, r.file, r.line)
 }
 
 func checkText(what, text string) error {
@@ -102,8 +129,6 @@ func checkText(what, text string) error {
 
 // needsLease reports whether a session cannot do what the request asks for.
 func (r *request) needsLease() bool { return r.slots > 1 || r.minInterval > 0 }
-
-func (r *request) timeLeft() time.Duration { return r.limit - time.Since(r.began) }
 
 func (r *request) report(err error) {
 	if r.onRetry != nil {

@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -103,4 +104,33 @@ func TestNewConnectionTakesTheNewestWholeFiles(t *testing.T) {
 	writeClient(t, directory, renewed)
 	_, err = late.Acquire(context.Background(), "a")
 	must(t, err)
+}
+
+func TestNoReleaseWaitsForAFileThatHangs(t *testing.T) {
+	t.Parallel()
+	authority, directory := issue(t, "ours", nil), t.TempDir()
+	writeClient(t, directory, authority)
+	config := Config{Endpoints: serveTLS(t, issue(t, "test/node/1", authority), authority), TLS: directory}
+	client := open(t, config)
+	grant, err := client.Acquire(context.Background(), "a", TTL(time.Hour))
+	must(t, err)
+
+	// A pipe without a writer blocks its reader.
+	file := filepath.Join(directory, "ca.crt")
+	must(t, os.Remove(file))
+	must(t, syscall.Mkfifo(file, 0o600))
+	client.certificate.mu.Lock()
+	// A connection that waited for this read would wait for an hour.
+	client.certificate.reading, client.certificate.began = make(chan struct{}), time.Now().Add(time.Hour)
+	client.certificate.mu.Unlock()
+	client.mu.Lock()
+	connections := client.cluster.nodes[0].disconnect()
+	client.mu.Unlock()
+	closeAll(connections)
+	must(t, grant.Release())
+
+	config.Timeout = time.Second
+	_, err = New(config)
+	expect(t, err, ErrInvalid, "")
+	expectText(t, err.Error(), "could not be read within 1s")
 }

@@ -1,0 +1,322 @@
+// Package rules has the rules of a lease, its grants, their deadlines, and repeated calls. It has
+// no I/O, lock, goroutine, clock or randomness: time and dice are arguments.
+//
+// Each input applies the passing of time first, so that a late answer undoes no loss. The libraries
+// for Swift and Python have the same rules, and all play Tests/Tools/Clients/histories.
+package rules
+
+import (
+	"container/heap"
+	"time"
+)
+
+// An Instant is a reading of a clock that never goes back.
+type Instant = time.Duration
+
+const (
+	// Never is later than any reading of a clock, and far from an overflow.
+	Never Instant = 1 << 62
+	// Patience is the longest time that one node has for an answer.
+	Patience = 2 * time.Second
+	// capacity limits the members of a lease, because its end frees them all in one log entry.
+	capacity = 50_000
+	// An idle lease is kept for later use only while the client has at most this many.
+	sparedLeases = 16
+)
+
+// A Lease keeps its members alive in the cluster. The driver only reads its fields.
+type Lease struct {
+	TTL    time.Duration
+	IsOver bool
+	// KnownLosses counts the losses that were applied.
+	KnownLosses uint64
+
+	// The lease certainly lives until deadline, because of a request that was sent at confirmed.
+	deadline, confirmed Instant
+	// The sending of the newest renewal, and the end of the wait for its answer.
+	beatSent, beatLimit Instant
+	// Whether a node could not renew since confirmed, and whether the reason was a missing right.
+	isDoubted, isDenied bool
+	// Whether the members were told of jeopardy, and of the deadline.
+	isInJeopardy, hasLapsed bool
+	// A grant that was reported up to this log index may be over.
+	staleIndex uint64
+	// The cluster ends a wait itself. The client does it this much later, if the cluster is silent.
+	waitDelay time.Duration
+
+	// members has all that the cluster may have, by request id.
+	members      map[uint64]*Member
+	lastID       uint64
+	now, lastUse Instant
+	alarms       alarms
+	changed      []*Member
+}
+
+// NewLease takes the answer to a GrantLease that was sent at sent.
+func NewLease(now Instant, ttl time.Duration, sent Instant, valid time.Duration) *Lease {
+	l := NewSession(now, ttl, sent, valid)
+	l.waitDelay = 100 * time.Millisecond
+	return l
+}
+
+// NewSession stands in for a lease at cluster version 1, where only the client ends a wait.
+func NewSession(now Instant, ttl time.Duration, sent Instant, valid time.Duration) *Lease {
+	l := &Lease{TTL: ttl, deadline: -Never, confirmed: -Never, beatSent: -Never, lastUse: now}
+	l.members = map[uint64]*Member{}
+	l.confirm(sent, valid)
+	l.Advance(now)
+	return l
+}
+
+// lead is the time by which a grant ends before its deadline, because timers fire late.
+func (l *Lease) lead() time.Duration { return Least(l.TTL/20, 250*time.Millisecond) }
+
+func (l *Lease) jeopardyAt() Instant { return l.confirmed + l.TTL*3/5 }
+
+// HasRoom reports whether the lease can take a member at all.
+func (l *Lease) HasRoom() bool { return !l.IsOver && len(l.members) < capacity }
+
+// Admits is false if a renewal is late, because a grant would then begin with little time.
+func (l *Lease) Admits(now Instant) bool { return l.HasRoom() && now < l.confirmed+l.TTL*5/12 }
+
+// IsSpare reports whether a client with so many leases should revoke this one.
+func (l *Lease) IsSpare(now Instant, leases int) bool {
+	idleTime := Least(Most(3*l.TTL, time.Second), 30*time.Second)
+	if leases > sparedLeases {
+		idleTime = 100 * time.Millisecond
+	}
+	return !l.IsOver && len(l.members) == 0 && now-l.lastUse > idleTime
+}
+
+// Renewing returns the limits of the renewals. All of three nodes can be asked before the deadline.
+func (l *Lease) Renewing() Retry {
+	return Retry{Patience: Least(l.TTL/5, Patience), LongestPause: l.Pause()}
+}
+
+// Pause is the time before a member asks again after an answer that decided nothing.
+func (l *Lease) Pause() time.Duration { return Least(l.TTL/10, time.Second) }
+
+// RenewAt returns when the next renewal is due: every third of the TTL, so that two may be lost.
+func (l *Lease) RenewAt() Instant {
+	if l.beatSent > l.confirmed {
+		return Most(l.confirmed+l.TTL/3, l.beatLimit)
+	}
+	return l.confirmed + l.TTL/3
+}
+
+// WakeAt returns when time alone may change a member next, or Never.
+func (l *Lease) WakeAt() Instant {
+	next := Never
+	if len(l.alarms) > 0 {
+		next = l.alarms[0].alarm
+	}
+	if !l.hasLapsed {
+		next = Least(next, l.deadline-l.lead())
+	}
+	if !l.isInJeopardy {
+		next = Least(next, l.jeopardyAt())
+	}
+	return next
+}
+
+// Changed returns the members that the driver must look at, and forgets them.
+func (l *Lease) Changed() []*Member {
+	changed := l.changed
+	l.changed = nil
+	return changed
+}
+
+func (l *Lease) touch(m *Member) { l.changed = append(l.changed, m) }
+
+// Advance applies the passing of time. It visits all members only if the lease's state changes.
+func (l *Lease) Advance(now Instant) {
+	l.now = now
+	isInJeopardy, hasLapsed := l.isDoubted || now >= l.jeopardyAt(), now >= l.deadline-l.lead()
+	if isInJeopardy != l.isInJeopardy || hasLapsed != l.hasLapsed {
+		l.isInJeopardy, l.hasLapsed = isInJeopardy, hasLapsed
+		for _, m := range l.members {
+			switch {
+			case m.End != "":
+			case !m.HasBegun:
+				m.begin()
+			case hasLapsed:
+				m.lapse()
+			default:
+				l.touch(m)
+			}
+		}
+	}
+	for len(l.alarms) > 0 && l.alarms[0].alarm <= now {
+		switch m := l.alarms[0]; {
+		case m.End != "":
+			m.free()
+		case m.HasBegun:
+			m.lapse()
+		case m.isCutOff || isInJeopardy:
+			// An outage must not look like a busy latch.
+			m.leave(Unavailable)
+		default:
+			m.leave(Busy)
+		}
+	}
+}
+
+// Finish ends the lease here. No message may name it any more, because another cluster may have
+// given its id away.
+func (l *Lease) Finish(now Instant) {
+	l.Advance(now)
+	l.IsOver = true
+	for _, m := range l.members {
+		m.end(Ended)
+		m.forget()
+	}
+}
+
+// Close finishes the lease of a client that closes. It returns the members that no work can use,
+// and whether those are all. The latches of the others pass on when the lease expires.
+func (l *Lease) Close(now Instant) (unused []*Member, areAll bool) {
+	l.Advance(now)
+	for _, m := range l.members {
+		if !m.HasBegun || m.MustRelease {
+			unused = append(unused, m)
+		}
+	}
+	areAll = len(unused) == len(l.members)
+	l.Finish(now)
+	return unused, areAll
+}
+
+// A Renewal is the result of a beat.
+type Renewal string
+
+const (
+	Alive    Renewal = "alive"
+	Jeopardy Renewal = "jeopardy"
+	// NoRight is the jeopardy of a session whose right was withdrawn.
+	NoRight Renewal = "no-right"
+	Lost    Renewal = "lost"
+	// Omitted is the answer of a release without leases, which will never report the end of this one.
+	Omitted Renewal = "omitted"
+	Failed  Renewal = "failed"
+)
+
+// Beat notes that a renewal is sent.
+func (l *Lease) Beat(now Instant) {
+	l.Advance(now)
+	l.beatSent, l.beatLimit = now, now+l.Renewing().Patience
+}
+
+// Renewed applies the result of the beat at sent. News or Shows must get its losses before.
+func (l *Lease) Renewed(now, sent Instant, result Renewal, valid time.Duration) {
+	l.Advance(now)
+	switch {
+	case result == Lost || result == Omitted && now >= l.deadline:
+		l.Finish(now)
+	case result == Alive:
+		l.confirm(sent, valid)
+	default:
+		if sent > l.confirmed && (result == Jeopardy || result == NoRight) {
+			l.isDoubted, l.isDenied = true, l.isDenied || result == NoRight
+		}
+		if sent == l.beatSent {
+			l.beatLimit = now
+		}
+	}
+	l.Advance(now)
+}
+
+// confirm counts from the sending of the request, because the cluster begins to count later.
+func (l *Lease) confirm(sent Instant, valid time.Duration) {
+	valid = Least(valid, l.TTL)
+	// The clocks of two machines do not run at the same rate.
+	l.deadline = Most(l.deadline, sent+valid-Most(valid/1000, time.Millisecond))
+	if sent >= l.confirmed {
+		l.confirmed, l.isDoubted, l.isDenied = sent, false, false
+	}
+}
+
+// A Loss is a grant that an operator has ended.
+type Loss struct {
+	ID, Token uint64
+	// Cause is Evicted, Deleted, HandedOver, Expired if the right was withdrawn, or empty.
+	Cause State
+}
+
+// News applies each loss once, although renewals and the watch both report it. A loss may come
+// before its grant. count and index are those of the lease, and losses are its newest.
+func (l *Lease) News(now Instant, count, index uint64, losses []Loss) {
+	l.Advance(now)
+	if count <= l.KnownLosses {
+		return
+	}
+	unknown, listed := count-l.KnownLosses, uint64(len(losses))
+	l.KnownLosses = count
+	if unknown < listed {
+		losses = losses[listed-unknown:]
+	}
+	for _, loss := range losses {
+		if m := l.members[loss.ID]; m != nil && m.End == "" {
+			m.lose(loss)
+		}
+	}
+	if unknown <= listed {
+		return
+	}
+	l.staleIndex = Most(l.staleIndex, index)
+	for _, m := range l.members {
+		switch {
+		case m.End != "" || m.index > index:
+		case m.HasBegun:
+			m.suspect(Unconfirmed)
+		default:
+			m.takeToken(Ended)
+		}
+	}
+}
+
+// Shows applies the token in the renewal of a session, whose Join stream may be silent.
+func (l *Lease) Shows(now Instant, token, index uint64, cause State) {
+	l.Advance(now)
+	if token == 0 {
+		// The report of a grant that is over may still be on its way.
+		l.staleIndex = Most(l.staleIndex, index)
+	} else {
+		cause = HandedOver
+	}
+	for _, m := range l.members {
+		if m.End == "" && index >= m.index && token != m.Token {
+			m.takeToken(cause.or(Ended))
+		}
+	}
+}
+
+// alarms is a heap of the members that time alone will change, with the first on top.
+type alarms []*Member
+
+func (a alarms) Len() int           { return len(a) }
+func (a alarms) Less(i, j int) bool { return a[i].alarm < a[j].alarm }
+
+func (a alarms) Swap(i, j int) {
+	a[i], a[j] = a[j], a[i]
+	a[i].rank, a[j].rank = i, j
+}
+
+func (a *alarms) Push(m any) {
+	m.(*Member).rank = len(*a)
+	*a = append(*a, m.(*Member))
+}
+
+func (a *alarms) Pop() any {
+	last := len(*a) - 1
+	(*a)[last], *a = nil, (*a)[:last]
+	return nil
+}
+
+func (m *Member) setAlarm(at Instant) {
+	if m.alarm < Never {
+		heap.Remove(&m.lease.alarms, m.rank)
+	}
+	if m.alarm = at; at < Never {
+		heap.Push(&m.lease.alarms, m)
+	}
+}
