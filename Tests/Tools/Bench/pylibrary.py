@@ -62,7 +62,7 @@ def measure(run: Run) -> None:
         own, peers = ([means[one][0] for one in some if one in means] for some in (OWN, PEERS))
         lead = ratio(min(own, default=None), max(peers, default=None))
         cells = [f"{figure(means[one][0])} ({figure(means[one][1])})" if one in means else "–" for one in pythons]
-        return [shape, *cells, figure(lead, 2), "≥ 1", verdict(lead >= 1 if lead else None)]
+        return [shape, *cells, figure(lead, 2), "≥ 2", verdict(lead >= 2 if lead else None)]
 
     head = ["Shape", *(LIBRARIES[one][0] for one in pythons), "the slower way to the best peer", "goal", "met"]
     table("Cycles a second from one Python process (its CPU time a cycle in µs)", head, [

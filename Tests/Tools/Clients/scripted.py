@@ -23,14 +23,14 @@ def holding(token, index=None):
 class Node(latch_pb2_grpc.LatchServiceServicer, cluster_pb2_grpc.ClusterServicer):
     """Grants everything, and reports losses only with renewals. A test replaces the functions `on_…`."""
 
-    def __init__(self, name="test"):
+    def __init__(self, name="test", options=()):
         self.name, self.life, self.has_leases, self.members = name, 1, True, []
         self.on_join = lambda: wire.JoinResponse(state=wire.JOIN_STATE_HOLDING, fencing_token=5, index=5)
         self.seen = collections.defaultdict(list)
         self.news, self.lease_ids = {}, itertools.count(7)
         self.on_acquire = lambda request, context: [holding(request.request_id)]
         self.on_release = self.on_beat = self.on_grant = self.on_status = lambda context: None
-        self.server = grpc.server(ThreadPoolExecutor(32))
+        self.server = grpc.server(ThreadPoolExecutor(32), options=options)
         latch_pb2_grpc.add_LatchServiceServicer_to_server(self, self.server)
         cluster_pb2_grpc.add_ClusterServicer_to_server(self, self.server)
         self.address = f"127.0.0.1:{self.server.add_insecure_port('127.0.0.1:0')}"

@@ -2,7 +2,6 @@
 
 import functools
 import os
-import sys
 import time
 from pathlib import Path
 from typing import Any
@@ -59,7 +58,7 @@ class BaseClient:
         vars(self).update(state, _settings=settings._replace(certificate=folder and certificate_in(folder)))
 
     def __del__(self) -> None:
-        if (core := self._own_core) and not self._is_closed and core.runtime.can_wait:
+        if (core := self._own_core) and not self._is_closed:
             core.runtime.post(core.runtime.loop.releases, core.drop)
 
     @property
@@ -134,10 +133,10 @@ class BaseGrant:
     def __reduce__(self) -> str:
         raise TypeError("a grant cannot be copied, or sent to another process; pass its token")
 
-    def __del__(self, is_finalizing: Any = sys.is_finalizing) -> None:
-        if not self._is_released and not is_finalizing() and self.valid:
+    def __del__(self) -> None:
+        if not self._is_released and not self._core.runtime.is_finalizing() and self.valid:
             text = "nothing refers to the grant of the latch %r, taken at %s. It stays held until the client is closed"
-            self._core.runtime.log.warn(text, self._one.wish.latch.name, self._one.wish.site)
+            self._core.runtime.log.warning(text, self._one.wish.latch.name, self._one.wish.site)
 
     def _publishing(self, value: str) -> Job[None]:
         one, value = self._one, text("value", value, may_be_empty=True)

@@ -34,6 +34,22 @@ GET_LATCH = Method(b"/latchd.v1.Cluster/GetLatch", cluster_pb2.GetLatchResponse.
 # A stream with one request and one response is a unary call on the wire.
 BEAT = Method(_LATCHES + b"KeepAlive", wire.KeepAliveResponse.FromString, is_vital=True)
 
+# The words of the rules for the values on the wire.
+CAUSES = {
+    wire.CAUSE_EVICTED: "evicted",
+    wire.CAUSE_HANDED_OVER: "handed-over",
+    wire.CAUSE_DELETED: "deleted",
+    wire.CAUSE_EXPIRED: "expired",
+}
+LIVES = {wire.SESSION_STATE_ALIVE: "alive", wire.SESSION_STATE_LOST: "lost"}
+PLACES = {
+    wire.ACQUIRE_STATE_QUEUED: "queued",
+    wire.ACQUIRE_STATE_HOLDING: "holding",
+    wire.ACQUIRE_STATE_BUSY: "busy",
+    wire.ACQUIRE_STATE_SKIPPED: "skipped",
+    wire.ACQUIRE_STATE_OUT: "out",
+}
+
 
 class Gate:
     """Limits the calls that wait for their first answer. So a burst overloads no node, and no attempt times out."""
@@ -54,6 +70,7 @@ class Gate:
         loop = asyncio.get_running_loop()
         turn: asyncio.Future[bool] = loop.create_future()
         self._waiters.append(turn)
+        timer: asyncio.Handle
 
         def look() -> None:
             nonlocal timer

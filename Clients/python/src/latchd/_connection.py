@@ -14,6 +14,7 @@ import h2.config
 import h2.connection
 import h2.events
 import h2.exceptions
+from google.protobuf.message import DecodeError
 from h2.errors import ErrorCodes
 from h2.settings import SettingCodes
 
@@ -72,7 +73,7 @@ class Connection(asyncio.Protocol):
         self._unsent: dict[int, bytes] = {}
         self._socket: Any = None
         self._transport: asyncio.Transport | None = None
-        self._is_flush_due = False
+        self._is_flush_due = self._has_heard = False
         self._h2 = h2.connection.H2Connection(_CONFIGURATION)
         self._h2.initiate_connection()
         self._h2.update_settings({SettingCodes.ENABLE_PUSH: 0, SettingCodes.INITIAL_WINDOW_SIZE: 1 << 20})
@@ -80,7 +81,7 @@ class Connection(asyncio.Protocol):
         self._dialing = runtime.spawn(self._dial(resolve, tls))
 
     async def _dial(self, resolve: Callable[[], Awaitable[list[Any]]], tls: ssl.SSLContext | None) -> None:
-        loop, host = self.runtime.loop, self.endpoint.rpartition(":")[0].strip("[]")
+        loop, host = self.runtime.loop, self.endpoint.rpartition(":")[0].strip("[]") if tls else None
         try:
             addresses = await resolve()
             for left, (family, kind, _, _, address) in enumerate(addresses, 1 - len(addresses)):
@@ -97,7 +98,7 @@ class Connection(asyncio.Protocol):
                     if not left or not isinstance(error, OSError):
                         raise
             self._socket.setsockopt(_socket.IPPROTO_TCP, _socket.TCP_NODELAY, 1)
-            await loop.create_connection(lambda: self, sock=self._socket, ssl=tls, server_hostname=tls and host)
+            await loop.create_connection(lambda: self, sock=self._socket, ssl=tls, server_hostname=host)
         except (OSError, ValueError, RuntimeError) as error:
             self.close(f"cannot connect: {str(error) or type(error).__name__}")
 
@@ -120,6 +121,10 @@ class Connection(asyncio.Protocol):
     def _digest(self, data: bytes) -> None:
         if self.is_closed:
             return
+        # The first frame must be SETTINGS. h2 would take other bytes for the head of a long frame, and wait.
+        is_new, self._has_heard = not self._has_heard, True
+        if is_new and data[3:4] not in (b"", b"\x04"):
+            return self.close(f"the answer is not HTTP/2: {data[:24]!r}")
         try:
             for event in self._h2.receive_data(data):
                 self._handle(event)
@@ -304,7 +309,7 @@ class Call(Generic[Response]):
             self.is_done = not self.method.is_stream
             try:
                 return self.method.parse(self._messages.popleft())
-            except Exception as error:
+            except DecodeError as error:
                 self._failure = Failure(BROKEN, f"the answer cannot be decoded: {error}")
         assert self._failure
         if self._failure.reason in (SILENT, BROKEN):

@@ -79,7 +79,7 @@ class Core:
             own, was_queued, is_queued = _grants.get(key), is_queued, True
             if own and timer and not was_queued and not own.fault():
                 text = "%s waits for the latch %r, which the same thread or task has taken at %s"
-                self.runtime.log.warn(text, wish.site, wish.latch.name, own.wish.site)
+                self.runtime.log.warning(text, wish.site, wish.latch.name, own.wish.site)
 
         if wish.timeout == math.inf:
             timer = self.runtime.loop.call_later(LONG_WAIT, self._log_wait, wish, level)
@@ -138,7 +138,7 @@ class Core:
             except (Unavailable, MixedClusters) as error:
                 if isinstance(error, MixedClusters) and error.reason != "passing":
                     raise
-                self.runtime.log.warn("the election of %r tries again: %s", wish.latch.name, str(error))
+                self.runtime.log.warning("the election of %r tries again: %s", wish.latch.name, str(error))
             await asyncio.sleep(rejoin.pause(now(), "", random.random()))
 
     def release(self, one: Participant | None) -> asyncio.Future[None]:
@@ -153,6 +153,8 @@ class Core:
                 self.runtime.spawn(self.runtime.flush_log(), loop.releases).add_done_callback(end)
             else:
                 fulfil(done)
+                if self._is_dropped:
+                    self.drop()
 
         timer = loop.call_later(_RELEASE_TIME, end)
         if one:
@@ -188,8 +190,9 @@ class Core:
 
     async def _grant_lease(self, ttl: float) -> Lease:
         retry = Retry(self.nodes, None, self.nodes.settings.timeout)
+        request = wire.GrantLeaseRequest(ttl_ms=round(ttl * 1000))
         try:
-            granted, sent = await self._open(retry, _calls.GRANT_LEASE, wire.GrantLeaseRequest(ttl_ms=round(ttl * 1000)))
+            granted, sent = await self._open(retry, _calls.GRANT_LEASE, request)
         finally:
             del self._granting[ttl]
         idle = sorted((one for one in self._leases if not one.participants), key=lambda one: -one.last_use)
@@ -259,7 +262,7 @@ class Core:
             failures += retry.is_failing
             if retry.is_failing and failures == len(self.nodes.order) + 1:
                 text = "the observed state of %r may be out of date: %s"
-                self.runtime.log.warn(text, latch.name, str(retry.error()))
+                self.runtime.log.warning(text, latch.name, str(retry.error()))
 
     # The end
 

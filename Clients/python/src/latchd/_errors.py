@@ -64,7 +64,7 @@ def printable(text: str) -> str:
 # The reasons of failures that no node has sent.
 BROKEN, SILENT, INTERRUPTED, UNIMPLEMENTED = "broken", "silent", "interrupted", "unimplemented"
 # INVALID_ARGUMENT, NOT_FOUND, ALREADY_EXISTS, PERMISSION_DENIED, FAILED_PRECONDITION, OUT_OF_RANGE, UNAUTHENTICATED
-_FINAL: dict[int, type[LatchError]] = {3: Invalid, 5: Refused, 6: Refused, 7: Denied, 9: Refused, 11: Invalid, 16: Denied}
+_FINAL = {3: Invalid, 5: Refused, 6: Refused, 7: Denied, 9: Refused, 11: Invalid, 16: Denied}
 
 
 class Failure(Exception):

@@ -96,7 +96,7 @@ class Log:
         else:
             self._lines.put(functools.partial(self._logger.log, level, text, *arguments, exc_info=error))
 
-    def warn(self, text: str, *arguments: object) -> None:
+    def warning(self, text: str, *arguments: object) -> None:
         self.log(logging.WARNING, text, *arguments)
 
     def then(self, callback: Callable[[], object]) -> None:

@@ -14,7 +14,7 @@ from typing import Any
 from google.protobuf.message import Message
 
 from . import _calls
-from ._calls import Gate
+from ._calls import CAUSES, LIVES, PLACES, Gate
 from ._connection import Call, Method
 from ._errors import INTERRUPTED, Failure, GrantLost, LatchError, Refused, Skipped, Unavailable
 from ._nodes import Nodes
@@ -25,20 +25,6 @@ from ._runtime import Lane, fulfil, now
 from ._settings import Wish
 from .v1 import latch_pb2 as wire
 
-CAUSES = {
-    wire.CAUSE_EVICTED: "evicted",
-    wire.CAUSE_HANDED_OVER: "handed-over",
-    wire.CAUSE_DELETED: "deleted",
-    wire.CAUSE_EXPIRED: "expired",
-}
-LIVES = {wire.SESSION_STATE_ALIVE: "alive", wire.SESSION_STATE_LOST: "lost"}
-_PLACES = {
-    wire.ACQUIRE_STATE_QUEUED: "queued",
-    wire.ACQUIRE_STATE_HOLDING: "holding",
-    wire.ACQUIRE_STATE_BUSY: "busy",
-    wire.ACQUIRE_STATE_SKIPPED: "skipped",
-    wire.ACQUIRE_STATE_OUT: "out",
-}
 # The wait of the loop stands still while the machine sleeps, so no timer of a deadline is longer than this.
 _LONGEST_TICK = 0.25
 
@@ -194,9 +180,9 @@ class Lease:
     def _follow(self, one: Participant, doubts: int, call: Call[Any], response: Any) -> bool:
         """Applies a response. Returns whether the participant goes on waiting on this stream."""
         told, member = self._place(one, call, response), one.member
-        if told.heartbeat or told.state not in _PLACES:
+        if told.heartbeat or told.state not in PLACES:
             return True
-        state = _PLACES[told.state]
+        state = PLACES[told.state]
         if not member.has_begun:
             one.slot, one.wish.holder = told.slot, told.holder or one.wish.holder
         place = Place(state, told.fencing_token, told.index, CAUSES.get(told.cause, ""))

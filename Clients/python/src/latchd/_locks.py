@@ -24,6 +24,10 @@ class Entry(Generic[G]):
     #: None after `acquire`.
     block: Any
 
+    @property
+    def is_orphan(self) -> bool:
+        return not self.block and self.owner is not None and has_ended(self.owner)
+
 
 class BaseLock(Generic[G]):
     """Each holder has a place of its own in the latch, so the cluster excludes threads as it excludes processes."""
@@ -80,7 +84,7 @@ class BaseLock(Generic[G]):
             entries = [entry for entry in entries if entry.block]
         if own := [entry for entry in entries if entry.owner is me]:
             return own[-1]
-        others = [one for one in entries if is_block or (not one.block and one.owner is not None and has_ended(one.owner))]
+        others = [entry for entry in entries if is_block or entry.is_orphan]
         lost = [entry for entry in others if not entry.grant.valid]
         return lost[0] if lost else others[0] if len(others) == 1 else None
 

@@ -62,7 +62,9 @@ class Loop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         return now()
 
-    def call_soon(self, callback: Any, *arguments: Any, context: Any = None) -> asyncio.Handle:  # type: ignore[override]
+    def call_soon(  # type: ignore[override]
+        self, callback: Any, *arguments: Any, context: Any = None
+    ) -> asyncio.Handle:
         lane = self._lanes.get(id(context))
         if not lane:
             return super().call_soon(callback, *arguments, context=context)
@@ -98,6 +100,9 @@ class Tenant(Protocol):
 
 
 class Runtime:
+    # Finalizers call these when the modules may be gone.
+    _get_pid, is_finalizing = staticmethod(os.getpid), staticmethod(sys.is_finalizing)
+
     def __init__(self) -> None:
         check_host()
         self.loop, self.log, self.pid = Loop(), Log(), os.getpid()
@@ -122,16 +127,16 @@ class Runtime:
     @property
     def is_inherited(self) -> bool:
         """Whether this process is a forked child of the one that has the thread. Some hosts fork without hooks."""
-        return self.pid != os.getpid()
+        return self.pid != self._get_pid()
 
     @property
     def can_wait(self) -> bool:
         """False without the thread, and in the thread itself, where the collector may run a caller's `finally`."""
-        return self._get_thread() != self._thread and not self.is_inherited and not sys.is_finalizing()
+        return self._get_thread() != self._thread and not self.is_inherited and not self.is_finalizing()
 
     def post(self, lane: Lane | None, callback: Callable[..., object], *arguments: object) -> None:
         """Calls a function in the thread."""
-        if self.is_inherited:
+        if self.is_inherited or self.is_finalizing():
             return
         if lane:
             self.loop.call_soon_threadsafe(self.loop.defer, lane, callback, *arguments)
@@ -157,7 +162,7 @@ class Runtime:
         def run() -> None:
             try:
                 self.post(None, done.set_result, work())
-            except Exception as error:
+            except (OSError, ValueError) as error:
                 self.post(None, done.set_exception, error)
 
         try:

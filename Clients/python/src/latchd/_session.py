@@ -7,9 +7,10 @@ from typing import Any
 from google.protobuf.message import Message
 
 from . import _calls
+from ._calls import CAUSES, LIVES
 from ._connection import Call, Method
 from ._errors import Failure
-from ._lease import CAUSES, LIVES, Lease
+from ._lease import Lease
 from ._nodes import Nodes
 from ._participant import Participant, loss
 from ._retry import PATIENCE

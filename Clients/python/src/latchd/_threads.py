@@ -261,7 +261,7 @@ class Election:
     def _log_wait(self, one: Participant) -> None:
         if not one.member.end:
             text = "the election of %r at %s is closed, but keeps the latch until its loop takes the next step"
-            self._core.runtime.log.warn(text, self._wish.latch.name, self._wish.site)
+            self._core.runtime.log.warning(text, self._wish.latch.name, self._wish.site)
 
 
 class Client(BaseClient):

@@ -43,7 +43,8 @@ def read_script(lines):
                 who, token, cause = map(number_or_word, value.split(":"))
                 losses.append({"who": who, "token": token, "cause": cause, "index": event.get("index", token + 1)})
             else:
-                event[key or ("who" if value.isdigit() else "reason" if do == "fail" else "state")] = number_or_word(value)
+                bare = "who" if value.isdigit() else "reason" if do == "fail" else "state"
+                event[key or bare] = number_or_word(value)
         ttl, call = event.get("ttl", ttl), event.get("who", "beat")
         if do in ("ask", "hold", "beat"):
             calls[call] = event.setdefault("n", calls[call] + 1)
@@ -138,7 +139,8 @@ def main():
         try:
             histories[f"seed {seed}"] = world.run()
         except Violation as violation:
-            sys.exit("\n".join([*(json.dumps(event) for event, _ in world.history), f"FAILED: seed {seed}: {violation}"]))
+            print(*(json.dumps(event) for event, _ in world.history), sep="\n")
+            sys.exit(f"FAILED: seed {seed}: {violation}")
     reached = {member["state"] for title, history in histories.items() if title.startswith("seed ")
                for _, state in history for member in state["members"]}
     if options.seed is None and options.seeds >= 300 and MARKS - reached:

@@ -54,7 +54,8 @@ class Player:
 
     def describe(self, member, now):
         if member.end or not member.has_begun:
-            return {"state": member.end or ("waiting" if member.must_ask else "pending"), "release": member.must_release}
+            state = member.end or ("waiting" if member.must_ask else "pending")
+            return {"state": state, "release": member.must_release}
         state = "doubted" if member.must_ask else "jeopardy" if self.rules.is_in_doubt(now) else "holding"
         return {"state": self.rules.fault(member, now) or state, "release": member.must_release, "token": member.token,
                 "deadline": milliseconds(self.rules.deadline_of(member))}

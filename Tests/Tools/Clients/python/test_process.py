@@ -5,50 +5,15 @@
 import asyncio
 import gc
 import os
-import pathlib
 import re
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
 import threading
-import unittest
 
 import latchd
-
-ROOT = pathlib.Path(__file__).resolve().parents[4]
-sys.path.append(str(ROOT / "Tests" / "Tools" / "Clients"))
-from nodes import PATIENCE, Nodes, until
-
-nodes = None
-
-
-def setUpModule():
-    global nodes
-    nodes = unittest.enterModuleContext(Nodes(BINARIES))
-    os.environ.update(LATCHCTL_ENDPOINTS=nodes.endpoints, LATCHCTL_TLS=nodes.tls)
-
-
-class Case(unittest.TestCase):
-    def setUp(self):
-        self.client, self.name = self.enterContext(latchd.Client()), self.id()
-
-    def queue_is(self, *names):
-        def is_so():
-            state = self.client.get(self.name)
-            return (*(one.name for one in state.holders), *state.waiting) == names
-
-        until(f"the queue {names}", PATIENCE, is_so)
-
-    def python(self, program):
-        """Runs a program in an empty folder. It must end by itself, and without a complaint."""
-        with tempfile.TemporaryDirectory() as folder:
-            done = subprocess.run([sys.executable, "-W", "ignore::DeprecationWarning", "-c", program, self.name],
-                                  cwd=folder, capture_output=True, text=True, timeout=PATIENCE, check=False)
-        # gRPC itself logs lines of the levels I and W.
-        self.assertEqual((done.returncode, re.sub(r"(?m)^(WARNING: All log|[IW]\d{4} ).*\n", "", done.stderr)), (0, ""))
-        return done.stdout
+from real import PATIENCE, ROOT, Case, main, until
 
 
 class Forks(Case):
@@ -72,18 +37,32 @@ class Forks(Case):
                 print(grant.valid, state.holder.token == grant.token, state.waiting)
             waiter.join()"""), "True True ('waiter',)\n")
 
-    def test_a_fork_waits_until_grpc_has_shut_down(self):
-        self.python("""if True:
-            import os, signal, sys, threading, latchd
-            with latchd.Client() as client:
-                client.get(sys.argv[1])
-                # As a cancelled call does that ends late.
-                kept = [one._channel for one in client._core.runtime.connections]
-                threading.Timer(0.1, kept.clear).start()
+    def test_a_fork_without_hooks_is_noticed(self):
+        self.assertEqual(self.python("""if True:
+            import os, signal, sys, latchd
+            name, client = sys.argv[1], latchd.Client()
+            lock = client.lock(name, reentrant=True)
+            with lock as grant:
+                # As a host that repairs the interpreter, but runs no hook of a package.
+                latchd._runtime._in_child.__code__ = (lambda: None).__code__
                 if not (child := os.fork()):
                     signal.alarm(20)
-                    os._exit(len(client.get(sys.argv[1]).holders))
-                assert os.waitpid(child, 0)[1] == 0""")
+                    assert not grant.valid and not lock.acquire(blocking=False)
+                    grant.release()
+                    client.latch(name + "-child", timeout=0).release()
+                    client.close()
+                    sys.exit(0)
+                print(os.waitpid(child, 0)[1], client.get(name).holder.token == grant.token)"""), "0 True\n")
+
+    def test_a_fork_runs_nothing_in_the_parent(self):
+        self.assertEqual(self.python("""if True:
+            import os, sys, latchd
+            with latchd.Client() as client, client.latch(sys.argv[1]):
+                calls = []
+                sys.setprofile(lambda frame, *_: calls.append(frame.f_code.co_filename))
+                os.waitpid(os.fork() or os._exit(0), 0)
+                sys.setprofile(None)
+                print([file for file in calls if "latchd" in file])"""), "[]\n")
 
     def test_forks_without_a_pause_cost_no_latch(self):
         self.assertEqual(self.python("""if True:
@@ -128,28 +107,49 @@ class Threads(Case):
         self.queue_is("a")
 
     def test_an_exit_without_close_neither_hangs_nor_complains(self):
-        self.python("import sys, latchd; client = latchd.Client(); client.latch(sys.argv[1]); "
+        self.python("import sys, latchd; client = latchd.Client(); grant = client.latch(sys.argv[1]); "
                     "states = client.observe(sys.argv[1]); next(states)")
 
     def test_a_certificate_of_another_authority_is_denied_at_once(self):
         folder = self.enterContext(tempfile.TemporaryDirectory())
-        shutil.copy(nodes.file(1), folder)
-        subprocess.run([f"{nodes.programs}/latchctl", "cert", "cluster", "node1.yaml"], cwd=folder, check=True,
+        shutil.copy(self.nodes.file(1), folder)
+        subprocess.run([f"{self.nodes.programs}/latchctl", "cert", "cluster", "node1.yaml"], cwd=folder, check=True,
                        capture_output=True)
         with latchd.Client(tls=f"{folder}/admin", call_timeout=600) as client:
             self.assertRaisesRegex(latchd.Denied, "certificate", client.latch, self.name)
 
-    def test_a_half_copied_certificate_is_not_used(self):
-        folder = shutil.copytree(nodes.tls, self.enterContext(tempfile.TemporaryDirectory()) + "/app")
+    def test_a_certificate_file_that_blocks_delays_no_renewal(self):
+        folder = shutil.copytree(self.nodes.tls, self.enterContext(tempfile.TemporaryDirectory()) + "/app")
         with latchd.Client(tls=folder) as client:
-            shutil.copy(f"{nodes.folder}/admin/tls.key", folder)
+            os.remove(f"{folder}/ca.crt")
+            os.mkfifo(f"{folder}/ca.crt")
+            with client.latch(self.name, ttl=3) as grant:
+                first = grant.deadline
+                until("a renewal", PATIENCE, lambda: grant.deadline > first + 0.1)
+                grant.check()
+
+    def test_a_dropped_client_closes_its_connections(self):
+        def sockets():
+            return len(os.listdir("/proc/self/fd"))
+
+        self.client.latch(self.name).release()
+        before = sockets()
+        for _ in range(5):
+            latchd.Client().latch(self.name).release()
+        until("the end of the connections", PATIENCE, lambda: sockets() <= before)
+
+    def test_a_half_copied_certificate_is_not_used(self):
+        folder = shutil.copytree(self.nodes.tls, self.enterContext(tempfile.TemporaryDirectory()) + "/app")
+        with latchd.Client(tls=folder) as client:
+            shutil.copy(f"{self.nodes.folder}/admin/tls.key", folder)
             self.assertTrue(client.latch(self.name).valid)
         self.assertRaises(latchd.Invalid, latchd.Client, tls=folder)
 
     def test_the_package_needs_no_clock_and_no_fork_of_linux(self):
         self.assertEqual(self.python("""if True:
-            import asyncio, grpc, os, sys, time
+            import asyncio, os, select, signal, sys, time
             del time.CLOCK_BOOTTIME, time.CLOCK_MONOTONIC, time.clock_gettime, os.register_at_fork, os.fork, os.uname
+            del select.poll, signal.pthread_sigmask
             import latchd
             with latchd.Client() as client, client.latch(sys.argv[1]) as grant:
                 print(grant.valid)"""), "True\n")
@@ -162,7 +162,7 @@ class Threads(Case):
             import latchd
             with latchd.Client() as client, client.latch(sys.argv[1], ttl=600) as grant:
                 lost, slept = grant.lost, 600
-                print(lost.wait(5), grant.valid)"""), "True False\n")
+                print(lost.wait(0), grant.valid)""", log="the latch .* was lost .*\n"), "True False\n")
 
 
 class Tasks(Case):
@@ -213,7 +213,7 @@ class Tasks(Case):
         async def work(client):
             with self.assertRaises(latchd.GrantLost) as caught:
                 async with client.latch(self.name, participant="a"):
-                    nodes.latchctl("evict", self.name, "a", "--force", "--yes")
+                    self.evict("a")
                     await asyncio.Event().wait()
             self.assertEqual((caught.exception.reason, asyncio.current_task().cancelling()), ("evicted", 0))
 
@@ -228,6 +228,21 @@ class Tasks(Case):
 
         self.play(work)
 
+    def test_a_pause_cancels_the_block_before_its_next_step(self):
+        self.assertEqual(self.python("""if True:
+            import asyncio, sys, time, latchd
+            async def main():
+                async with latchd.AsyncClient() as client, client.latch(sys.argv[1], ttl=1.5):
+                    # The package's thread gets no turn before this task is due again.
+                    client._core.runtime.post(None, time.sleep, 3)
+                    asyncio.get_running_loop().call_later(0.1, time.sleep, 2)
+                    await asyncio.sleep(1)
+                    print("a step without the latch")
+            try:
+                asyncio.run(main())
+            except latchd.GrantLost as lost:
+                print(lost.reason)""", log="the latch .* was lost .*\n"), "deadline\n")
+
     def test_many_latches_and_waiters_need_no_more_threads(self):
         async def work(client):
             async def hold(name):
@@ -237,16 +252,15 @@ class Tasks(Case):
 
             held, end = [], asyncio.Event()
             async with client.latch(self.name):
-                before = threading.active_count(), len(os.listdir("/proc/self/task"))
+                before = len(os.listdir("/proc/self/task"))
             async with asyncio.TaskGroup() as group:
                 for number in range(100):
                     group.create_task(hold(f"{self.name}-{number // 2}"))
                 async for state in client.observe(f"{self.name}-49"):
                     if state.waiting:
                         break
-                self.assertEqual(threading.active_count(), before[0])
-                # The pool of gRPC may grow a little.
-                self.assertLess(len(os.listdir("/proc/self/task")), before[1] + 10)
+                # Another one may be reading the certificate.
+                self.assertLessEqual(len(os.listdir("/proc/self/task")), before + 1)
                 end.set()
             self.assertEqual(len(held), 100)
 
@@ -267,10 +281,9 @@ class Documents(Case):
             self.assertTrue(snippets)
             for snippet in snippets:
                 with self.subTest(snippet):
-                    program = re.sub(r'"10\.0\.0\.11:7401[^"]*"', repr(nodes.endpoints), snippet)
+                    program = re.sub(r'"10\.0\.0\.11:7401[^"]*"', repr(self.nodes.endpoints), snippet)
                     self.assertRegex(self.python(prelude + program), r"^(fence|writing with token) [1-9]")
 
 
 if __name__ == "__main__":
-    BINARIES = sys.argv.pop(1)
-    unittest.main()
+    main()

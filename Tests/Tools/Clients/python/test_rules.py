@@ -1,11 +1,16 @@
 """The Python package against a scripted node, for orders of events that real nodes give only by chance."""
 import asyncio
+import datetime
+import logging
 import pathlib
 import pickle
 import queue
+import socket
 import sys
+import threading
 import time
 import unittest
+from unittest import mock
 
 import grpc
 import latchd
@@ -23,11 +28,12 @@ def until(what, condition):
 
 class Rules(unittest.TestCase):
     def setUp(self):
+        self.enterContext(mock.patch.object(logging, "lastResort", logging.NullHandler()))
         self.node = self.start()
         self.client = self.enterContext(latchd.Client(self.node.address, tls=""))
 
-    def start(self, name="test"):
-        node = Node(name)
+    def start(self, name="test", options=()):
+        node = Node(name, options)
         self.addCleanup(node.server.stop, 0)
         return node
 
@@ -238,6 +244,113 @@ class Rules(unittest.TestCase):
             break
         self.assertEqual(self.node.seen["release"], [1])
 
+    def test_a_skip_after_a_lost_answer_is_an_outage(self):
+        def answer(request, context):
+            if len(self.node.seen["acquire"]) == 1:
+                refuse(context, grpc.StatusCode.UNAVAILABLE, "outcome-unknown")
+            state = wire.ACQUIRE_STATE_OUT if len(self.node.seen["acquire"]) == 2 else wire.ACQUIRE_STATE_SKIPPED
+            return [wire.AcquireResponse(state=state, since_last_term_ms=since)]
+
+        self.node.on_acquire = answer
+        # The second term is older than the call, so it is another's.
+        for since, kind in ((10, latchd.Unavailable), (3_000_000, latchd.Skipped)):
+            self.node.seen.clear()
+            with self.assertRaises(kind, msg=since):
+                self.client.latch("a", min_interval=3600)
+
+    def test_a_wait_that_no_node_ends_may_have_used_the_interval(self):
+        def answer(_, context):
+            yield wire.AcquireResponse(state=wire.ACQUIRE_STATE_QUEUED)
+            self.node.stay(context)
+
+        self.node.on_acquire = answer
+        self.assertRaises(latchd.Busy, self.client.latch, "a", timeout=0.05)
+        self.assertRaises(latchd.Unavailable, self.client.latch, "a", timeout=0.05, min_interval=60)
+        self.assertEqual(self.node.seen["release"], [1, 2])
+
+    def test_a_release_is_repeated_after_its_caller_has_gone_on(self):
+        self.node.on_release = lambda context: refuse(context, grpc.StatusCode.PERMISSION_DENIED, "")
+        with mock.patch("latchd._core._RELEASE_TIME", 0):
+            self.client.latch("a", ttl=1).release()
+        until("a third try", lambda: len(self.node.seen["release"]) >= 3)
+
+    def test_waiters_leave_streams_for_renewals_and_releases(self):
+        """As behind a proxy that allows few streams."""
+        def answer(request, context):
+            yield holding(1) if request.request_id == 1 else wire.AcquireResponse(state=wire.ACQUIRE_STATE_QUEUED)
+            self.node.stay(context)
+
+        def wait():
+            self.assertRaises(latchd.Closed, client.latch, "a", ttl=3)
+
+        self.node = self.start(options=[("grpc.max_concurrent_streams", 4)])
+        self.node.on_acquire, client = answer, self.enterContext(latchd.Client(self.node.address, tls=""))
+        grant = client.latch("a", ttl=3)
+        waiters = [threading.Thread(target=wait) for _ in range(12)]
+        for waiter in waiters:
+            waiter.start()
+        until("all places", lambda: len({one.request_id for one in self.node.seen["acquire"]}) == 13)
+        first = grant.deadline
+        until("a renewal", lambda: grant.deadline > first + 0.1)
+        grant.release()
+        self.assertEqual(self.node.seen["release"], [1])
+        client.close()
+        for waiter in waiters:
+            waiter.join()
+
+    def test_a_slow_name_server_delays_no_later_connection(self):
+        look_up, is_slow, end = socket._socket.getaddrinfo, False, threading.Event()
+        self.addCleanup(end.set)
+
+        def slowly(*arguments):
+            if is_slow and len(arguments) == 5:
+                end.wait()
+            return look_up(*arguments)
+
+        def note(_):
+            nonlocal is_slow
+            is_slow = True
+
+        self.enterContext(mock.patch("_socket.getaddrinfo", slowly))
+        self.node.on_status = note
+        with latchd.Client(self.node.address.replace("127.0.0.1", "localhost"), tls="") as client:
+            client.latch("a").release()
+
+    def test_a_server_of_another_protocol_is_named(self):
+        def serve():
+            while True:
+                with listener.accept()[0] as near:
+                    near.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n" * 2000)
+                    while near.recv(4096):
+                        pass
+
+        listener = socket.create_server(("127.0.0.1", 0))
+        threading.Thread(target=serve, daemon=True).start()
+        with latchd.Client(f"127.0.0.1:{listener.getsockname()[1]}", tls="", call_timeout=1) as client:
+            self.assertRaisesRegex(latchd.Unavailable, "not HTTP/2", client.latch, "a")
+
+    def test_a_long_answer_and_long_requests_pass_flow_control(self):
+        names = ["n" * 1024] * 4000
+        self.node.on_observe = lambda *_: [wire.ObserveResponse(state={"participants": names})]
+        self.assertEqual(len(next(self.client.observe("a")).waiting), 4000)
+
+        async def take(client):
+            async with client.latch("n" * 1024, participant="p" * 1024, value="v" * 1024) as grant:
+                return grant.token
+
+        async def burst():
+            async with latchd.AsyncClient(self.node.address, tls="") as client:
+                return await asyncio.gather(*(take(client) for _ in range(60)))
+
+        self.assertEqual(sorted(asyncio.run(burst())), list(range(1, 61)))
+
+    def test_times_may_be_timedeltas(self):
+        minute = datetime.timedelta(minutes=1)
+        with latchd.Client(self.node.address, tls="", call_timeout=minute) as client:
+            client.latch("a", ttl=minute, min_interval=minute, timeout=minute).release()
+        asked = self.node.seen["acquire"][0]
+        self.assertEqual((self.node.valid, asked.min_interval_ms, 0 < asked.wait_ms <= 60_000), (60_000, 60_000, True))
+
     def test_an_observer_logs_an_outage(self):
         def observe(request, context):
             yield wire.ObserveResponse()
@@ -266,6 +379,38 @@ class Rules(unittest.TestCase):
     def test_endpoints_are_read_as_latchctl_reads_them(self):
         with latchd.Client(f' "http://{self.node.address}/"; {self.node.address}\r', tls="") as client:
             self.assertEqual(client.latch("a").token, 1)
+
+
+class Turns(unittest.TestCase):
+    """The package's loop, without a node."""
+
+    def test_a_backlog_of_calls_stands_before_no_release_and_no_timer(self):
+        runtime, order, done = latchd._runtime.current(), [], threading.Event()
+        loop = runtime.loop
+
+        def call(number):
+            # Each call uses up a slice.
+            time.sleep(latchd._runtime._SLICE * 1.1)
+            order.append(number)
+
+        def fill():
+            for number in range(50):
+                loop.defer(loop.calls, call, number)
+            loop.defer(loop.calls, done.set)
+            loop.call_later(0, loop.defer, loop.releases, order.append, "release")
+            loop.call_later(0, order.append, "renewal")
+
+        runtime.post(None, fill)
+        self.assertTrue(done.wait(PATIENCE))
+        self.assertLessEqual({"release", "renewal"}, set(order[:4]))
+
+    def test_the_pauses_before_joining_again_grow_and_start_anew(self):
+        rejoin, at, pauses = latchd._rules.Rejoin(), 0, []
+        for _ in range(9):
+            pauses.append(rejoin.pause(at, "deadline", 1))
+            at += pauses[-1]
+        self.assertEqual(pauses, [0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 10, 10])
+        self.assertEqual((rejoin.pause(at + 10, "ended", 0), rejoin.pause(at + 11, "evicted", 0)), (0.05, 2.5))
 
 
 if __name__ == "__main__":

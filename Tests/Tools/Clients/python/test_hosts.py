@@ -1,0 +1,212 @@
+"""The Python package in the real programs that host Python code, with real nodes.
+
+    test_hosts.py BINARIES [TEST …]
+
+It runs in a network namespace with loopback only, where the system allows one.
+"""
+import fcntl
+import os
+import pathlib
+import socket
+import struct
+import subprocess
+import sys
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+
+from real import OPENER, PATIENCE, Case, free_ports, get, main, until
+
+# Each host runs `work`. It fails if two are inside at once, or if renewals do not reach the grant.
+APPLICATION = """if True:
+    import os, time, latchd
+    name, client = os.environ["LATCH"], latchd.Client()
+    lock = client.lock(name, ttl=3, timeout=60)
+    # As an application that migrates its database while it is loaded, before the host forks.
+    with lock:
+        pass
+
+    def work(is_long=False):
+        with lock as grant:
+            os.mkdir("inside")
+            first = grant.deadline
+            time.sleep(0.02)
+            while is_long and grant.deadline < first + 0.1:
+                assert not grant.lost.wait(0.05)
+            os.rmdir("inside")
+            return grant.token
+
+    def application(environment, respond):
+        path = environment["PATH_INFO"]
+        text = b"ready" if path == "/" else b"%d" % work(path == "/long")
+        respond("200 OK", [])
+        return [text]
+"""
+CELERY = """if True:
+    import celery, app
+    folders = dict.fromkeys(("data_folder_in", "data_folder_out", "control_folder"), "broker")
+    queue = celery.Celery(broker="filesystem://", backend="file://results")
+    queue.conf.update(broker_transport_options=folders | {"polling_interval": 0.05}, worker_enable_remote_control=False)
+    work = queue.task(app.work)
+"""
+
+
+class Host(Case):
+    def setUp(self):
+        super().setUp()
+        self.folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        (self.folder / "app.py").write_text(APPLICATION)
+        self.environment = os.environ | {"LATCH": self.name, "HOME": str(self.folder)}
+
+    def start(self, *words):
+        def end():
+            host.terminate()
+            try:
+                host.wait(PATIENCE)
+            finally:
+                host.kill()
+            self.assertNotRegex(log.read_text(), "Traceback|was lost|internal error")
+
+        log = self.folder / "log"
+        host = subprocess.Popen([sys.executable, *words], cwd=self.folder, env=self.environment,
+                                stdout=self.enterContext(log.open("w")), stderr=subprocess.STDOUT)
+        self.addCleanup(end)
+
+    def serves(self, *words):
+        """`@` is the address."""
+        address = f"127.0.0.1:{free_ports(1)[0]}"
+        self.start(*(word.replace("@", address) for word in words))
+        until("the host", PATIENCE, lambda: get(f"http://{address}/")[0] == 200)
+        with ThreadPoolExecutor(6) as pool:
+            answers = pool.map(lambda path: OPENER.open(f"http://{address}/{path}", timeout=2 * PATIENCE).read(),
+                               ["long"] + ["short"] * 11)
+            self.assertEqual(len(set(map(int, answers))), 12)
+
+    def gunicorn(self, *words):
+        self.serves("-m", "gunicorn", "--no-control-socket", "--workers=2", "--bind=@", *words, "app:application")
+
+    def uwsgi(self, *words):
+        self.serves("-c", "import pyuwsgi, sys; pyuwsgi.run(sys.argv[1:])", "--master", "--processes=2", "--need-app",
+                    "--http-socket=@", "--wsgi-file=app.py", "--die-on-term", "--worker-reload-mercy=1", *words)
+
+    def celery(self, pool):
+        (self.folder / "tasks.py").write_text(CELERY)
+        for folder in ("broker", "results"):
+            (self.folder / folder).mkdir()
+        self.start("-m", "celery", "--app=tasks", "worker", f"--pool={pool}", "--concurrency=3", "--without-mingle",
+                   "--without-gossip", "--without-heartbeat")
+        ask = """if True:
+            import tasks
+            print(len({one.get(timeout=80, interval=0.05) for one in [tasks.work.delay(n == 0) for n in range(8)]}))"""
+        told = subprocess.check_output([sys.executable, "-c", ask], cwd=self.folder, env=self.environment, text=True)
+        self.assertEqual(told, "8\n")
+
+
+class Servers(Host):
+    def test_gunicorn_with_threads_and_a_preloaded_application(self):
+        self.gunicorn("--preload", "--threads=3")
+
+    def test_gunicorn_with_gevent(self):
+        self.gunicorn("--worker-class=gevent")
+
+    def test_gunicorn_with_gevent_that_patches_after_the_import(self):
+        self.gunicorn("--worker-class=gevent", "--preload")
+
+    def test_uwsgi_with_threads(self):
+        self.uwsgi("--threads=2")
+
+    def test_uwsgi_with_its_defaults(self):
+        self.uwsgi()
+
+    def test_celery_with_processes(self):
+        self.celery("prefork")
+
+    def test_celery_with_gevent(self):
+        self.celery("gevent")
+
+
+class Runtimes(Case):
+    def test_gevent_runs_other_greenlets_and_a_busy_one_delays_no_renewal(self):
+        for patch in ("monkey.patch_all()", "monkey.patch_all(thread=False)", "pass"):
+            self.assertEqual(self.python(f"""if True:
+                from gevent import monkey; {patch}
+                import sys, gevent, latchd
+                client = latchd.Client()
+                lock = client.lock(sys.argv[1], ttl=3, reentrant=True, participant="a")
+                def other():
+                    with lock as grant:
+                        return grant.token
+                with lock as grant:
+                    waiter, killed = gevent.spawn(other), gevent.spawn(other)
+                    next(state for state in client.observe(sys.argv[1]) if len(state.waiting) == 2)
+                    killed.kill()
+                    next(state for state in client.observe(sys.argv[1]) if len(state.waiting) == 1)
+                    first = grant.deadline
+                    while grant.deadline < first + 0.1:
+                        grant.check()
+                    watcher = gevent.spawn(grant.lost.wait)
+                    gevent.sleep(0)
+                print(watcher.get(), waiter.get() > grant.token)"""), "True True\n")
+
+    def test_eventlet_is_refused_by_the_first_call(self):
+        self.assertIn("eventlet", self.python("""if True:
+            import warnings; warnings.simplefilter("ignore")
+            import eventlet; eventlet.monkey_patch()
+            import latchd
+            try:
+                latchd.Client().latch("a")
+            except latchd.Refused as error:
+                print(error)""", log="(?s:.*)"))
+
+    def test_uvloop_beside_the_programs_own_grpc(self):
+        self.assertEqual(self.python("""if True:
+            import asyncio, os, pathlib, sys, uvloop, latchd
+            asyncio.set_event_loop_policy(uvloop.EventLoopPolicy())
+            async def main():
+                async with latchd.AsyncClient() as client, client.lock(sys.argv[1]) as grant:
+                    print([name for name in sys.modules if name.startswith("grpc")])
+                    import grpc
+                    from latchd.v1 import cluster_pb2, cluster_pb2_grpc
+                    files = [pathlib.Path(os.environ["LATCHCTL_TLS"], one) for one in ("ca.crt", "tls.key", "tls.crt")]
+                    tls = grpc.ssl_channel_credentials(*map(pathlib.Path.read_bytes, files))
+                    async with grpc.aio.secure_channel(os.environ["LATCHCTL_ENDPOINTS"].split(",")[0], tls) as channel:
+                        request = cluster_pb2.GetLatchRequest(namespace="default", name=sys.argv[1])
+                        for _ in range(30):
+                            answer = await cluster_pb2_grpc.ClusterStub(channel).GetLatch(request)
+                            await client.get(sys.argv[1])
+                    print(answer.latch.state.fencing_token == grant.token)
+            asyncio.run(main())"""), "[]\nTrue\n")
+
+    def test_multiprocessing_in_all_three_ways(self):
+        for method in ("fork", "forkserver", "spawn"):
+            self.assertEqual(self.python("""
+import multiprocessing, os, sys, latchd
+def work(lock):
+    with lock as grant:
+        os.mkdir("inside"); os.rmdir("inside")
+        return grant.token
+if __name__ == "__main__":
+    client = latchd.Client()
+    with client.lock(sys.argv[1] + "-parent"), multiprocessing.get_context(sys.argv[2]).Pool(2) as pool:
+        print(len(set(pool.map(work, [client.lock(sys.argv[1])] * 6, 1))))""", method), "6\n")
+
+    def test_children_of_subprocess_live(self):
+        self.assertEqual(self.python("""if True:
+            import os, subprocess, sys, latchd
+            with latchd.Client() as client, client.lock(sys.argv[1]):
+                ways = [{}, {"group": os.getgid()}, {"preexec_fn": os.getpid}] * 30
+                print({subprocess.run(["true"], **way).returncode for way in ways})"""), "{0}\n")
+
+
+def isolate():
+    unshare = ["unshare", "--net", *([] if os.getuid() == 0 else ["--map-root-user"])]
+    if os.environ.get("IS_ISOLATED"):
+        with socket.socket() as handle:
+            # SIOCSIFFLAGS with IFF_UP.
+            fcntl.ioctl(handle, 0x8914, struct.pack("16sH22x", b"lo", 1))
+    elif subprocess.run([*unshare, "true"], capture_output=True, check=False).returncode == 0:
+        os.execvpe("unshare", [*unshare, sys.executable, *sys.argv], os.environ | {"IS_ISOLATED": "1"})
+
+
+if __name__ == "__main__":
+    isolate()
+    main()
