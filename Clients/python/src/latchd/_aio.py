@@ -8,8 +8,8 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
 from contextlib import AbstractAsyncContextManager
 from typing import Any, ParamSpec, Self, TypeVar
 
-from ._base import BaseClient, BaseGrant, give_back
-from ._core import Core, Observer
+from ._base import BaseClient, BaseGrant
+from ._core import Observer
 from ._errors import Busy, GrantLost
 from ._hosts import caller
 from ._locks import BaseLock, Entry
@@ -43,11 +43,6 @@ class AsyncGrant(BaseGrant):
             self._core.runtime.post(self._core.runtime.loop.releases, self._core.release, self._one)
         elif job:
             await job.wait_async()
-
-
-async def _take(client: BaseClient, take: Callable[[Core], Coroutine[Any, Any, Participant]]) -> AsyncGrant:
-    core = client._core
-    return AsyncGrant(core, await core.job(lambda: take(core), give_back).wait_async())
 
 
 class _Guard:
@@ -90,16 +85,18 @@ class _Guard:
 class _Hold:
     """One block under one grant."""
 
-    def __init__(self, client: BaseClient, take: Callable[[Core], Coroutine[Any, Any, Participant]]) -> None:
-        self._client, self._take, self._is_used = client, take, False
+    def __init__(self, client: BaseClient, wish: Wish, turn: tuple[Rejoin, Participant | None] | None = None) -> None:
+        """`turn` makes it a turn of an election."""
+        self._client, self._wish, self._turn, self._is_used = client, wish, turn, False
         self.grant: AsyncGrant | None = None
 
     async def __aenter__(self) -> AsyncGrant:
         if self._is_used:
             raise RuntimeError("each block needs its own call of latch(); for a lock that many share, call lock()")
-        self._is_used = True
+        core, self._is_used = self._client._core, True
         try:
-            grant = self.grant = await _take(self._client, self._take)
+            job = core.turn_job(self._wish, *self._turn) if self._turn else core.take_job(self._wish)
+            grant = self.grant = AsyncGrant(core, await job.wait_async())
         finally:
             self._is_used = self.grant is not None
         await grant._begin()
@@ -151,7 +148,8 @@ class AsyncLock(BaseLock[AsyncGrant]):
 
     async def _take(self, wish: Wish) -> AsyncGrant:
         if not (grant := self._held_again()):
-            grant = await _take(self._client, lambda core: core.take(wish))
+            core = self._client._core
+            grant = AsyncGrant(core, await core.take_job(wish).wait_async())
             await grant._begin()
         return grant
 
@@ -198,7 +196,7 @@ class AsyncClient(BaseClient):
         A loss cancels the block, which then raises `GrantLost`. A task that is cancelled leaves the queue.
         """
         _, wish = self._core, Wish(self._latch(name), timeout, ttl, slots, min_interval, participant, value)
-        return _Hold(self, lambda core: core.take(wish))
+        return _Hold(self, wish)
 
     async def elect(
         self,
@@ -218,7 +216,7 @@ class AsyncClient(BaseClient):
         wish = Wish(self._latch(name), None, ttl, slots, min_interval, participant, value)
         rejoin, last = Rejoin(), None
         while True:
-            hold = _Hold(self, functools.partial(Core.take_turn, wish=wish, rejoin=rejoin, last=last))
+            hold = _Hold(self, wish, (rejoin, last))
             try:
                 async with hold as grant:
                     result = await work(grant)
@@ -234,15 +232,14 @@ class AsyncClient(BaseClient):
     async def get(self, name: str) -> LatchState:
         """Reads a latch. The answer contains every change that was acknowledged before the call."""
         core, latch = self._core, self._latch(name)
-        return await core.job(lambda: core.get(latch)).wait_async()
+        return await core.job(core.get, latch).wait_async()
 
     async def observe(self, name: str) -> AsyncGenerator[LatchState, None]:
         """Yields the state of a latch now and after every change. A slow reader gets only the newest state."""
-        core = self._core
-        observer = Observer(core, self._latch(name))
+        observer = Observer(self._core, self._latch(name))
         try:
             while True:
-                yield await core.job(observer.next).wait_async()
+                yield await observer.next().wait_async()
         finally:
             observer.stop()
 

@@ -9,8 +9,9 @@ from typing import Any
 from . import _runtime
 from ._core import Core
 from ._errors import Closed
+from ._jobs import Job, finale
 from ._participant import Participant
-from ._runtime import Job, now
+from ._runtime import now
 from ._settings import Seconds, Settings, certificate_in, endpoints_of, seconds, text
 from .v1 import latch_pb2 as wire
 
@@ -81,7 +82,7 @@ class BaseClient:
         with _runtime.lock():
             self._is_closed = True
         core = self._own_core
-        return core.runtime.finale(lambda: core.runtime.spawn(core.close())) if core else None
+        return finale(core.runtime, lambda: core.runtime.spawn(core.close())) if core else None
 
 
 class BaseGrant:
@@ -141,14 +142,8 @@ class BaseGrant:
     def _publishing(self, value: str) -> Job[None]:
         one, value = self._one, text("value", value, may_be_empty=True)
         one.check()
-        return self._core.job(lambda: one.lease.publish(one, value))
+        return self._core.job(one.lease.publish, one, value)
 
     def _releasing(self) -> Job[None] | None:
         self._is_released = True
-        return self._core.runtime.finale(functools.partial(self._core.release, self._one))
-
-
-def give_back(one: Participant | None) -> None:
-    """Releases a grant that came for a caller who had given up."""
-    if one:
-        one.lease.release(one)
+        return finale(self._core.runtime, functools.partial(self._core.release, self._one))

@@ -1,6 +1,7 @@
 """The work of one client, for threads and asyncio alike. All of it runs in the package's thread."""
 
 import asyncio
+import functools
 import logging
 import math
 import random
@@ -13,12 +14,13 @@ from google.protobuf.message import Message
 from . import _calls
 from ._connection import Method
 from ._errors import UNIMPLEMENTED, Denied, Failure, GrantLost, LatchError, MixedClusters, Refused, Skipped, Unavailable
+from ._jobs import Job, Starts
 from ._lease import Lease
 from ._nodes import Nodes
 from ._participant import Participant, busy
 from ._retry import Retry
 from ._rules import ATTEMPT, Rejoin, may_be_own_term
-from ._runtime import Job, Runtime, fulfil, has_result, now
+from ._runtime import Runtime, fulfil, has_result, now
 from ._session import Session
 from ._settings import Settings, Wish
 from ._state import LatchState, state_of
@@ -40,10 +42,17 @@ LONG_WAIT = 10.0
 _grants: weakref.WeakValueDictionary[tuple[str, str, int], Participant] = weakref.WeakValueDictionary()
 
 
+def give_back(one: Participant | None) -> None:
+    """Releases a grant that came for a caller who had given up."""
+    if one:
+        one.lease.release(one)
+
+
 class Core:
     def __init__(self, runtime: Runtime, settings: Settings) -> None:
         self.runtime = runtime
         self.nodes = Nodes(runtime, settings, self._end_leases)
+        self._starts = Starts(runtime.loop, settings.timeout)
         self._leases: set[Lease] = set()
         #: The lease for new participants, and the call that asks for one, by TTL.
         self._newest: dict[float, Lease] = {}
@@ -55,8 +64,21 @@ class Core:
         self._is_dropped = False
         runtime.post(None, runtime.tenants.add, self)
 
-    def job(self, work: Callable[[], Coroutine[Any, Any, T]], undo: Callable[[T], object] | None = None) -> Job[T]:
-        return Job(self.runtime, self.runtime.loop.calls, lambda: self.spawn(work()), undo)
+    def job(self, work: Callable[..., Coroutine[Any, Any, T]], *arguments: object, undo: Any = None) -> Job[T]:
+        """Any thread may make a job."""
+        start = functools.partial(Core.start, self, work, *arguments)
+        return Job(self.runtime, self.runtime.loop.calls, start, undo, self._starts)
+
+    def take_job(self, wish: Wish) -> Job[Participant]:
+        return self.job(Core.take, self, wish, undo=give_back)
+
+    def turn_job(self, wish: Wish, rejoin: Rejoin, last: Participant | None) -> Job[Participant]:
+        """An election may pause for long, so it takes no turn among the starts."""
+        start = functools.partial(self.start, self.take_turn, wish, rejoin, last)
+        return Job(self.runtime, self.runtime.loop.calls, start, give_back)
+
+    def start(self, work: Callable[..., Coroutine[Any, Any, T]], *arguments: object) -> asyncio.Task[T]:
+        return self.spawn(work(*arguments))
 
     def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Starts a task that ends with the client."""
@@ -72,19 +94,21 @@ class Core:
 
     async def take(self, wish: Wish, level: int = logging.WARNING) -> Participant:
         """Waits for a grant. `level` is that of the line about a long wait."""
-        key, timer, is_queued = (wish.latch.namespace, wish.latch.name, wish.caller), None, False
+        key = wish.latch.namespace, wish.latch.name, wish.caller
+        timer: asyncio.TimerHandle | None = None
 
-        def on_queued() -> None:
-            nonlocal is_queued
-            own, was_queued, is_queued = _grants.get(key), is_queued, True
-            if own and timer and not was_queued and not own.fault():
+        def on_wait() -> None:
+            nonlocal timer
+            self._starts.leave(asyncio.current_task())
+            if timer or wish.timeout < math.inf:
+                return
+            timer = self.runtime.loop.call_later(LONG_WAIT, self._log_wait, wish, level)
+            if (own := _grants.get(key)) and not own.fault():
                 text = "%s waits for the latch %r, which the same thread or task has taken at %s"
                 self.runtime.log.warning(text, wish.site, wish.latch.name, own.wish.site)
 
-        if wish.timeout == math.inf:
-            timer = self.runtime.loop.call_later(LONG_WAIT, self._log_wait, wish, level)
         try:
-            one = _grants[key] = await self._take(wish, on_queued)
+            one = _grants[key] = await self._take(wish, on_wait)
             return one
         finally:
             if timer:
@@ -98,7 +122,7 @@ class Core:
             text = "%s has waited %g s for the latch %r, and has no timeout: %s"
             self.runtime.log.log(level, text, wish.site, LONG_WAIT, wish.latch.name, cause)
 
-    async def _take(self, wish: Wish, on_queued: Callable[[], None]) -> Participant:
+    async def _take(self, wish: Wish, on_wait: Callable[[], None]) -> Participant:
         """Joins again if the place is lost before the grant."""
         began, rejoin = now(), None
         limit = began + wish.timeout
@@ -107,7 +131,7 @@ class Core:
                 lease = self._newest.get(wish.ttl)
                 if not lease or not lease.rules.admits(now()) or not self.nodes.is_settled:
                     lease = await self._lease_for(wish)
-                return await lease.take(wish, limit, on_queued)
+                return await lease.take(wish, limit, on_wait)
             except Skipped as skipped:
                 if rejoin and may_be_own_term(skipped.since_last_term, now() - began):
                     message = f"{skipped}, perhaps by this call, whose answer was lost. No work ran under it here"
@@ -121,6 +145,7 @@ class Core:
                 pause = rejoin.pause(now(), lost.reason, random.random())
                 if lost.reason == "evicted" and now() + pause > limit:
                     raise busy(wish) from None
+                on_wait()
                 await asyncio.sleep(min(pause, max(limit - now(), 0.1)))
 
     async def take_turn(self, wish: Wish, rejoin: Rejoin, last: Participant | None) -> Participant:
@@ -295,7 +320,11 @@ class Observer:
         self._given: LatchState | None = None
         self._changed = asyncio.Event()
 
-    async def next(self) -> LatchState:
+    def next(self) -> Job[LatchState]:
+        """Any thread may call this."""
+        return Job(self._core.runtime, self._core.runtime.loop.calls, functools.partial(self._core.start, self._next))
+
+    async def _next(self) -> LatchState:
         if not self._task:
             self._task = self._core.spawn(self._core.observe(self._latch, self._show))
             self._task.add_done_callback(has_result)

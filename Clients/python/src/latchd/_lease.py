@@ -117,8 +117,11 @@ class Lease:
 
     # Taking a latch
 
-    async def take(self, wish: Wish, limit: float, on_queued: Callable[[], None]) -> Participant:
-        """Waits for a grant until `limit`. Raises `GrantLost` if the place is lost before."""
+    async def take(self, wish: Wish, limit: float, on_wait: Callable[[], None]) -> Participant:
+        """Waits for a grant until `limit`. Raises `GrantLost` if the place is lost before.
+
+        `on_wait` is called after each answer that has not ended the call.
+        """
         self._check()
         member = self.rules.join(now(), limit)
         one = self.participants[member.number] = Participant(self, member, wish)
@@ -128,7 +131,7 @@ class Lease:
         try:
             try:
                 while not member.has_begun and not member.end:
-                    await self._wait(one, retry, on_queued)
+                    await self._wait(one, retry, on_wait)
             except asyncio.CancelledError:
                 # The end of the member cancels the task, wherever it waits.
                 if not one.is_told or task.uncancel():
@@ -156,10 +159,11 @@ class Lease:
             return retry.error() if retry.is_failing else Unavailable("no node has renewed the lease", "unreachable")
         return one.error or (busy(one.wish) if reason == "busy" else loss(reason))
 
-    async def _wait(self, one: Participant, retry: Retry, on_queued: Callable[[], None]) -> None:
+    async def _wait(self, one: Participant, retry: Retry, on_wait: Callable[[], None]) -> None:
         """Makes one Acquire, or waits for the renewal that lets a reported grant begin."""
         member = one.member
         if not member.must_ask:
+            on_wait()
             one.change = self.runtime.loop.create_future()
             return await one.change
         with await retry.attempt(lambda: self._request(one)) as call:
@@ -168,13 +172,14 @@ class Lease:
             try:
                 while not member.end and self._follow(one, doubts, call, await call.read(patience)):
                     retry.note_answer()
-                    on_queued()
+                    on_wait()
                     patience = PATIENCE
             except Failure as failure:
                 return self._fail(one, retry, call, failure)
         retry.note_answer()
         if member.must_ask:
             # The reported grant may be over already.
+            on_wait()
             await asyncio.sleep(min(self.ttl / 20, 0.1))
 
     def _follow(self, one: Participant, doubts: int, call: Call[Any], response: Any) -> bool:

@@ -1,4 +1,4 @@
-"""The one thread in which all clients of a process work, and the ways into it.
+"""The one thread in which all clients of a process work.
 
 The thread has an event loop of its own, so a caller that blocks its loop or its hub delays no renewal. A forked child
 has no such thread. It starts its own, and never touches the parent's sockets.
@@ -18,9 +18,8 @@ import signal
 import sys
 import time
 from collections.abc import Callable, Coroutine
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 
-from ._errors import Closed
 from ._hosts import Bell, Log, check_host, native, start_thread
 
 T = TypeVar("T")
@@ -34,6 +33,8 @@ now: Callable[[], float] = time.monotonic if _CLOCK is None else functools.parti
 _SLICE = 0.003
 # The longest wait for the program's log handlers.
 _LOG_TIME = 0.5
+# The longest delay of the program's exit.
+_EXIT_TIME = 2.0
 
 
 class Lane:
@@ -177,81 +178,9 @@ class Runtime:
         self.log.then(functools.partial(self.post, None, fulfil, done))
         await asyncio.wait([done], timeout=_LOG_TIME)
 
-    def finale(self, start: Callable[[], asyncio.Future[None]]) -> "Job[None] | None":
-        """A job that cleans up. If the caller cannot wait for it, it starts at once."""
-        if self.can_wait:
-            return Job(self, self.loop.releases, start)
-        self.post(self.loop.releases, start)
-        return None
-
-    async def close(self) -> None:
-        closing = [self.spawn(tenant.close()) for tenant in self.tenants]
-        await asyncio.wait([self.spawn(self.flush_log()), *closing], timeout=2)
-
-
-class Job(Generic[T]):
-    """Work in the thread for one caller. If the caller gives up, the work is cancelled, or its result is undone."""
-
-    _notify: Callable[[], object]
-
-    def __init__(
-        self,
-        runtime: Runtime,
-        lane: Lane,
-        start: Callable[[], asyncio.Future[T]],
-        undo: Callable[[T], object] | None = None,
-    ) -> None:
-        self._runtime, self._lane, self._start, self._undo = runtime, lane, start, undo
-        self._task: asyncio.Future[T] | None = None
-        self._is_abandoned = False
-
-    def wait(self) -> T:
-        bell = Bell()
-        self._notify = bell.ring
-        try:
-            self._runtime.post(self._lane, self._begin)
-            # On Windows only the end of a wait lets Ctrl-C through.
-            while not bell.wait(1):
-                if self._runtime.is_inherited:
-                    raise Closed("the call belongs to the parent process")
-        except BaseException:
-            self._runtime.post(self._runtime.loop.releases, self._abort)
-            raise
-        return self._result()
-
-    async def wait_async(self) -> T:
-        done = asyncio.get_running_loop().create_future()
-        self._notify = functools.partial(call_in, done.get_loop(), functools.partial(fulfil, done))
-        try:
-            if self._runtime.is_inherited:
-                raise Closed("the call belongs to the parent process")
-            self._runtime.post(self._lane, self._begin)
-            await done
-        except BaseException:
-            self._runtime.post(self._runtime.loop.releases, self._abort)
-            raise
-        return self._result()
-
-    def _begin(self) -> None:
-        if not self._is_abandoned:
-            self._task = self._start()
-            self._task.add_done_callback(self._end, context=self._lane.context)
-
-    def _end(self, task: asyncio.Future[T]) -> None:
-        if has_result(task) and self._is_abandoned and self._undo:
-            self._undo(task.result())
-        self._notify()
-
-    def _abort(self) -> None:
-        self._is_abandoned = True
-        if self._task and not self._task.cancel() and has_result(self._task) and self._undo:
-            self._undo(self._task.result())
-
-    def _result(self) -> T:
-        assert self._task
-        if self._task.cancelled():
-            raise Closed("the client is closed")
-        return self._task.result()
+    async def close(self, bell: Bell) -> None:
+        await asyncio.gather(self.flush_log(), *(tenant.close() for tenant in self.tenants))
+        bell.ring()
 
 
 def has_result(task: asyncio.Future[Any]) -> bool:
@@ -299,7 +228,9 @@ def _in_child() -> None:
 def _at_exit() -> None:
     for runtime in _runtimes[-1:]:
         if runtime.can_wait:
-            Job(runtime, runtime.loop.answers, functools.partial(runtime.spawn, runtime.close())).wait()
+            bell = Bell()
+            runtime.post(None, runtime.spawn, runtime.close(bell))
+            bell.wait(_EXIT_TIME)
 
 
 if hasattr(os, "register_at_fork"):

@@ -37,8 +37,8 @@ class Session(Lease):
         # Join has no time limit of its own.
         self.rules.wait_delay = 0
 
-    async def take(self, wish: Wish, limit: float, on_queued: Callable[[], None]) -> Participant:
-        one = await super().take(wish, limit, on_queued)
+    async def take(self, wish: Wish, limit: float, on_wait: Callable[[], None]) -> Participant:
+        one = await super().take(wish, limit, on_wait)
         one.asking = self._spawn(self._watch_place(one), self.runtime.loop.answers)
         try:
             if wish.value:

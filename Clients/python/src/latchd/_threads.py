@@ -8,14 +8,15 @@ import threading
 from collections.abc import Callable, Generator, Iterator
 from typing import Any, NoReturn, ParamSpec, Self, TypeVar, cast
 
-from ._base import BaseClient, BaseGrant, give_back
-from ._core import LONG_WAIT, Core, Observer
+from ._base import BaseClient, BaseGrant
+from ._core import LONG_WAIT, Core, Observer, give_back
 from ._errors import Busy, Closed, GrantLost
 from ._hosts import Bell, caller, has_ended
+from ._jobs import Job, finale
 from ._locks import BaseLock, Entry
 from ._participant import Participant
 from ._rules import Rejoin
-from ._runtime import Job, now
+from ._runtime import now
 from ._settings import Seconds, Wish
 from ._state import LatchState
 
@@ -167,7 +168,7 @@ class Lock(BaseLock[Grant]):
 
 
 def _take(core: Core, wish: Wish) -> Grant:
-    return Grant(core, core.job(lambda: core.take(wish), give_back).wait())
+    return Grant(core, core.take_job(wish).wait())
 
 
 class Election:
@@ -234,7 +235,7 @@ class Election:
         self._is_closed = True
         if is_work_over and self._grant:
             self._grant._is_released = True
-        if job := self._core.runtime.finale(functools.partial(self._leave, is_work_over)):
+        if job := finale(self._core.runtime, functools.partial(self._leave, is_work_over)):
             job.wait()
 
     def _begin_turn(self) -> asyncio.Task[Participant | None]:
@@ -331,15 +332,14 @@ class Client(BaseClient):
     def get(self, name: str) -> LatchState:
         """Reads a latch. The answer contains every change that was acknowledged before the call."""
         core, latch = self._core, self._latch(name)
-        return core.job(lambda: core.get(latch)).wait()
+        return core.job(core.get, latch).wait()
 
     def observe(self, name: str) -> Generator[LatchState, None, None]:
         """Yields the state of a latch now and after every change. A slow reader gets only the newest state."""
-        core = self._core
-        observer = Observer(core, self._latch(name))
+        observer = Observer(self._core, self._latch(name))
         try:
             while True:
-                yield core.job(observer.next).wait()
+                yield observer.next().wait()
         finally:
             observer.stop()
 

@@ -344,6 +344,22 @@ class Rules(unittest.TestCase):
 
         self.assertEqual(sorted(asyncio.run(burst())), list(range(1, 61)))
 
+    def test_a_burst_waits_without_tasks_and_an_outage_ends_all_of_it(self):
+        async def take(client):
+            async with client.latch("a"):
+                self.fail("it holds")
+
+        async def burst():
+            async with latchd.AsyncClient(self.node.address, tls="", call_timeout=1) as client:
+                self.node.on_grant = lambda context: (tasks.append(len(client._core._tasks)), self.node.stay(context))
+                return await asyncio.gather(*(take(client) for _ in range(2000)), return_exceptions=True)
+
+        tasks = []
+        self.assertEqual({type(error) for error in asyncio.run(burst())}, {latchd.Unavailable})
+        self.assertLess(max(tasks), 210)
+        # Ten groups of 200 would each have asked for a lease.
+        self.assertLess(len(tasks), 6)
+
     def test_times_may_be_timedeltas(self):
         minute = datetime.timedelta(minutes=1)
         with latchd.Client(self.node.address, tls="", call_timeout=minute) as client:
