@@ -68,7 +68,7 @@ func (c *Client) startWait(ctx context.Context, r *request, hasLimit bool) *wait
 func (w *wait) cause() (_ string, isOwn bool) {
 	for slot := 0; slot < w.slots; slot++ {
 		if own := w.c.held[w.seat(uint32(slot))]; own != nil && own.wait != w {
-			return fmt.Sprintf("this client holds it itself (%s:%d)", own.file, own.line), true
+			return fmt.Sprintf("this client holds it itself (%s)", own.origin()), true
 		}
 	}
 	switch {
@@ -77,7 +77,7 @@ func (w *wait) cause() (_ string, isOwn bool) {
 	case w.holder != "":
 		return fmt.Sprintf("it is held by %q", w.holder), false
 	}
-	return "no node has named its holder", false
+	return "no node has named its holder yet", false
 }
 
 func (w *wait) note(setback error) {

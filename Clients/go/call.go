@@ -38,11 +38,12 @@ type plan struct {
 	onFailure func(err *Error, retry rules.Retry)
 }
 
+func (p *plan) isUrgent() bool { return p.gate == nil }
+
 // newPlan is for a call of the program.
 func (c *Client) newPlan() plan {
-	return plan{
-		Retry: rules.Retry{Timeout: c.timeout, Patience: rules.Patience}, lane: programLane, gate: c.asking, isNew: true,
-	}
+	retry := rules.Retry{Timeout: c.timeout, Patience: rules.Patience}
+	return plan{Retry: retry, lane: programLane, gate: c.asking, isNew: true}
 }
 
 // An attempt is one call to one node.
@@ -125,7 +126,7 @@ func (c *Client) call(ctx context.Context, p plan, try func(*attempt) error) err
 			address = a.node.address
 		}
 		if a != nil && !a.isEstablished {
-			c.mu.Lock()
+			c.mu.lock(p.isUrgent())
 			nodes = len(c.cluster.nodes)
 			c.mu.Unlock()
 		}
@@ -198,7 +199,7 @@ func (c *Client) awaitTurn(ctx context.Context, p *plan) error {
 
 // begin chooses the node for an attempt.
 func (c *Client) begin(a *attempt, p *plan) (err error) {
-	c.mu.Lock()
+	c.mu.lock(p.isUrgent())
 	defer c.mu.Unlock()
 	c.refresh()
 	k := &c.cluster
@@ -236,7 +237,7 @@ func (c *Client) finish(ctx context.Context, a *attempt, p *plan, err error) err
 	}
 	ctxErr := ctx.Err()
 
-	c.mu.Lock()
+	c.mu.lock(p.isUrgent())
 	defer c.mu.Unlock()
 	a.node.free(a.conn)
 	if p.lease != nil {

@@ -58,7 +58,7 @@ type Client struct {
 
 	// mu guards all state of the client, its nodes, leases and grants. No code of the program runs
 	// under it, and that includes the methods of its contexts.
-	mu       sync.Mutex
+	mu       mutex
 	isClosed bool
 	cluster  cluster
 	leases   map[*lease]struct{}
@@ -71,6 +71,20 @@ type Client struct {
 	toldUntil instant
 	// The client uses sessions until then, because the cluster has refused a lease.
 	sessionsUntil time.Time
+}
+
+// A mutex lets renewals and loss signals pass the crowd of a burst, which waits at the door.
+type mutex struct{ door, inner sync.Mutex }
+
+func (m *mutex) Lock()   { m.lock(false) }
+func (m *mutex) Unlock() { m.inner.Unlock() }
+
+func (m *mutex) lock(isUrgent bool) {
+	if !isUrgent {
+		m.door.Lock()
+		defer m.door.Unlock()
+	}
+	m.inner.Lock()
 }
 
 // New makes a client. It connects at the first call.

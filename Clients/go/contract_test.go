@@ -259,16 +259,18 @@ func TestBurstWaitsInTheClientAndNoRenewalBehindIt(t *testing.T) {
 	const count = 3 * gateWidth
 	// The node answers none of a burst until a renewal has passed it.
 	acquires, releases := make(chan struct{}), make(chan struct{})
+	hold := func(ctx context.Context, resume chan struct{}) error {
+		select {
+		case <-resume:
+		case <-ctx.Done():
+		}
+		return ctx.Err()
+	}
 	f.onAcquire(func(r *pb.AcquireRequest, stream acquireStream) error {
-		<-acquires
+		_ = hold(stream.Context(), acquires)
 		return stream.Send(holding(r.RequestId))
 	})
-	f.set(func() {
-		f.release = func(context.Context) error {
-			<-releases
-			return nil
-		}
-	})
+	f.set(func() { f.release = func(ctx context.Context) error { return hold(ctx, releases) } })
 	results := make(chan error, count)
 	for i := 0; i < count; i++ {
 		go func() {
@@ -298,6 +300,17 @@ func TestBurstWaitsInTheClientAndNoRenewalBehindIt(t *testing.T) {
 	for i := 0; i < count; i++ {
 		must(t, next(t, results))
 	}
+}
+
+func TestRenewalsAndLossesPassTheCrowdAtTheMutex(t *testing.T) {
+	f, client, ctx := start(t)
+	grant, err := client.Acquire(ctx, "a", TTL(6*time.Second))
+	must(t, err)
+	client.mu.door.Lock()
+	defer client.mu.door.Unlock()
+	f.awaitBeat(t)
+	f.onBeat(func(*pb.KeepAliveResponse) bool { return false })
+	expectLoss(t, grant, LostDeadline)
 }
 
 func TestCallbackThatPanicsOrBlocksLeavesNoPlace(t *testing.T) {

@@ -44,7 +44,7 @@ func newGrant(p *place) *Grant {
 // or shortly before its deadline. [Grant.Err] has the reason.
 func (g *Grant) Context() context.Context {
 	p := g.handle.place
-	p.lease.c.mu.Lock()
+	p.lease.c.mu.lock(true)
 	defer p.lease.c.mu.Unlock()
 	if p.ctx == nil {
 		if p.ctx, p.cancel = context.WithCancel(context.Background()); p.over != nil {
@@ -140,7 +140,7 @@ func (g *Grant) Release() error {
 // look shows the member as it is now. It takes c.mu.
 func (p *place) look(see func(*rules.Member)) {
 	l := p.lease
-	l.step(func(at instant) {
+	l.stepFirst(func(at instant) {
 		l.core.Advance(at)
 		l.settle()
 		see(p.member)

@@ -9,7 +9,7 @@ import (
 )
 
 // A lease drives the rules of one lease. At cluster version 1 it stands for the session of one
-// participant. Its methods need c.mu, except step and those that take a context or an attempt.
+// participant. Its methods need c.mu, unless they take an input, a context or an attempt.
 type lease struct {
 	c    *Client
 	core *rules.Lease
@@ -166,7 +166,7 @@ func (c *Client) startLease(a *attempt, l *lease, ttl time.Duration, validForMs 
 	}
 	c.leases[l] = struct{}{}
 	c.hadLease.Store(true)
-	l.timer = time.AfterFunc(0, func() { l.step(l.tick) })
+	l.timer = time.AfterFunc(0, func() { l.stepFirst(l.tick) })
 	go l.renew(l.ctx)
 	return l, nil
 }
@@ -177,8 +177,13 @@ func (l *lease) add(p *place) {
 }
 
 // step gives the rules an input, and does what follows from it.
-func (l *lease) step(input func(at instant)) {
-	l.c.mu.Lock()
+func (l *lease) step(input func(at instant)) { l.apply(false, input) }
+
+// stepFirst is step for renewals, losses, the timer and the questions of a holder.
+func (l *lease) stepFirst(input func(at instant)) { l.apply(true, input) }
+
+func (l *lease) apply(isUrgent bool, input func(at instant)) {
+	l.c.mu.lock(isUrgent)
 	defer l.c.mu.Unlock()
 	input(now())
 	l.settle()
@@ -262,5 +267,6 @@ func (l *lease) sendEnd(a *attempt) (err error) {
 
 // newPlan is for a release or a confirmation. It has time for at least two nodes.
 func (l *lease) newPlan(through gate, timeout time.Duration) plan {
-	return plan{Retry: rules.Retry{Timeout: timeout, Patience: least(rules.Patience, timeout/2)}, gate: through, lease: l}
+	retry := rules.Retry{Timeout: timeout, Patience: least(rules.Patience, timeout/2)}
+	return plan{Retry: retry, gate: through, lease: l}
 }

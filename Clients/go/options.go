@@ -56,9 +56,8 @@ type request struct {
 	hasLimit           bool
 	limit              time.Duration
 	onRetry            func(error)
-	// The place of the call in the program.
-	file string
-	line int
+	// caller is the place of the call in the program.
+	caller [1]uintptr
 }
 
 const longestTTL = 24 * time.Hour
@@ -74,7 +73,7 @@ func (c *Client) newRequest(name string, options []Option) (*request, error) {
 	}
 	ttl := r.ttl
 	r.ttl = ttl.Truncate(time.Millisecond)
-	_, r.file, r.line, _ = runtime.Caller(2)
+	runtime.Callers(3, r.caller[:])
 	switch {
 	case name == "":
 		return nil, newError(ErrInvalid, "", "the name is empty")
@@ -114,7 +113,12 @@ func (r *request) String() string {
 	if r.latch.Namespace != "default" {
 		name += fmt.Sprintf(" in %q", r.latch.Namespace)
 	}
-	return fmt.Sprintf("the latch %s (%s:%d)", name, r.file, r.line)
+	return fmt.Sprintf("the latch %s (%s)", name, r.origin())
+}
+
+func (r *request) origin() string {
+	frame, _ := runtime.CallersFrames(r.caller[:]).Next()
+	return fmt.Sprintf("%s:%d", frame.File, frame.Line)
 }
 
 func checkText(what, text string) error {

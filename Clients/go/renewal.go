@@ -16,7 +16,7 @@ func (l *lease) renew(ctx context.Context) {
 		err := l.sendBeats(a, p.Patience)
 		// The pauses between gRPC's attempts to connect would outlast a short TTL.
 		a.conn.ResetConnectBackoff()
-		c.mu.Lock()
+		c.mu.lock(true)
 		defer c.mu.Unlock()
 		if l.over != nil {
 			return nil
@@ -56,7 +56,7 @@ func (l *lease) sendBeats(a *attempt, patience time.Duration) error {
 		_ = stream.Send(request)
 		response, err := receive[pb.KeepAliveResponse](a, stream)
 		result, validForMs := rules.Failed, uint64(0)
-		l.step(func(at instant) {
+		l.stepFirst(func(at instant) {
 			if err == nil && response.Sequence == sequence {
 				result, validForMs = l.applyBeat(at, response)
 			}
@@ -76,7 +76,7 @@ func (l *lease) sendBeats(a *attempt, patience time.Duration) error {
 func (l *lease) awaitBeat(ctx context.Context) (request *pb.KeepAliveRequest, sentAt instant, err error) {
 	for request == nil && err == nil {
 		var pause time.Duration
-		l.step(func(at instant) {
+		l.stepFirst(func(at instant) {
 			if pause = l.core.RenewAt() - at; pause > 0 {
 				return
 			}
@@ -143,7 +143,7 @@ func (l *lease) applyLosses(at instant, news *pb.LeaseState) {
 func (l *lease) watchLosses(ctx context.Context) {
 	p := plan{Retry: rules.Retry{Patience: streamPatience}, lease: l, isStubborn: true}
 	_ = l.c.call(ctx, p, func(a *attempt) error {
-		l.c.mu.Lock()
+		l.c.mu.lock(true)
 		request := &pb.WatchLeaseRequest{LeaseId: l.id, KnownLosses: l.core.KnownLosses}
 		l.c.mu.Unlock()
 		stream, err := a.latches().WatchLease(a.ctx, request)
@@ -151,7 +151,7 @@ func (l *lease) watchLosses(ctx context.Context) {
 			var news *pb.LeaseState
 			if news, err = receive[pb.LeaseState](a, stream); err == nil {
 				a.establish(streamPatience)
-				l.step(func(at instant) {
+				l.stepFirst(func(at instant) {
 					if l.applyLosses(at, news); news.State == pb.SessionState_SESSION_STATE_LOST {
 						l.core.Finish(at)
 					}
