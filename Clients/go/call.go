@@ -15,8 +15,8 @@ const (
 	// streamPatience is the longest silence of a stream. Nodes send a sign of life every 5 s.
 	streamPatience = 12 * time.Second
 	// gateWidth limits the calls of one kind that wait for their first answer. The rest of a burst
-	// waits in the client, where it costs no connection and delays no renewal.
-	gateWidth = 512
+	// waits in the client, so that no renewal meets it at the node.
+	gateWidth = 128
 )
 
 // A gate has a value for each call that has passed it.
@@ -59,6 +59,8 @@ type attempt struct {
 	trailer  metadata.MD
 	// isEstablished is set if the node has begun an answer that may take any time.
 	isEstablished bool
+	// isLate marks a renewal whose answer may still come. c.mu guards it.
+	isLate bool
 }
 
 func (a *attempt) latches() pb.LatchServiceClient { return pb.NewLatchServiceClient(a.conn) }

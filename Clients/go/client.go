@@ -104,7 +104,7 @@ func New(config Config) (*Client, error) {
 		asking:      make(gate, gateWidth),
 		releasing:   make(gate, gateWidth),
 		confirming:  make(gate, gateWidth),
-		cleaning:    make(gate, gateWidth/8),
+		cleaning:    make(gate, gateWidth/2),
 		longWait:    10 * time.Second,
 		held:        map[seat]*place{},
 		leases:      map[*lease]struct{}{},

@@ -112,6 +112,26 @@ func TestDeadlineCountsFromSending(t *testing.T) {
 	}
 }
 
+func TestLateAnswerToARenewalStillCounts(t *testing.T) {
+	f, client, ctx := start(t)
+	var count atomic.Int32
+	second := make(chan struct{})
+	f.onBeat(func(*pb.KeepAliveResponse) bool {
+		number := count.Add(1)
+		if number == 1 {
+			<-second
+		} else if number == 2 {
+			close(second)
+		}
+		return number == 1
+	})
+	grant, err := client.Acquire(ctx, "a", TTL(5*time.Second))
+	must(t, err)
+	var before instant
+	grant.handle.look(func(m *rules.Member) { before = m.Deadline() })
+	until(t, client, func() bool { return grant.handle.member.Deadline() > before })
+}
+
 func TestTimerIsNeverLaterThanTheRulesDemand(t *testing.T) {
 	_, client, ctx := start(t)
 	grant, err := client.Acquire(ctx, "a", TTL(time.Hour))

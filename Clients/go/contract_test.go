@@ -256,7 +256,7 @@ func TestManyLeasesLeaveStreamsForRenewalsAndReleases(t *testing.T) {
 func TestBurstWaitsInTheClientAndNoRenewalBehindIt(t *testing.T) {
 	f, _, ctx := start(t)
 	client := open(t, Config{Endpoints: f.address, Timeout: long})
-	const count = 3 * gateWidth
+	const count = 8 * gateWidth
 	// The node answers none of a burst until a renewal has passed it.
 	acquires, releases := make(chan struct{}), make(chan struct{})
 	hold := func(ctx context.Context, resume chan struct{}) error {

@@ -10,35 +10,44 @@ import (
 
 // renew keeps the lease alive, through one node after the other.
 func (l *lease) renew(ctx context.Context) {
-	c := l.c
 	p := plan{Retry: l.core.Renewing(), lease: l, isStubborn: true}
-	_ = c.call(ctx, p, func(a *attempt) error {
+	_ = l.c.call(ctx, p, func(a *attempt) error {
 		err := l.sendBeats(a, p.Patience)
-		// The pauses between gRPC's attempts to connect would outlast a short TTL.
-		a.conn.ResetConnectBackoff()
-		c.mu.lock(true)
-		defer c.mu.Unlock()
-		if l.over != nil {
+		if err == nil || !l.leave(a) {
 			return nil
 		}
-		// The other calls of the lease would notice a frozen node much later.
-		c.cluster.demote(a.node)
-		var stuck []*attempt
-		for other := range l.attempts {
-			if other.node == a.node && other != a {
-				stuck = append(stuck, other)
-			}
-		}
-		// A cancellation calls the context of the program.
-		go func() {
-			for _, other := range stuck {
-				other.cancel()
-			}
-		}()
 		return err
 	})
 }
 
+// leave gives up the node of a renewal, and reports whether the lease goes on.
+func (l *lease) leave(a *attempt) bool {
+	// The pauses between gRPC's attempts to connect would outlast a short TTL.
+	a.conn.ResetConnectBackoff()
+	l.c.mu.lock(true)
+	defer l.c.mu.Unlock()
+	if l.over != nil {
+		return false
+	}
+	// The other calls of the lease would notice a frozen node much later.
+	l.c.cluster.demote(a.node)
+	a.isLate = true
+	var stuck []*attempt
+	for other := range l.attempts {
+		if other.node == a.node && !other.isLate {
+			stuck = append(stuck, other)
+		}
+	}
+	// A cancellation calls the context of the program.
+	go func() {
+		for _, other := range stuck {
+			other.cancel()
+		}
+	}()
+	return true
+}
+
+// sendBeats returns nil if another goroutine has taken over, because an answer was late.
 func (l *lease) sendBeats(a *attempt, patience time.Duration) error {
 	stream, err := a.latches().KeepAlive(a.ctx)
 	if err != nil {
@@ -51,10 +60,17 @@ func (l *lease) sendBeats(a *attempt, patience time.Duration) error {
 			return err
 		}
 		request.Sequence = sequence
-		a.watchdog.Reset(patience)
+		// A late answer still counts, while the next node is asked.
+		a.watchdog.Reset(least(l.core.TTL, streamPatience))
+		successor := time.AfterFunc(patience, func() {
+			if l.leave(a) {
+				l.renew(l.ctx)
+			}
+		})
 		// If this fails, receive has the reason.
 		_ = stream.Send(request)
 		response, err := receive[pb.KeepAliveResponse](a, stream)
+		isLate := !successor.Stop()
 		result, validForMs := rules.Failed, uint64(0)
 		l.stepFirst(func(at instant) {
 			if err == nil && response.Sequence == sequence {
@@ -62,10 +78,12 @@ func (l *lease) sendBeats(a *attempt, patience time.Duration) error {
 			}
 			l.core.Renewed(at, sentAt, result, duration(validForMs))
 		})
-		if err != nil {
+		switch {
+		case isLate:
+			return nil
+		case err != nil:
 			return err
-		}
-		if result != rules.Alive {
+		case result != rules.Alive:
 			return passing(ErrUnavailable, "", "the node could not renew")
 		}
 		a.isEstablished = true
