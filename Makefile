@@ -77,10 +77,12 @@ fuzz: setup ## Coverage-guided fuzzing of every decoder for MINUTES=10 together
 mutants: setup ## Prove the tests: every deliberate bug must be noticed
 	python3 Tests/Tools/Mutants/mutants.py
 
-chaos: release ## Real nodes, real faults, checked histories, for MINUTES=10
+chaos: release ## Real nodes and clients, real faults, checked histories, for MINUTES=10
 	@.ci/setup chaos
 	@.ci/build -c release --product latchchaos
-	.build/release/latchchaos --latchd .build/release/latchd --minutes $(MINUTES) --whole
+	@.ci/build -c release --product latchbench
+	.build/release/latchchaos --latchd .build/release/latchd --minutes $$(awk 'BEGIN { print $(MINUTES) * 0.7 }') --whole
+	Tests/Tools/Holders/run --bin .build/release --minutes $$(awk 'BEGIN { print $(MINUTES) * 0.3 }')
 
 upgrade: setup ## From each release to this tree and back, under load; FROM=25dce99e selects
 	@.ci/setup upgrade

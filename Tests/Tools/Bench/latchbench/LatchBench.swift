@@ -46,6 +46,7 @@ final class LatchBench: Sendable {
     static func main() async throws {
         let words: [String] = CommandLine.arguments
         if words.dropFirst() == ["scenario"] { return try await ScenarioRunner().run() }
+        if words.dropFirst() == ["holder"] { return try await HolderWorker().run() }
         guard words.count == 6, let tasks = Int(words[2]), let names = Names(rawValue: words[3]),
             let warmUp = Double(words[4]), let seconds = Double(words[5])
         else { fail("usage: latchbench ENDPOINTS TASKS own|new|one WARM_UP_SECONDS SECONDS") }

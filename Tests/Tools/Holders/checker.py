@@ -1,0 +1,197 @@
+"""Judges the records of one round.
+
+A record is a line `TIME JOB WORD ARGUMENT…`. TIME is CLOCK_BOOTTIME in nanoseconds, and JOB is `KIND-TEAM.NUMBER`.
+
+    of a worker                 meaning
+    begin LATCH SLOT TOKEN      the work has got a grant
+    work                        after TIME, the work saw no signal of a loss
+    step PROMISE                the same, and the grant said that it is valid, at least until PROMISE
+    lost                        the work has seen the signal of a loss, or its cancellation
+    end                         the work has ended; the release comes next
+    released                    the call that took the latch has returned
+    done [COUNT]                the job is over; COUNT calls or children have succeeded
+    error TEXT, crash TEXT      an error that the job outlasts; something that must never happen
+
+    of the driver               meaning
+    take, cancel                comes before the command
+    stop, continue              comes before SIGSTOP, and after SIGCONT
+    scene FAULT…, calm          the faults begin; they are undone, and all jobs are done
+    met FAULT                   the fault has hit this worker while it had latches, and has had its effect
+    listed LATCH                after TIME, the cluster still had this job in the latch
+    timeout TEXT                the driver has waited in vain
+"""
+import math
+from collections import defaultdict
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+HARMLESS = {"fork", "burst", "pipe", "handler"}
+# An operator deletes this latch, so no promise holds for it.
+BAIT = "bait"
+# The holder of this latch has no fault of its own, and half the TTL. Its loss shows an outage.
+WITNESS = "witness"
+
+
+def longest_release(ttl):
+    """A lease without renewals ends after its TTL and a new leader's grace. Only a living one lasts this long."""
+    return 2 * ttl + 10e9
+
+
+class Event(NamedTuple):
+    time: int
+    job: str
+    word: str
+    rest: list[str]
+
+    @classmethod
+    def parse(cls, line):
+        time, job, word, *rest = line.split()
+        return cls(int(time), job, word, rest)
+
+    @property
+    def worker(self):
+        return self.job.partition(".")[0]
+
+    @property
+    def kind(self):
+        return self.job.partition("-")[0]
+
+    def __str__(self):
+        return " ".join([str(self.time), self.job, self.word, *self.rest])
+
+
+@dataclass
+class Term:
+    begin: Event
+    # The latch was asked for after this event.
+    asked: Event | None
+    events: list[Event] = field(default_factory=list)
+
+    @property
+    def token(self):
+        return int(self.begin.rest[2])
+
+    def only(self, *words):
+        return [event for event in self.events if event.word in words]
+
+
+class History:
+    """Each rule yields its violations, each as the events that show it."""
+
+    def __init__(self, events, ttl):
+        self.ttl = ttl * 1e9
+        self.words, self.terms, self.slots = defaultdict(list), [], defaultdict(list)
+        asked, newest = {}, {}
+        for event in sorted(events):
+            self.words[event.word].append(event)
+            if event.word == "begin":
+                term = newest[event.job] = Term(event, asked.get(event.job))
+                if not event.rest[0].startswith(BAIT):
+                    self.terms.append(term)
+                    self.slots[tuple(event.rest[:2])].append(term)
+            elif event.job in newest and event.word in ("work", "step", "lost", "end", "released"):
+                newest[event.job].events.append(event)
+            if event.word in ("take", "end"):
+                asked[event.job] = event
+        self.cancelled = {event.job: event.time for event in reversed(self.words["cancel"])}
+        self.pauses = [(stop, self.awake(stop)) for stop in self.words["stop"]]
+
+    def next(self, word, after, job=None):
+        """The time of the first such event after another one."""
+        times = (event.time for event in self.words[word] if event.time > after.time and job in (None, event.job))
+        return next(times, math.inf)
+
+    def awake(self, stop):
+        """The moment by which a stopped process has certainly run: it has asked for a latch, worked and released it."""
+        continued = self.next("continue", stop, stop.job)
+        later = [t for t in self.terms if t.begin.worker == stop.worker and t.asked and t.asked.time > continued]
+        return min((event.time for term in later for event in term.only("released")), default=math.inf)
+
+    def successions(self):
+        """Each term, with the earliest beginning of a term that has a larger token in its slot."""
+        for terms in self.slots.values():
+            successor = None
+            for term in sorted(terms, key=lambda term: -term.token):
+                if successor:
+                    yield term, successor
+                if not successor or term.begin.time < successor.time:
+                    successor = term.begin
+
+    def late_steps(self):
+        """a grant was valid after another term had begun"""
+        for term, successor in self.successions():
+            if late := [step for step in term.only("step") if step.time > successor.time]:
+                yield term.begin, successor, late[0], late[-1]
+
+    def overlaps(self):
+        """work had no signal of its loss after another term had begun"""
+        for term, successor in self.successions():
+            pauses = [(stop.time, awake) for stop, awake in self.pauses if stop.worker == term.begin.worker]
+            late = [work for work in term.only("work") if work.time > successor.time]
+            if late := [work for work in late if not any(stop < work.time < awake for stop, awake in pauses)]:
+                yield term.begin, successor, late[0], late[-1], *term.only("lost")
+
+    def early_releases(self):
+        """a latch was passed on under running work, before the deadline that its grant had promised"""
+        for term, successor in self.successions():
+            promises = [step for step in term.only("step") if int(step.rest[0]) > successor.time]
+            if promises and (last := term.only("work", "step", "lost", "end")[-1]).time > successor.time:
+                yield term.begin, promises[-1], *term.only("lost"), successor, last
+
+    def tokens(self):
+        """a token did not grow"""
+        for terms in self.slots.values():
+            for index, term in enumerate(terms):
+                asked = term.asked.time if term.asked else 0
+                for old in terms[:index]:
+                    if old.token == term.token or (old.token > term.token and old.begin.time < asked):
+                        yield old.begin, term.begin
+
+    def stuck_latches(self):
+        """a participant stayed in its latch after its release"""
+        for calm in self.words["calm"]:
+            since, until = calm.time + longest_release(self.ttl), self.next("scene", calm)
+            for listed in self.words["listed"]:
+                if since < listed.time < until:
+                    yield *[done for done in self.words["done"] if done.job == listed.job], calm, listed
+
+    def needless_losses(self):
+        """a burst, a fork or a blocked log alone cost a latch"""
+        losses = [(term.begin, lost) for term in self.terms for lost in term.only("lost")
+                  if lost.time < self.cancelled.get(lost.job, math.inf)]
+        outages = [lost.time for begin, lost in losses if begin.rest[0] == WITNESS]
+        witnesses = [term for term in self.terms if term.begin.rest[0] == WITNESS and term.only("step")]
+        for scene in (one for one in self.words["scene"] if HARMLESS.issuperset(one.rest)):
+            calm = self.next("calm", scene)
+            for begin, lost in losses:
+                is_witnessed = any(one.begin.time < lost.time < one.only("step")[-1].time for one in witnesses)
+                is_outage = any(abs(time - lost.time) < self.ttl for time in outages)
+                if scene.time < lost.time < calm and is_witnessed and not is_outage:
+                    yield scene, begin, lost
+
+    def failures(self):
+        """a worker failed, or the driver waited in vain"""
+        yield from ((event,) for event in self.words["crash"] + self.words["timeout"])
+
+    def gaps(self, wanted):
+        """Names what the round has not shown. `wanted` has pairs of a fault and a kind of worker."""
+        shown = {(met.rest[0], met.kind) for met in self.words["met"]}
+        first = {term.begin.job: term.begin.time for term in reversed(self.terms)}
+        for term in self.terms:
+            if term.only("step") and term.only("end") and term.only("released"):
+                shown.add(("a whole term", term.begin.kind))
+        for cancel in self.words["cancel"]:
+            is_waiting = cancel.time < first.get(cancel.job, math.inf)
+            shown.add(("a cancelled wait" if is_waiting else "a cancelled holder", cancel.kind))
+        wanted = set(wanted)
+        for fault, kind in list(wanted):
+            wanted.add(("a whole term", kind))
+            if fault == "cancel":
+                wanted |= {("a cancelled wait", kind), ("a cancelled holder", kind)}
+        return [f"the round proves too little: {kind} never met {what}" for what, kind in sorted(wanted - shown)]
+
+    def violations(self):
+        """Returns pairs of a rule and the events that break it."""
+        rules = (self.late_steps, self.overlaps, self.early_releases, self.tokens, self.stuck_latches,
+                 self.needless_losses, self.failures)
+        return [(rule, sorted({event[:3]: event for event in events}.values())) for rule in rules for events in rule()]

@@ -1,0 +1,33 @@
+"""The command under `latchctl run`: `command.py JOB STEPS checks|listens`. It may never run without its latch.
+
+SIGINT is a cancellation, and SIGTERM a loss. A command that only listens outlasts a loss, so it needs SIGKILL.
+SIGUSR1 starts a child that leaves the process group and goes on with the work.
+"""
+import os
+import signal
+import sys
+import time
+
+job, steps, manner = sys.argv[1], int(sys.argv[2]), sys.argv[3]
+SIGNALS = {signal.SIGINT, signal.SIGTERM, signal.SIGUSR1}
+signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
+
+
+def record(text):
+    os.write(1, f"{time.clock_gettime_ns(time.CLOCK_BOOTTIME)} {job} {text}\n".encode())
+
+
+record(f"begin {os.environ['LATCHD_LATCH']} {os.environ['LATCHD_SLOT']} {os.environ['LATCHD_FENCING_TOKEN']}")
+while steps > 0:
+    record("step 0")
+    steps -= 1
+    got = signal.sigtimedwait(SIGNALS, 0.05)
+    if got and got.si_signo == signal.SIGUSR1:
+        if os.fork() == 0:
+            os.setsid()
+            record("child")
+    elif got:
+        record("lost")
+        if got.si_signo == signal.SIGINT or manner == "checks":
+            steps = min(steps, 4)
+record("end")

@@ -1,0 +1,98 @@
+"""Runs workers of all kinds against each other under faults, and judges their records. Docs/Testing.md describes it."""
+import argparse
+import contextlib
+import itertools
+import os
+import random
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections import Counter
+
+from checker import History
+from scenes import KINDS, ONLY, OUTER_FAULTS, OWN_FAULTS, Round
+from workers import HERE
+
+sys.path.append(os.path.join(HERE, "..", "Clients"))
+from nodes import PATIENCE, Nodes
+
+ROOT = os.path.normpath(os.path.join(HERE, "..", "..", ".."))
+# A scene begins its faults from the left, and undoes them from the right.
+SHORT = "pipe+handler+fork+burst,pause+close+node_kill,kill+node_stop,cancel+cut,stop+node_restart,pipe+silence,quorum"
+
+
+def scenes_of(options, dice):
+    if options.scenes or options.short:
+        return [scene.split("+") for scene in (options.scenes or SHORT).split(",")]
+    scenes = [[fault] for fault in OWN_FAULTS + OUTER_FAULTS]
+    scenes += [[fault, dice.choice(OUTER_FAULTS)] for fault in OWN_FAULTS]
+    return dice.sample(scenes, len(scenes))
+
+
+def run_round(options, seed):
+    """Returns whether the round has passed."""
+    scenes, folder = scenes_of(options, random.Random(seed)), f"{options.failures}/holders-{seed}"
+    # Handshakes and elections would overload debug nodes on a busy machine.
+    nodes = Nodes(options.bin, is_secure=seed % 2 == 1 and not options.short)
+    nodes.settings = "raft: {heartbeat: 100ms, election_timeout: 700ms..1400ms}\n" if options.short else ""
+    print(f"holders: seed {seed}, {len(scenes)} scenes, {'TLS' if nodes.is_secure else 'plaintext'}", flush=True)
+    shutil.rmtree(folder, ignore_errors=True)
+    os.makedirs(folder)
+    with nodes, contextlib.ExitStack() as stack:
+        round = Round(options, seed, nodes, folder, stack)
+        try:
+            for faults in scenes:
+                round.play(faults)
+        except (TimeoutError, SystemExit) as error:
+            round.record("-", f"timeout {' '.join(str(error).split())}")
+        round.read()
+        for node in nodes.ids:
+            shutil.copy(nodes.log(node), folder)
+    history = History(round.events, options.ttl)
+    violations, shown = history.violations(), Counter()
+    for rule, events in violations:
+        shown[key := (rule, events[0].kind)] += 1
+        if shown[key] == 1:
+            scene = [scene for scene in history.words["scene"] if scene.time <= events[-1].time][-1]
+            print(f"VIOLATION in the scene {'+'.join(scene.rest)}: {rule.__doc__}", *events, sep="\n    ")
+    wanted = [(fault, kind) for faults in scenes for fault in faults for kind in ONLY.get(fault, KINDS)]
+    gaps = [] if violations else history.gaps(pair for pair in wanted if pair[1] in options.kinds)
+    print(*gaps, f"terms: {dict(Counter(term.begin.kind for term in history.terms))}", sep="\n")
+    if violations or gaps:
+        print(f"FAILED: seed {seed}, {len(violations)} violations; the records and logs are in {folder}")
+        return False
+    shutil.rmtree(folder)
+    return True
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--bin", required=True, help="the folder of latchd, latchctl and latchbench")
+    parser.add_argument("--minutes", type=float, default=0, help="begin new rounds for so long; default: one round")
+    parser.add_argument("--short", action="store_true", help="few scenes, with all faults but black_hole")
+    parser.add_argument("--seed", type=int, default=random.randrange(10**9))
+    parser.add_argument("--scenes", help=f"only these, as in {SHORT}")
+    parser.add_argument("--kinds", type=lambda text: text.split(","), default=KINDS, help=",".join(KINDS))
+    parser.add_argument("--ttl", type=float, default=3, help="in seconds")
+    parser.add_argument("--burst", type=int, default=2000, help="the calls of one worker's burst")
+    parser.add_argument("--patience", type=float, default=2 * PATIENCE, help="the seconds to wait for an event")
+    parser.add_argument("--clients", default=f"{ROOT}/Clients", help="the folder of the packages for Python and Go")
+    parser.add_argument("--failures", default=f"{ROOT}/.build", help="the folder for the records of a failed round")
+    options = parser.parse_args()
+    options.go = f"{ROOT}/.build-go/holder"
+    subprocess.run([f"{options.clients}/go/debian-go", "build", "-o", options.go, f"{HERE}/worker.go"], check=True)
+    # Both end the workers and nodes. A handler also keeps latchctl from inheriting an ignored SIGINT.
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, signal.default_int_handler)
+    end = time.monotonic() + 60 * options.minutes
+    for seed in itertools.count(options.seed):
+        if not run_round(options, seed):
+            return 1
+        if time.monotonic() > end:
+            return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

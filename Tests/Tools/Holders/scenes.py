@@ -1,0 +1,354 @@
+"""Gives the workers their jobs, and causes the faults."""
+import contextlib
+import itertools
+import json
+import os
+import random
+import signal
+import sys
+import time
+from collections import Counter, defaultdict
+from pathlib import Path
+
+from checker import BAIT, HARMLESS, WITNESS, Event, longest_release
+from workers import HERE, Runs, Worker
+
+PYTHON = ("threads", "asyncio")
+LIBRARIES = (*PYTHON, "go", "swift")
+KINDS = (*LIBRARIES, "run")
+OWN_FAULTS = ("pause", "stop", "kill", "cancel", "close", "pipe", "handler", "fork", "burst")
+OUTER_FAULTS = ("node_kill", "node_restart", "node_stop", "quorum", "cut", "silence", "black_hole")
+ONLY = {"handler": PYTHON, "close": LIBRARIES, "burst": LIBRARIES}
+ENDLESS = 10**9
+
+
+def now():
+    return time.clock_gettime_ns(time.CLOCK_BOOTTIME)
+
+
+class Round:
+    """One cluster, and two workers of each kind. In each scene one of the two is a victim, and the other a rival."""
+
+    def __init__(self, options, seed, nodes, folder, stack):
+        self.options, self.nodes, self.ttl, self.ttl_ms = options, nodes, options.ttl, int(options.ttl * 1000)
+        # The timing decides how many numbers the traffic draws, so the faults have their own generator.
+        self.random, self.dice = random.Random(seed), random.Random(-seed)
+        path = Path(folder, "records.txt")
+        self.records, self.reader = stack.enter_context(path.open("ab", buffering=0)), stack.enter_context(path.open())
+        self.unread, self.events, self.seen, self.has_crash = "", [], defaultdict(set), False
+        self.numbers, self.jobs, self.traffic = itertools.count(1), {}, {}
+        python = [sys.executable, f"{HERE}/worker.py"]
+        commands = {"threads": [*python, "threads"], "asyncio": [*python, "asyncio"], "go": [options.go],
+                    "swift": [f"{nodes.programs}/latchbench", "holder"], "run": [f"{nodes.programs}/latchctl", "run"]}
+        environment = dict(os.environ, PYTHONPATH=f"{options.clients}/python/src", SWIFT_BACKTRACE="enable=no")
+        self.workers = []
+        for kind, team in itertools.product(options.kinds, "ab"):
+            make = Runs if kind == "run" else Worker
+            self.workers.append(make(f"{kind}-{team}", commands[kind], nodes, environment, folder, self.records))
+        self.witness = Worker("go-witness", commands["go"], nodes, environment, folder, self.records)
+        for worker in [*self.workers, self.witness]:
+            stack.callback(worker.close)
+
+    # Jobs and records
+
+    def record(self, job, text, at=None):
+        self.records.write(f"{at or now()} {job} {text}\n".encode())
+
+    def start(self, worker, verb, *words):
+        job = f"{worker.name}.{next(self.numbers)}"
+        self.jobs[job] = worker
+        self.record(job, verb)
+        worker.send(verb, job, *words)
+        return job
+
+    def take(self, worker, latch, steps, slots=1, how=None, dice=None):
+        dice = dice or self.random
+        how = how or dice.choice(["elect", *self.plain(worker)])
+        manner = dice.choice(["checks", "listens"])
+        return self.start(worker, "take", latch, slots, self.ttl_ms, how, steps, manner)
+
+    def plain(self, worker):
+        return ["latch", "lock"] if worker.kind in PYTHON else ["latch"]
+
+    def cancel(self, *jobs):
+        for job in jobs:
+            if not self.seen[job] & {"cancel", "done"}:
+                self.seen[job].add("cancel")
+                self.record(job, "cancel")
+                self.jobs[job].send("cancel", job)
+
+    def read(self):
+        for worker in [*self.workers, self.witness]:
+            for job, text in worker.poll():
+                self.record(job, text)
+        *lines, self.unread = (self.unread + self.reader.read()).split("\n")
+        for event in map(Event.parse, lines):
+            self.events.append(event)
+            self.seen[event.job].add(event.word)
+            self.has_crash |= event.word == "crash"
+            if event.word == "done" and event.rest not in ([], ["0"]):
+                self.seen[event.job].add("success")
+
+    def drive_traffic(self):
+        """Workers take turns at two latches, and some of their jobs are cancelled."""
+        at, dice = time.monotonic(), self.dice
+        for (worker, lane), (job, due) in self.traffic.items():
+            if job and "done" in self.seen[job]:
+                self.traffic[worker, lane] = None, at + dice.uniform(0, 4 if worker.kind == "run" else 2)
+            elif job and due < at:
+                self.cancel(job)
+            elif due < at:
+                latch, slots = dice.choice([("one", 1), ("three", 3)])
+                job = self.take(worker, latch, dice.randint(1, 3), slots, dice=dice)
+                self.traffic[worker, lane] = job, at + dice.choice([0, dice.random(), self.options.patience])
+
+    def wait(self, missing):
+        """Goes on until `missing` names nothing."""
+        end = time.monotonic() + self.options.patience
+        while self.read() or (what := missing()):
+            if time.monotonic() > end or self.has_crash:
+                raise TimeoutError(what)
+            self.drive_traffic()
+            time.sleep(0.02)
+
+    def expect(self, words, jobs):
+        """Waits until each job has recorded one of the words."""
+        jobs, words = list(jobs), set(words.split(" or "))
+        self.wait(lambda: [f"{'/'.join(sorted(words))} of {job}" for job in jobs if not self.seen[job] & words])
+
+    def last(self, ttls):
+        """Lets the present faults last. It is their duration, and no wait for an effect."""
+        end = self.newest_fault + ttls * self.ttl
+        self.wait(lambda: time.monotonic() < end)
+
+    def participants(self):
+        latches = json.loads(self.nodes.latchctl("list", "--json"))["latches"]
+        return [(latch["name"], name) for latch in latches for name in latch["participants"]]
+
+    def probe(self, workers):
+        self.expect("done", [self.take(worker, f"probe-{worker.name}", 2) for worker in workers])
+
+    # A scene
+
+    def play(self, faults):
+        self.record("-", f"scene {' '.join(faults)}")
+        self.victims = [self.random.choice(self.workers[at:at + 2]) for at in range(0, len(self.workers), 2)]
+        others = [worker for worker in self.workers if worker not in self.victims]
+        self.watch = self.start(self.witness, "take", WITNESS, 1, self.ttl_ms // 2, "elect", ENDLESS, "checks")
+        self.expect("begin", [self.watch])
+        latches = {}
+        for victim in self.victims:
+            hows = ["elect", self.random.choice(self.plain(victim))]
+            for how in [self.random.choice(hows)] if victim.kind == "run" else hows:
+                latch = f"{victim.name}-{how}"
+                latches[self.take(victim, latch, ENDLESS, how=how)] = latch
+        self.held = latches
+        self.expect("begin", latches)
+        self.rivals = {job: self.take(self.random.choice(others), latch, 2) for job, latch in latches.items()}
+        absent = dict(self.rivals)
+
+        def unlisted():
+            counts = Counter(latch for latch, _ in self.participants())
+            for job, rival in list(absent.items()):
+                if counts[latches[job]] == 2 or "begin" in self.seen[rival]:
+                    del absent[job]
+            return [f"the place of {rival}" for rival in absent.values()]
+
+        self.wait(unlisted)
+        # With two lanes, two jobs of a Python worker may share a lock.
+        self.traffic = {(one, lane): (None, 0) for one in self.workers for lane in range(1 + (one.kind in PYTHON))}
+        with contextlib.ExitStack() as undoing:
+            for fault in faults:
+                hit = [victim for victim in self.victims if victim.kind in ONLY.get(fault, KINDS)]
+                undoing.enter_context(self.cause(fault, hit))
+        self.calm_down()
+
+    @contextlib.contextmanager
+    def cause(self, fault, victims):
+        """A fault is a generator that begins the fault, yields, awaits the effect, and undoes the fault."""
+        steps = getattr(self, fault + "_fault")(victims)
+        next(steps)
+        self.newest_fault = time.monotonic()
+        yield
+        if fault in HARMLESS:
+            self.last(1.2)
+        next(steps, None)
+        for victim in victims:
+            self.record(victim.name, f"met {fault}")
+
+    def calm_down(self):
+        """Ends all jobs, and asks the cluster until it lists none of them."""
+        self.traffic, jobs = {}, list(self.jobs)
+        # A lease without work would end, and take a forgotten participant with it.
+        programs = [one for one in self.workers if one.kind in LIBRARIES]
+        anchors = [self.take(one, f"anchor-{one.name}", ENDLESS, how="latch") for one in programs]
+        self.cancel(*(job for job in jobs if job not in self.rivals.values()))
+        self.expect("done", jobs)
+        self.record("-", "calm")
+        end = now() + longest_release(self.ttl * 1e9)
+        while True:
+            at = now()
+            left = [(latch, job) for latch, job in self.participants() if job not in anchors]
+            for latch, job in left[:10]:
+                self.record(job, f"listed {latch}", at)
+            if not left:
+                break
+            if at > end:
+                raise TimeoutError(["empty latches"])
+        self.cancel(*anchors)
+        self.expect("done", anchors)
+        self.jobs.clear()
+        for victim in self.victims:
+            victim.relay.remember()
+
+    def held_by(self, victims):
+        return [job for job in self.held if self.jobs[job] in victims]
+
+    # Faults of a worker's process
+
+    def pause_fault(self, victims):
+        with self.stopped(victims):
+            self.newest_fault = time.monotonic()
+            self.last(self.random.uniform(0.1, 0.4 if self.options.short else 1))
+        yield
+
+    def stop_fault(self, victims):
+        with self.stopped(victims):
+            yield
+            self.expect("begin or done", self.rivals.values())
+        self.probe(victim for victim in victims if victim.kind != "run")
+        self.expect("lost or done", self.held)
+
+    @contextlib.contextmanager
+    def stopped(self, victims):
+        for victim in victims:
+            self.record(victim.name, "stop")
+            victim.signal(signal.SIGSTOP)
+        yield
+        for victim in victims:
+            victim.signal(signal.SIGCONT)
+            self.record(victim.name, "continue")
+
+    def kill_fault(self, victims):
+        for victim in victims:
+            victim.kill()
+        for job, worker in self.jobs.items():
+            if worker in victims and "done" not in self.seen[job]:
+                self.record(job, "done")
+        yield
+        self.expect("begin or done", self.rivals.values())
+
+    def cancel_fault(self, victims):
+        """Cancels jobs in a queue, near their grant, and at their work."""
+        for job, latch in self.held.items():
+            for name in (latch, f"free-{job}", f"free-{job}"):
+                new = self.take(self.jobs[job], name, 2)
+                time.sleep(self.random.expovariate(10 if self.jobs[job].kind == "run" else 100))
+                self.cancel(new)
+        self.cancel(*self.held)
+        yield
+
+    def close_fault(self, victims):
+        self.expect("done", [self.start(victim, "close") for victim in victims])
+        self.expect("end", self.held_by(victims))
+        yield
+
+    def provoke_log(self, victims, fault):
+        baits = [self.take(victim, f"{BAIT}-{fault}", ENDLESS, len(KINDS), how="latch") for victim in victims]
+        self.expect("begin", baits)
+        self.nodes.latchctl("delete", f"{BAIT}-{fault}", "--force", "--yes")
+        self.expect("lost or done", baits)
+
+    def pipe_fault(self, victims):
+        for victim in victims:
+            victim.fill_pipe()
+        self.provoke_log(victims, "pipe")
+        yield
+        for victim in victims:
+            victim.is_read = True
+
+    def handler_fault(self, victims):
+        self.expect("done", [self.start(victim, "handler", "blocks") for victim in victims])
+        self.provoke_log(victims, "handler")
+        yield
+        self.expect("done", [self.start(victim, "handler", "works") for victim in victims])
+
+    def fork_fault(self, victims):
+        forks = [self.start(victim, "fork", self.ttl_ms) for victim in victims if victim.kind != "run"]
+        commands = self.held_by([victim for victim in victims if victim.kind == "run"])
+        for job in commands:
+            self.jobs[job].send("fork", job)
+        yield
+        self.expect("success", forks)
+        self.expect("child or lost or done", commands)
+
+    def burst_fault(self, victims):
+        calls = self.options.burst
+        latches = self.random.choice([calls, calls // 10 + 1])
+        bursts = [self.start(victim, "burst", calls, latches, self.ttl_ms) for victim in victims]
+        yield
+        self.expect("done", bursts)
+        # An outage may have failed all calls of a burst.
+        failed = [self.jobs[job] for job in bursts if "success" not in self.seen[job]]
+        self.expect("success", [self.start(victim, "burst", calls, latches, self.ttl_ms) for victim in failed])
+
+    # Faults of connections and nodes
+
+    def cut_fault(self, victims):
+        """Answers are lost, and new connections end at once."""
+        for victim in victims:
+            victim.relay.answers.clear()
+        yield
+        self.last(0.1)
+        for victim in victims:
+            victim.relay.cut()
+        self.last(0.5)
+        for victim in victims:
+            victim.relay.heal()
+
+    def silence_fault(self, victims):
+        for victim in victims:
+            victim.relay.requests.clear()
+            victim.relay.answers.clear()
+        yield
+        self.expect("begin or done", self.rivals.values())
+        for victim in victims:
+            victim.relay.heal()
+
+    def black_hole_fault(self, victims):
+        """The present connections stay silent until the scene is over, but new ones work."""
+        for victim in victims:
+            victim.relay.forget()
+        yield
+        self.last(1.2)
+
+    def without_nodes(self, count, end, resume):
+        """Takes nodes away until the others serve again, or until no grant can be left."""
+        order = self.random.sample(self.nodes.ids, 3)
+        if self.random.random() < 0.7:
+            leader = self.nodes.leader()
+            order.sort(key=lambda node: node != leader)
+        for node in order[:count]:
+            end(node)
+        yield
+        if count == 1:
+            self.probe([self.witness])
+        else:
+            self.expect("lost", [self.watch])
+            self.last(1.1)
+        for node in order[:count]:
+            resume(node)
+        self.wait(lambda: [f"node {node}" for node in order if not self.nodes.is_ready(node)])
+
+    def node_kill_fault(self, _):
+        return self.without_nodes(1, self.nodes.kill, self.nodes.start)
+
+    def node_restart_fault(self, _):
+        return self.without_nodes(1, lambda node: self.nodes.stop(node, self.options.patience), self.nodes.start)
+
+    def node_stop_fault(self, _):
+        return self.without_nodes(1, self.nodes.freeze, self.nodes.thaw)
+
+    def quorum_fault(self, _):
+        ways = [(self.nodes.kill, self.nodes.start), (self.nodes.freeze, self.nodes.thaw)]
+        return self.without_nodes(self.random.choice([2, 3]), *self.random.choice(ways))

@@ -1,0 +1,164 @@
+"""The workers as the driver sees them. Each has its own way to the nodes, and its own pipe for standard error.
+
+A worker reads commands on standard input, and appends records to standard output, which all workers share.
+
+    take JOB LATCH SLOTS TTL_MS latch|elect|lock STEPS checks|listens
+        Takes the latch until one term has had all its steps. Work that only listens asks its grant just once.
+    cancel JOB                          cancels a `take`
+    close JOB                           closes the client under its work, and makes a new one
+    burst JOB CALLS LATCHES TTL_MS      takes other latches, all at once
+    fork JOB TTL_MS                     starts child processes
+    handler JOB blocks|works            Python: changes the handler of its log
+"""
+import contextlib
+import os
+import signal
+import socket
+import subprocess
+import sys
+import threading
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+
+
+def in_thread(target, *arguments):
+    threading.Thread(target=target, args=arguments, daemon=True).start()
+
+
+class Relay:
+    """Stands between one worker and the nodes. Clients behind a relay do not use the nodes' own addresses."""
+
+    def __init__(self, ports):
+        # Data passes while its gate is set.
+        self.requests, self.answers, self.old_gates, self.sockets = threading.Event(), threading.Event(), [], set()
+        self.heal()
+        self.listeners = [socket.create_server(("127.0.0.1", 0), backlog=1024) for _ in ports]
+        self.endpoints = ",".join(f"127.0.0.1:{listener.getsockname()[1]}" for listener in self.listeners)
+        for listener, port in zip(self.listeners, ports):
+            in_thread(self.serve, listener, port)
+
+    def serve(self, listener, port):
+        with listener, contextlib.suppress(OSError):
+            while True:
+                in_thread(self.connect, listener.accept()[0], port)
+
+    def connect(self, near, port):
+        with near, contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port)) as far:
+            self.sockets.add(near)
+            if not self.is_refusing:
+                in_thread(self.copy, far, near, self.answers)
+                self.copy(near, far, self.requests)
+        self.sockets.discard(near)
+
+    def copy(self, source, sink, gate):
+        with contextlib.suppress(OSError):
+            sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            while (data := source.recv(65536)) and gate.wait():
+                sink.sendall(data)
+        gate.wait()
+        with contextlib.suppress(OSError):
+            sink.shutdown(socket.SHUT_RDWR)
+
+    def cut(self, also=()):
+        self.is_refusing = True
+        for one in [*self.sockets.copy(), *also]:
+            with contextlib.suppress(OSError):
+                one.shutdown(socket.SHUT_RDWR)
+
+    def forget(self):
+        self.old_gates = [self.requests, self.answers]
+        self.requests, self.answers = threading.Event(), threading.Event()
+        self.heal()
+        for gate in self.old_gates:
+            gate.clear()
+
+    def remember(self):
+        for gate in self.old_gates:
+            gate.set()
+
+    def heal(self):
+        """Data that was held back arrives late."""
+        self.is_refusing = False
+        self.requests.set()
+        self.answers.set()
+
+
+class Worker:
+    """One program with a client library."""
+
+    def __init__(self, name, command, nodes, environment, folder, records):
+        self.name, self.kind, self.command, self.records = name, name.partition("-")[0], command, records
+        self.relay = Relay(list(nodes.client.values()))
+        self.environment = dict(environment, LATCHCTL_ENDPOINTS=self.relay.endpoints, LATCHCTL_TLS=nodes.tls or "")
+        self.log, fifo = f"{folder}/{name}.log", f"{nodes.folder}/{name}.pipe"
+        os.mkfifo(fifo)
+        self.reader, self.is_read = os.open(fifo, os.O_RDWR | os.O_NONBLOCK), True
+        self.stderr = os.open(fifo, os.O_WRONLY)
+        self.processes = {}
+
+    def spawn(self, job, words):
+        self.processes[job] = subprocess.Popen(
+            self.command + words, stdin=subprocess.PIPE, stdout=self.records, stderr=self.stderr, bufsize=0,
+            env=self.environment)
+
+    def send(self, *words):
+        if not self.processes:
+            self.spawn(self.name, [])
+        with contextlib.suppress(BrokenPipeError):
+            self.processes[self.name].stdin.write(f"{' '.join(map(str, words))}\n".encode())
+
+    def signal(self, number):
+        for process in self.processes.values():
+            process.send_signal(number)
+
+    def kill(self):
+        self.signal(signal.SIGKILL)
+        while self.processes:
+            self.processes.popitem()[1].communicate()
+
+    def fill_pipe(self):
+        self.is_read = False
+        for size in (4096, 1):
+            with contextlib.suppress(BlockingIOError):
+                while True:
+                    os.write(self.reader, bytes(size))
+
+    def poll(self):
+        """Copies the log. Yields the records of processes that have ended."""
+        with contextlib.suppress(BlockingIOError):
+            if text := self.is_read and os.read(self.reader, 1 << 20).replace(b"\0", b""):
+                with open(self.log, "ab") as log:
+                    log.write(text)
+        for job, process in list(self.processes.items()):
+            if process.poll() is not None:
+                self.processes.pop(job).communicate()
+                yield from ((job, text) for text in self.ending(process.returncode))
+
+    def ending(self, code):
+        return [f"crash exit {code}"]
+
+    def close(self):
+        self.kill()
+        self.relay.cut(also=self.relay.listeners)
+        self.relay.heal()
+        self.relay.remember()
+        os.close(self.reader)
+        os.close(self.stderr)
+
+
+class Runs(Worker):
+    """One `latchctl run` for each job. Signals go to latchctl alone, so its guard must end the command."""
+
+    def send(self, verb, job, *words):
+        if verb == "take":
+            latch, slots, ttl, how, steps, manner = map(str, words)
+            self.spawn(job, [latch, "--slots", slots, "--ttl", f"{ttl}ms", "--participant", job, "--wait", "10m",
+                             *["--retry"] * (how == "elect"), "--",
+                             sys.executable, "-IS", f"{HERE}/command.py", job, steps, manner])
+        elif job in self.processes:
+            self.processes[job].send_signal({"cancel": signal.SIGINT, "fork": signal.SIGUSR1}[verb])
+
+    def ending(self, code):
+        # Python exits with 1 if SIGINT comes while it starts.
+        is_expected = code in (0, 1, 121, 128 + signal.SIGINT, -signal.SIGINT)
+        return ["released", "done"] if is_expected else super().ending(code)
