@@ -3,9 +3,11 @@
 import asyncio
 import functools
 import inspect
+import sys
 import weakref
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
 from contextlib import AbstractAsyncContextManager
+from types import FrameType
 from typing import Any, ParamSpec, Self, TypeVar
 
 from ._base import BaseClient, BaseGrant
@@ -15,7 +17,7 @@ from ._hosts import caller
 from ._locks import BaseLock, Entry
 from ._participant import Participant
 from ._rules import Rejoin
-from ._runtime import call_in, now
+from ._runtime import call_in
 from ._settings import Seconds, Wish
 from ._state import LatchState
 
@@ -40,7 +42,7 @@ class AsyncGrant(BaseGrant):
         job = self._releasing()
         if job and kind is GeneratorExit:
             # A coroutine that is being closed can await nothing.
-            self._core.runtime.post(self._core.runtime.loop.releases, self._core.release, self._one)
+            self._abandon()
         elif job:
             await job.wait_async()
 
@@ -66,7 +68,7 @@ class _Guard:
             return
         if not self._one.fault():
             # After a pause of the process, this timer cancels the task before that takes another step.
-            self._timer = self._loop.call_later(self._one.deadline - self._one.lease.rules.lead - now(), self._look)
+            self._timer = self._loop.call_later(self._one.time_left, self._look)
         elif task is asyncio.current_task():
             self._loop.call_soon(self._look)
         else:
@@ -124,15 +126,16 @@ class AsyncLock(BaseLock[AsyncGrant]):
 
     async def release(self) -> None:
         """Gives back what the caller has acquired. Then it raises `GrantLost` if the latch was lost meanwhile."""
-        await self._exit(False, None)
+        await self._exit(None, None)
 
     async def __aenter__(self) -> AsyncGrant:
+        frame = sys._getframe(1)
         grant = await self._take(self._wish(True, None))
-        self._entries.append(Entry(caller(), grant, _Guard(grant._one)))
+        self._entries.append(Entry(caller(), grant, frame, _Guard(grant._one)))
         return grant
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        await self._exit(True, kind)
+        await self._exit(sys._getframe(1), kind)
 
     def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
         """Runs each call of a coroutine function under the lock."""
@@ -153,11 +156,15 @@ class AsyncLock(BaseLock[AsyncGrant]):
             await grant._begin()
         return grant
 
-    async def _exit(self, is_block: bool, kind: type[BaseException] | None) -> None:
-        entry, is_last, error = self._leave(is_block)
-        is_own = entry.block and entry.block.end(kind)
-        if is_last:
-            await entry.grant._release(kind)
+    async def _exit(self, frame: FrameType | None, kind: type[BaseException] | None) -> None:
+        entry = self._find(frame)
+        error, is_own = entry and entry.loss(), entry and entry.guard and entry.guard.end(kind)
+        grants = self._leave(entry)
+        # A cancellation may come during the wait, so the others go first.
+        for grant in grants[1:]:
+            grant._abandon()
+        for grant in grants[:1]:
+            await grant._release(kind)
         if error and (is_own or kind is None):
             raise error
 

@@ -1,6 +1,7 @@
 """What the clients and grants for threads and for asyncio have in common."""
 
-import functools
+import asyncio
+import logging
 import os
 import time
 from pathlib import Path
@@ -10,7 +11,7 @@ from . import _runtime
 from ._core import Core
 from ._errors import Closed
 from ._jobs import Job, finale
-from ._participant import Participant
+from ._participant import LOSS, Participant
 from ._runtime import now
 from ._settings import Seconds, Settings, certificate_in, endpoints_of, seconds, text
 from .v1 import latch_pb2 as wire
@@ -88,7 +89,6 @@ class BaseClient:
 class BaseGrant:
     def __init__(self, core: Core, one: Participant) -> None:
         self._core, self._one = core, one
-        self._is_released = False
 
     @property
     def token(self) -> int:
@@ -135,7 +135,7 @@ class BaseGrant:
         raise TypeError("a grant cannot be copied, or sent to another process; pass its token")
 
     def __del__(self) -> None:
-        if not self._is_released and not self._core.runtime.is_finalizing() and self.valid:
+        if not self._core.runtime.is_finalizing() and self.valid:
             text = "nothing refers to the grant of the latch %r, taken at %s. It stays held until the client is closed"
             self._core.runtime.log.warning(text, self._one.wish.latch.name, self._one.wish.site)
 
@@ -145,5 +145,18 @@ class BaseGrant:
         return self._core.job(one.lease.publish, one, value)
 
     def _releasing(self) -> Job[None] | None:
-        self._is_released = True
-        return finale(self._core.runtime, functools.partial(self._core.release, self._one))
+        return finale(self._core.runtime, self._give_back)
+
+    def _give_back(self) -> asyncio.Future[None]:
+        """As a method, it keeps the grant from its finalizer until it has run."""
+        return self._core.release(self._one)
+
+    def _abandon(self) -> None:
+        """Releases the grant without waiting."""
+        self._core.runtime.post(self._core.runtime.loop.releases, self._give_back)
+
+    def _end_block(self, kind: object) -> None:
+        """A daemon may fork within a block, and run the rest of it in the child."""
+        if kind is None and self._core.runtime.is_inherited:
+            wish = self._one.wish
+            logging.getLogger("latchd").warning(LOSS, wish.latch.name, self.token, wish.site, self._one.fault())

@@ -106,6 +106,7 @@ class Pool:
         #: By endpoint, with the retired ones that still have calls.
         self._connections: dict[str, list[Connection]] = {}
         self._addresses: dict[str, list[Any]] = {}
+        self._dials: collections.Counter[tuple[str, bool]] = collections.Counter()
         self._lookups: dict[str, asyncio.Future[list[Any]]] = {}
         self._reading: asyncio.Future[Certificate] | None = None
         self.is_closed = False
@@ -125,7 +126,8 @@ class Pool:
         if not connection:
             self.read_certificate()
             tls = self._certificate.context if self._certificate else None
-            resolve = functools.partial(self._resolve, endpoint)
+            resolve = functools.partial(self._resolve, endpoint, self._dials[endpoint, method.is_vital])
+            self._dials[endpoint, method.is_vital] += 1
             connection = Connection(self._runtime, endpoint, resolve, tls, method.is_vital)
             self._connections[endpoint] = [one for one in known if not one.is_closed] + [connection]
         return Call(connection, method, request.SerializeToString(), metadata, leave_gate)
@@ -155,8 +157,8 @@ class Pool:
             for connection in connections:
                 connection.close()
 
-    async def _resolve(self, endpoint: str) -> list[Any]:
-        """A slow name server delays only the first connection. Later ones begin with the addresses known."""
+    async def _resolve(self, endpoint: str, turn: int) -> list[Any]:
+        """A slow name server delays only the first connection. Each later one begins with the next known address."""
         host, _, port = endpoint.rpartition(":")
         look_up = functools.partial(_socket.getaddrinfo, host.strip("[]").encode(), port, 0, _socket.SOCK_STREAM, 0)
         try:
@@ -172,7 +174,8 @@ class Pool:
         if endpoint not in self._lookups:
             self._lookups[endpoint] = self._runtime.aside(look_up)
             self._lookups[endpoint].add_done_callback(note)
-        return self._addresses.get(endpoint) or await asyncio.shield(self._lookups[endpoint])
+        addresses = self._addresses.get(endpoint) or await asyncio.shield(self._lookups[endpoint])
+        return addresses[turn % len(addresses) :] + addresses[: turn % len(addresses)]
 
     def read_certificate(self) -> asyncio.Future[Certificate] | None:
         """Takes new files into use, but nothing waits for them. A set that is half copied changes nothing."""

@@ -17,6 +17,7 @@ import h2.exceptions
 from google.protobuf.message import DecodeError
 from h2.errors import ErrorCodes
 from h2.settings import SettingCodes
+from hyperframe.frame import GoAwayFrame
 
 from ._errors import BROKEN, INTERRUPTED, SILENT, Failure, failure_of
 from ._runtime import Runtime, fulfil
@@ -48,6 +49,12 @@ class Method(NamedTuple, Generic[Response]):
     is_vital: bool = False
 
 
+class _H2(h2.connection.H2Connection):
+    def _receive_goaway_frame(self, frame: Any) -> tuple[list[Any], list[Any]]:
+        """h2 would take no frame after a GOAWAY, but a proxy still finishes the calls that it has begun."""
+        return [], [frame]
+
+
 class Connection(asyncio.Protocol):
     """Takes calls at once, and connects meanwhile. It is never used again after a failure."""
 
@@ -74,14 +81,14 @@ class Connection(asyncio.Protocol):
         self._socket: Any = None
         self._transport: asyncio.Transport | None = None
         self._is_flush_due = self._has_heard = False
-        self._h2 = h2.connection.H2Connection(_CONFIGURATION)
+        self._h2 = _H2(_CONFIGURATION)
         self._h2.initiate_connection()
         self._h2.update_settings({SettingCodes.ENABLE_PUSH: 0, SettingCodes.INITIAL_WINDOW_SIZE: 1 << 20})
         self._h2.increment_flow_control_window(1 << 20)
         self._dialing = runtime.spawn(self._dial(resolve, tls))
 
     async def _dial(self, resolve: Callable[[], Awaitable[list[Any]]], tls: ssl.SSLContext | None) -> None:
-        loop, host = self.runtime.loop, self.endpoint.rpartition(":")[0].strip("[]") if tls else None
+        loop, host = self.runtime.loop, self.endpoint.rpartition(":")[0].strip("[].") if tls else None
         try:
             addresses = await resolve()
             for left, (family, kind, _, _, address) in enumerate(addresses, 1 - len(addresses)):
@@ -147,8 +154,12 @@ class Connection(asyncio.Protocol):
             self._end(call, Failure(BROKEN, f"the node has reset the call with code {event.error_code}"))
         elif kind is h2.events.RemoteSettingsChanged:
             self._most_streams = min(_MOST_STREAMS, self._h2.remote_settings.max_concurrent_streams)
-        elif kind is h2.events.ConnectionTerminated:
-            self.close("the node closes the connection")
+        elif kind is GoAwayFrame and (event.error_code or not event.last_stream_id):
+            self.close(f"the node closes the connection with code {event.error_code}")
+        elif kind is GoAwayFrame:
+            for call in [call for stream, call in self.calls.items() if stream > event.last_stream_id]:
+                self.cancel(call)
+            self.retire()
 
     @property
     def has_room(self) -> bool:

@@ -4,7 +4,6 @@ import asyncio
 import functools
 import logging
 import math
-import random
 import weakref
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
@@ -14,6 +13,7 @@ from google.protobuf.message import Message
 from . import _calls
 from ._connection import Method
 from ._errors import UNIMPLEMENTED, Denied, Failure, GrantLost, LatchError, MixedClusters, Refused, Skipped, Unavailable
+from ._hosts import chance
 from ._jobs import Job, Starts
 from ._lease import Lease
 from ._nodes import Nodes
@@ -142,7 +142,7 @@ class Core:
                 if rejoin and now() >= limit:
                     raise Unavailable(f"the place in the queue was lost: {lost}", lost.reason) from None
                 rejoin = rejoin or Rejoin()
-                pause = rejoin.pause(now(), lost.reason, random.random())
+                pause = rejoin.pause(now(), lost.reason, chance())
                 if lost.reason == "evicted" and now() + pause > limit:
                     raise busy(wish) from None
                 on_wait()
@@ -151,7 +151,7 @@ class Core:
     async def take_turn(self, wish: Wish, rejoin: Rejoin, last: Participant | None) -> Participant:
         """The next grant of an election, which outlasts every outage. `last` is released already."""
         if last and last.error and last.error.reason != "released":
-            await asyncio.sleep(rejoin.pause(now(), last.error.reason, random.random()))
+            await asyncio.sleep(rejoin.pause(now(), last.error.reason, chance()))
         while True:
             try:
                 # A candidate is meant to wait.
@@ -164,7 +164,7 @@ class Core:
                 if isinstance(error, MixedClusters) and error.reason != "passing":
                     raise
                 self.runtime.log.warning("the election of %r tries again: %s", wish.latch.name, str(error))
-            await asyncio.sleep(rejoin.pause(now(), "", random.random()))
+            await asyncio.sleep(rejoin.pause(now(), "", chance()))
 
     def release(self, one: Participant | None) -> asyncio.Future[None]:
         """The result waits a while for the cluster's answer. The release goes on without it."""

@@ -6,6 +6,8 @@ import contextlib
 import functools
 import importlib
 import logging
+import random
+import signal
 import sys
 import threading
 from collections.abc import Callable
@@ -14,6 +16,8 @@ from typing import Any
 from ._errors import Refused
 
 _MOST_LINES = 10_000
+#: A random number from 0 to 1. It takes none of a program's seeded ones, and forked children get different ones.
+chance = random.SystemRandom().random
 
 
 def native(module: str, name: str) -> Any:
@@ -24,7 +28,13 @@ def native(module: str, name: str) -> Any:
 
 
 def start_thread(work: Callable[[], object]) -> None:
-    native("_thread", "start_new_thread")(work, ())
+    def run() -> None:
+        # The program's signals belong to its own threads, and a broken socket must not raise SIGPIPE.
+        if hasattr(signal, "pthread_sigmask"):
+            signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+        work()
+
+    native("_thread", "start_new_thread")(run, ())
 
 
 def check_host() -> None:
@@ -59,8 +69,11 @@ class Bell:
 def caller() -> Any:
     """The task, greenlet or thread that runs."""
     loop = asyncio._get_running_loop()
-    if loop and (task := asyncio.current_task(loop)):
-        return task
+    return (loop and asyncio.current_task(loop)) or thread()
+
+
+def thread() -> Any:
+    """The greenlet or thread that runs."""
     if (greenlets := sys.modules.get("greenlet")) and greenlets.getcurrent().parent is not None:
         return greenlets.getcurrent()
     return threading.current_thread()

@@ -7,7 +7,7 @@ import functools
 from collections.abc import Callable
 from typing import Any, Generic, TypeVar
 
-from ._errors import Closed, Unavailable
+from ._errors import Closed, Refused, Unavailable
 from ._hosts import Bell
 from ._runtime import Lane, Loop, Runtime, call_in, fulfil, has_result, now
 
@@ -44,17 +44,19 @@ class Job(Generic[T]):
             while not bell.wait(1):
                 self._check_process()
         except BaseException:
-            self._runtime.post(self._runtime.loop.releases, self._abort)
+            self.abort()
             raise
         return self._result()
 
     async def wait_async(self) -> T:
-        done = self._waiter = asyncio.get_running_loop().create_future()
+        if not (loop := asyncio._get_running_loop()):
+            raise Refused("AsyncClient needs a loop of asyncio; elsewhere, as under trio, use Client in a thread")
+        done = self._waiter = loop.create_future()
         try:
             self._post()
             await done
         except BaseException:
-            self._runtime.post(self._runtime.loop.releases, self._abort)
+            self.abort()
             raise
         return self._result()
 
@@ -64,10 +66,12 @@ class Job(Generic[T]):
 
     def _post(self) -> None:
         self._check_process()
+        if not self._runtime.can_wait:
+            raise Closed("a finalizer cannot wait for the cluster, and nothing can while the interpreter exits")
         self._runtime.post(self._lane, self._starts.add if self._starts else Job.begin, self)
 
     def begin(self, instead: asyncio.Future[T] | None = None) -> asyncio.Future[T] | None:
-        if not self._is_abandoned:
+        if not self._is_abandoned and not self._task:
             self._task = instead or self._start()
             self._task.add_done_callback(self._end, context=self._lane.context)
         return self._task
@@ -79,6 +83,10 @@ class Job(Generic[T]):
             self._waiter.ring()
         elif self._waiter:
             call_in(self._waiter.get_loop(), functools.partial(fulfil, self._waiter))
+
+    def abort(self) -> None:
+        """The caller does not want the result, even if it has come."""
+        self._runtime.post(self._runtime.loop.releases, self._abort)
 
     def _abort(self) -> None:
         self._is_abandoned = True
@@ -131,9 +139,15 @@ class Starts:
                 task.add_done_callback(self.leave, context=self._loop.calls.context)
 
 
+class _Finale(Job[None]):
+    def _abort(self) -> None:
+        """It goes on without its caller, who may have been interrupted before posting it."""
+        self.begin()
+
+
 def finale(runtime: Runtime, start: Callable[[], asyncio.Future[None]]) -> Job[None] | None:
     """A job that cleans up. If the caller cannot wait for it, it starts at once."""
     if runtime.can_wait:
-        return Job(runtime, runtime.loop.releases, start)
+        return _Finale(runtime, runtime.loop.releases, start)
     runtime.post(runtime.loop.releases, start)
     return None

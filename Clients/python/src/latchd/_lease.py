@@ -7,7 +7,6 @@ import asyncio
 import contextlib
 import logging
 import math
-import random
 from collections.abc import Callable, Coroutine
 from typing import Any
 
@@ -17,8 +16,9 @@ from . import _calls
 from ._calls import CAUSES, LIVES, PLACES, Gate
 from ._connection import Call, Method
 from ._errors import INTERRUPTED, Failure, GrantLost, LatchError, Refused, Skipped, Unavailable
+from ._hosts import chance
 from ._nodes import Nodes
-from ._participant import Participant, busy, loss
+from ._participant import LOSS, Participant, busy, loss
 from ._retry import PATIENCE, Retry
 from ._rules import ATTEMPT, LeaseRules, Loss, Place, backoff
 from ._runtime import Lane, fulfil, now
@@ -107,9 +107,8 @@ class Lease:
         one.signal(error)
         if reason != "released":
             one.is_logged = True
-            text = "the latch %r was lost (token %d, taken at %s): %s"
             level = logging.INFO if reason == "closed" else logging.WARNING
-            self.runtime.log.log(level, text, wish.latch.name, one.member.token, wish.site, str(error))
+            self.runtime.log.log(level, LOSS, wish.latch.name, one.member.token, wish.site, str(error))
 
     def _drop(self, one: Participant) -> None:
         del self.participants[one.member.number]
@@ -300,7 +299,7 @@ class Lease:
             rounds, rest = divmod(failures, len(self.nodes.order))
             if not rest:
                 first, longest = min(self.ttl / 100, 0.1), min(max(self.ttl / 10, 0.05), 1)
-                await asyncio.sleep(backoff(rounds - 1, first, longest, random.random()))
+                await asyncio.sleep(backoff(rounds - 1, first, longest, chance()))
         await self.revoke(ATTEMPT)
 
     async def _beat(self, endpoint: str, sent: float) -> bool:

@@ -1,12 +1,14 @@
 """What the locks for threads and for asyncio have in common: which caller has which grant."""
 
+import contextlib
 import copy
 import dataclasses
+from types import FrameType
 from typing import Any, Generic, TypeVar
 
 from ._base import BaseClient, BaseGrant
-from ._errors import GrantLost, Invalid, LatchError
-from ._hosts import caller, has_ended
+from ._errors import Invalid, LatchError
+from ._hosts import caller, has_ended, thread
 from ._settings import Seconds, Wish
 
 G = TypeVar("G", bound=BaseGrant)
@@ -18,15 +20,20 @@ Options = tuple[Seconds, int, Seconds, str | None, str]
 class Entry(Generic[G]):
     """One `acquire`, or one block, that has not been left. A reentrant lock has several with one grant."""
 
-    #: None for a decorated generator.
     owner: Any
     grant: G
-    #: None after `acquire`.
-    block: Any
+    #: The function with the block, which may leave it in another thread or task. None after `acquire`.
+    frame: FrameType | None
+    guard: Any = None
 
     @property
-    def is_orphan(self) -> bool:
-        return not self.block and self.owner is not None and has_ended(self.owner)
+    def is_loose(self) -> bool:
+        """Whether another than its owner may leave it. `asyncio.wait_for` acquires in a task that ends at once."""
+        return self.frame is not None or has_ended(self.owner)
+
+    def loss(self) -> LatchError | None:
+        error = self.grant._one.fault()
+        return copy.copy(error) if error and error.reason != "released" else None
 
 
 class BaseLock(Generic[G]):
@@ -35,21 +42,23 @@ class BaseLock(Generic[G]):
     def __init__(self, client: BaseClient, name: str, reentrant: bool, timeout: Seconds | None, rest: Options) -> None:
         self._client, self._name, self._is_reentrant = client, name, reentrant
         self._timeout, self._options = timeout, rest
-        # Each change is one operation of the list, so threads and signal handlers need no mutex.
+        # Each change is one operation of a list, so threads and signal handlers need no mutex.
         self._entries: list[Entry[G]] = []
+        #: One item for each exit that could belong to several entries.
+        self._unmatched: list[None] = []
         self._wish(True, None)
 
     def __getstate__(self) -> dict[str, Any]:
-        return vars(self) | {"_entries": []}
+        return vars(self) | {"_entries": [], "_unmatched": []}
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} of {self._name!r}, locked {self.locked()}>"
 
     @property
     def grant(self) -> G | None:
-        """The grant that `release` would give back, or None."""
-        entry = self._find(is_block=False)
-        return entry.grant if entry else None
+        """The newest grant of the caller, or None."""
+        entries = self._own() or [entry for entry in self._entries.copy() if not entry.frame and entry.is_loose]
+        return entries[-1].grant if len({entry.owner for entry in entries}) == 1 else None
 
     def locked(self) -> bool:
         """Whether any thread or task holds the latch through this object. `get` tells of other holders."""
@@ -61,39 +70,47 @@ class BaseLock(Generic[G]):
         timeout = 0 if not blocking else self._timeout if timeout is None else None if timeout == -1 else timeout
         return Wish(self._client._latch(self._name), timeout, *self._options)
 
+    def _own(self) -> list[Entry[G]]:
+        """A task without entries works for the code that runs its loop."""
+        entries, me = self._entries.copy(), caller()
+        return [one for one in entries if one.owner is me] or [one for one in entries if one.owner is thread()]
+
     def _held_again(self) -> G | None:
         """The caller's own grant, if the lock is reentrant."""
-        me = caller()
-        for entry in self._entries.copy():
+        for entry in self._own():
             # A forked child is inside its parent's blocks, but holds nothing.
-            is_gone = entry.grant._is_released or entry.grant._core.runtime.is_inherited
-            if is_gone and not entry.block and entry.owner is me:
-                self._entries.remove(entry)
-            elif self._is_reentrant and entry.owner is me and not is_gone:
+            error = entry.grant._one.fault()
+            if error and error.reason in ("released", "forked"):
+                if not entry.frame:
+                    self._entries.remove(entry)
+            elif self._is_reentrant:
                 entry.grant.check()
                 return entry.grant
         return None
 
-    def _find(self, is_block: bool) -> Entry[G] | None:
-        """The caller's newest entry. Without one, another's counts only if that cannot end running work.
+    def _find(self, frame: FrameType | None) -> Entry[G] | None:
+        """The entry that the end of a block in `frame`, or else a `release`, belongs to. None if several may."""
+        entries = [entry for entry in self._entries.copy() if bool(entry.frame) == bool(frame)]
+        found = [entry for entry in entries if frame and entry.frame is frame]
+        if found := found or [entry for entry in self._own() if entry in entries]:
+            return found[-1]
+        if not (loose := [entry for entry in entries if entry.is_loose]):
+            raise RuntimeError(f"this thread or task has not acquired the lock {self._name!r}")
+        return loose[0] if len(loose) == 1 else None
 
-        `asyncio.wait_for` acquires in a task that ends at once, and some frameworks leave a block in another thread.
-        """
-        me, entries = caller(), self._entries.copy()
-        if is_block:
-            entries = [entry for entry in entries if entry.block]
-        if own := [entry for entry in entries if entry.owner is me]:
-            return own[-1]
-        others = [entry for entry in entries if is_block or entry.is_orphan]
-        lost = [entry for entry in others if not entry.grant.valid]
-        return lost[0] if lost else others[0] if len(others) == 1 else None
-
-    def _leave(self, is_block: bool, entry: Entry[G] | None = None) -> tuple[Entry[G], bool, LatchError | None]:
-        """Returns the entry, whether it was the last of its grant, and the loss of that grant."""
-        entry = entry or self._find(is_block)
+    def _leave(self, entry: Entry[G] | None) -> list[G]:
+        """Returns the grants to release. Exits without an entry count when all that they may mean have left."""
+        left = [entry] if entry else []
         if not entry:
-            raise RuntimeError(f"this thread or task does not hold the lock {self._name!r}")
-        self._entries.remove(entry)
-        error = entry.grant._one.fault()
-        is_last = all(other.grant is not entry.grant for other in self._entries.copy())
-        return entry, is_last, copy.copy(error) if isinstance(error, GrantLost) and error.reason != "released" else None
+            self._unmatched.append(None)
+        if self._unmatched:
+            loose = [one for one in self._entries.copy() if one is not entry and one.is_loose]
+            if len(loose) <= len(self._unmatched):
+                left += loose
+                del self._unmatched[: len(loose)]
+        for one in left:
+            with contextlib.suppress(ValueError):
+                self._entries.remove(one)
+            if one.guard and one is not entry:
+                one.guard.end(None)
+        return [one.grant for one in left if all(other.grant is not one.grant for other in self._entries.copy())]

@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import itertools
 import math
-import random
 import re
 from collections.abc import Callable
 
@@ -14,6 +13,7 @@ from . import _calls
 from ._calls import Gate, Pool
 from ._connection import Call, Headers, Method, Response
 from ._errors import INTERRUPTED, Closed, Denied, Failure, GrantLost, Invalid, LatchError, MixedClusters, printable
+from ._hosts import chance
 from ._identity import Answer, Log
 from ._rules import ATTEMPT
 from ._runtime import Runtime, now
@@ -31,7 +31,7 @@ class Nodes:
     def __init__(self, runtime: Runtime, settings: Settings, end_leases: Callable[[LatchError], None]) -> None:
         self.runtime, self.settings, self._end_leases = runtime, settings, end_leases
         #: The listed and the learned endpoints. Calls go to the first, and one that fails goes to the end.
-        self.order = random.sample(settings.endpoints, len(settings.endpoints))
+        self.order = sorted(settings.endpoints, key=lambda _: chance())
         #: Grows when the client goes over to another log. Older lease ids and indexes mean nothing there.
         self.era = 0
         #: Whether new work may begin without a look at the endpoints.

@@ -27,6 +27,7 @@ _LOSSES = {
     "closed": "the client is closed",
     "forked": "the grant belongs to the parent process",
 }
+LOSS = "the latch %r was lost (token %d, taken at %s): %s"
 _PUBLIC_REASONS = {"unconfirmed": "deadline", "used-up": "ended"}
 
 
@@ -56,6 +57,11 @@ class Participant:
     @property
     def deadline(self) -> float:
         return self.lease.rules.deadline_of(self.member)
+
+    @property
+    def time_left(self) -> float:
+        """The seconds until the grant ends, unless a renewal comes."""
+        return self.deadline - self.lease.rules.lead - now()
 
     def fault(self) -> LatchError | None:
         """Why the grant is over, by the clock alone if need be. Any thread may ask."""

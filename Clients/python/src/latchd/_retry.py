@@ -2,7 +2,6 @@
 
 import asyncio
 import math
-import random
 from collections.abc import Callable
 
 from google.protobuf.message import Message
@@ -10,6 +9,7 @@ from google.protobuf.message import Message
 from ._calls import Gate
 from ._connection import Call, Method, Response
 from ._errors import INTERRUPTED, Failure, MixedClusters, Unavailable
+from ._hosts import chance
 from ._nodes import Nodes
 from ._rules import ATTEMPT, backoff
 from ._runtime import now
@@ -94,7 +94,7 @@ class Retry:
         return next((endpoint for endpoint in nodes.order if endpoint not in self._tried), None)
 
     async def pause(self) -> None:
-        pause = backoff(self._rounds, 0.05, self._longest_pause, random.random())
+        pause = backoff(self._rounds, 0.05, self._longest_pause, chance())
         await asyncio.sleep(min(pause, max(self._limit - now(), 0)))
         self._rounds += 1
         self._tried.clear()

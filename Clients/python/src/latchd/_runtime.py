@@ -9,12 +9,12 @@ import atexit
 import collections
 import contextlib
 import contextvars
+import errno
 import functools
 import logging
 import os
 import select
 import selectors
-import signal
 import sys
 import time
 from collections.abc import Callable, Coroutine
@@ -116,14 +116,20 @@ class Runtime:
 
     def _run(self) -> None:
         self._thread = self._get_thread()
-        # The program's signals belong to its own threads, and a broken socket must not raise SIGPIPE.
-        if hasattr(signal, "pthread_sigmask"):
-            signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+        # These log in the thread that calls them, where a handler of the program would stand before the renewals.
+        for name in ("asyncio", "hpack.hpack", "hpack.table"):
+            logging.getLogger(name).addFilter(lambda _: self.is_inherited or self._get_thread() != self._thread)
         self.loop.run_forever()
 
     def _report(self, _: object, facts: dict[str, Any]) -> None:
-        if not self.is_inherited:
-            self.log.log(logging.ERROR, "internal error: %s", facts["message"], error=facts.get("exception"))
+        error = facts.get("exception")
+        if isinstance(error, OSError) and error.errno in (errno.EBADF, errno.ENOTSOCK) and not self.is_inherited:
+            self.log.warning("the program has closed the package's descriptors, so all its grants are over")
+            # The next call starts anew, as in a forked child.
+            self.pid = 0
+            self.loop.stop()
+        elif not self.is_inherited:
+            self.log.log(logging.ERROR, "internal error: %s", facts["message"], error=error)
 
     @property
     def is_inherited(self) -> bool:

@@ -1,11 +1,14 @@
 """The client for threads and greenlets."""
 
 import asyncio
+import contextlib
 import functools
 import inspect
 import math
+import sys
 import threading
 from collections.abc import Callable, Generator, Iterator
+from types import AsyncGeneratorType, CoroutineType, FrameType
 from typing import Any, NoReturn, ParamSpec, Self, TypeVar, cast
 
 from ._base import BaseClient, BaseGrant
@@ -22,6 +25,9 @@ from ._state import LatchState
 
 P = ParamSpec("P")
 T = TypeVar("T")
+
+# Results whose work has not begun.
+_LATER = CoroutineType, AsyncGeneratorType, contextlib.ContextDecorator, contextlib.AsyncContextDecorator
 
 
 class _Lost(threading.Event):
@@ -48,8 +54,9 @@ class _Lost(threading.Event):
         end, alarms, bell = math.inf if timeout is None else now() + timeout, self._grant._one.alarms, Bell()
         alarms.append(bell.ring)
         try:
-            while not self.is_set() and (left := end - now()) > 0 and not bell.wait(min(left, 1)):
-                pass
+            while not self.is_set() and (left := end - now()) > 0:
+                if bell.wait(max(min(left, self._grant._one.time_left, 1), 0)):
+                    break
         finally:
             alarms.remove(bell.ring)
         return self.is_set()
@@ -60,6 +67,9 @@ class _Lost(threading.Event):
 
 class Grant(BaseGrant):
     """A held latch. The end of its `with` block releases it. Any thread may use it, but only one block."""
+
+    # Django would call the grant.
+    do_not_call_in_templates = True
 
     def __init__(self, core: Core, one: Participant) -> None:
         super().__init__(core, one)
@@ -91,8 +101,13 @@ class Grant(BaseGrant):
             self.check()
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.release()
+    def __exit__(self, *raised: object) -> None:
+        try:
+            self.release()
+        except BaseException:
+            self._abandon()
+            raise
+        self._end_block(raised[0] if raised else None)
 
     def __call__(self, function: object) -> NoReturn:
         if self._entry and callable(function):
@@ -113,62 +128,63 @@ class Lock(BaseLock[Grant]):
 
     def release(self) -> None:
         """Gives back what the caller has acquired. Then it raises `GrantLost` if the latch was lost meanwhile."""
-        self._exit(is_block=False, may_raise=True)
+        self._exit(None, None)
 
     def __enter__(self) -> Grant:
-        return self._enter(self._wish(True, None), True)
+        return self._enter(self._wish(True, None), sys._getframe(1))
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        self._exit(is_block=True, may_raise=kind is None)
+        self._exit(sys._getframe(1), kind)
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
         """Runs each call of a function under the lock. A generator holds it from its first step to its end."""
-        refusal = "its work would run after the release; for a coroutine, use the lock of AsyncClient"
+        refusal = f"the work of {function!r} would run after the release; use `with` in it, or the lock of AsyncClient"
         if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
-            raise TypeError(f"{function!r} is asynchronous, so {refusal}")
+            raise TypeError(refusal)
+        # A wrapper such as `contextmanager` hides the kind of its function.
+        hides_generator = inspect.isgeneratorfunction(inspect.unwrap(function))
 
         def run(*arguments: P.args, **keywords: P.kwargs) -> T:
             with self:
                 result = function(*arguments, **keywords)
-                if inspect.iscoroutine(result) or inspect.isgenerator(result):
-                    result.close()
-                    raise TypeError(f"{function!r} has returned {result!r}, so {refusal}")
+                if isinstance(result, _LATER) or (hides_generator and inspect.isgenerator(result)):
+                    getattr(result, "close", bool)()
+                    raise TypeError(refusal)
                 return result
 
         def generate(*arguments: P.args, **keywords: P.kwargs) -> Generator[Any, Any, Any]:
-            # Another thread may take the later steps, so the generator is the owner.
-            grant = self._held_again() or self._take(self._wish(True, None))
-            entry = Entry(None, grant, None)
-            self._entries.append(entry)
-            try:
-                result = yield from cast(Generator[Any, Any, Any], function(*arguments, **keywords))
-            except BaseException:
-                self._exit(is_block=False, may_raise=False, entry=entry)
-                raise
-            self._exit(is_block=False, may_raise=True, entry=entry)
-            return result
+            with self:
+                return (yield from cast(Generator[Any, Any, Any], function(*arguments, **keywords)))
 
         wrapper = generate if inspect.isgeneratorfunction(function) else run
         return cast(Callable[P, T], functools.wraps(function)(wrapper))
 
-    def _take(self, wish: Wish) -> Grant:
-        return _take(self._client._core, wish).__enter__()
+    def _enter(self, wish: Wish, frame: FrameType | None) -> Grant:
+        core = self._client._core
+        job = core.take_job(wish)
+        try:
+            grant = self._held_again() or Grant(core, job.wait()).__enter__()
+            self._entries.append(Entry(caller(), grant, frame))
+            return grant
+        except BaseException:
+            job.abort()
+            raise
 
-    def _enter(self, wish: Wish, block: bool | None) -> Grant:
-        grant = self._held_again() or self._take(wish)
-        self._entries.append(Entry(caller(), grant, block))
-        return grant
-
-    def _exit(self, is_block: bool, may_raise: bool, entry: Entry[Grant] | None = None) -> None:
-        entry, is_last, error = self._leave(is_block, entry)
-        if is_last:
-            entry.grant.release()
-        if error and may_raise:
+    def _exit(self, frame: FrameType | None, kind: type[BaseException] | None) -> None:
+        entry = None
+        try:
+            entry = self._find(frame)
+            error = entry and entry.loss()
+            for grant in self._leave(entry):
+                grant.release()
+        except BaseException:
+            # A signal handler may raise anywhere, and that must not leave the latch held.
+            if entry := entry or self._find(frame):
+                for grant in self._leave(entry):
+                    grant._abandon()
+            raise
+        if error and kind is None:
             raise error
-
-
-def _take(core: Core, wish: Wish) -> Grant:
-    return Grant(core, core.take_job(wish).wait())
 
 
 class Election:
@@ -217,8 +233,8 @@ class Election:
 
     def close(self) -> None:
         """Ends the grant, or leaves the queue. A step that runs keeps the latch until the loop goes on, and ends."""
-        # In a loop even the worker's own thread may be in the middle of a step, as with a signal handler.
-        self._close(is_work_over=not self._has_loop and self._is_own_work())
+        # Even the worker's own thread may be in the middle of a step, as with a signal handler.
+        self._close(is_work_over=not self._has_loop and not self._has_block and self._is_own_work())
 
     def __enter__(self) -> Self:
         self._has_block = True
@@ -233,8 +249,6 @@ class Election:
 
     def _close(self, is_work_over: bool) -> None:
         self._is_closed = True
-        if is_work_over and self._grant:
-            self._grant._is_released = True
         if job := finale(self._core.runtime, functools.partial(self._leave, is_work_over)):
             job.wait()
 
@@ -308,7 +322,8 @@ class Client(BaseClient):
         participant: the name that others see. Default: host name and process id.
         value: a text to publish with the grant.
         """
-        return _take(self._core, Wish(self._latch(name), timeout, ttl, slots, min_interval, participant, value))
+        core, wish = self._core, Wish(self._latch(name), timeout, ttl, slots, min_interval, participant, value)
+        return Grant(core, core.take_job(wish).wait())
 
     def elect(
         self,

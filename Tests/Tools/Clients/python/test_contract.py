@@ -7,9 +7,11 @@ import concurrent.futures
 import contextlib
 import copy
 import gc
+import itertools
 import logging
 import pickle
 import signal
+import sys
 import threading
 import time
 from unittest import mock
@@ -74,8 +76,10 @@ class Grants(Case):
     def test_a_blocked_log_delays_no_renewal_no_release_and_no_loss(self):
         handler, end = logging.Handler(), threading.Event()
         handler.emit = lambda _: end.wait()
-        logging.getLogger("latchd").addHandler(handler)
-        self.addCleanup(logging.getLogger("latchd").removeHandler, handler)
+        # The libraries beneath the package log too.
+        self.enterContext(mock.patch.object(logging.root, "handlers", [handler]))
+        self.addCleanup(logging.root.setLevel, logging.root.level)
+        logging.root.setLevel(logging.DEBUG)
         self.addCleanup(end.set)
         kept = self.client.latch(self.name + "-kept", ttl=3)
         for _ in range(2):
@@ -117,6 +121,13 @@ class Elections(Case):
                 signal.raise_signal(signal.SIGUSR1)
                 self.step_keeps_the_latch(grant)
             self.assertEqual(self.queue(), ())
+
+    def test_a_signal_handler_takes_no_latch_from_a_block_without_a_loop(self):
+        with self.client.elect(self.name, participant="a", ttl=3) as election:
+            grant = next(election)
+            election.close()
+            self.step_keeps_the_latch(grant)
+        self.assertEqual(self.queue(), ())
 
     def test_the_end_of_the_block_takes_no_latch_from_another_threads_step(self):
         def lead():
@@ -168,7 +179,7 @@ class Locks(Case):
         self.assertEqual([lock.acquire(False), lock.acquire(timeout=0.01), in_thread(lock.acquire)], [False] * 3)
         self.assertRaises(latchd.Busy, lock.__enter__)
         self.assertRaises(ValueError, lock.acquire, False, 1)
-        self.assertRaisesRegex(RuntimeError, "does not hold", in_thread, lock.release)
+        self.assertRaisesRegex(RuntimeError, "has not acquired", in_thread, lock.release)
         self.assertTrue(lock.locked())
         lock.release()
         self.assertEqual((self.queue(), lock.acquire(timeout=-1), lock.release()), ((), True, None))
@@ -238,6 +249,56 @@ class Locks(Case):
             in_thread(stack.close)
             self.assertEqual(self.queue(), ())
 
+    def test_each_block_gives_back_its_own_grant(self):
+        def block():
+            with lock as grant:
+                yield grant
+
+        lock = self.client.lock(self.name, slots=3)
+        blocks = [block() for _ in range(3)]
+        grants = [next(one) for one in blocks]
+        next(blocks[0], None)
+        in_thread(next, blocks[2], None)
+        self.assertEqual([grant.valid for grant in grants], [False, True, False])
+        blocks[1].close()
+
+    def test_exits_that_fit_several_grants_release_all_at_the_last(self):
+        lock = self.client.lock(self.name, slots=2, participant="a")
+        for _ in range(2):
+            in_thread(lock.acquire)
+        lock.release()
+        self.assertEqual(self.queue(), ("a", "a"))
+        lock.release()
+        self.assertEqual(self.queue(), ())
+
+    def test_an_interrupt_at_any_line_of_an_exit_leaves_nothing_held(self):
+        def trace(frame, event, _):
+            if event == "line" and frame.f_code.co_name in ("_find", "_leave", "loss", "release", "finale", "_post"):
+                lines.append(frame.f_lineno)
+                if len(lines) == step:
+                    raise KeyboardInterrupt
+            return trace
+
+        lock = self.client.lock(self.name)
+        for step in itertools.count(1):
+            lines = []
+            with contextlib.suppress(KeyboardInterrupt), lock:
+                sys.settrace(trace)
+            sys.settrace(None)
+            self.queue_is()
+            if len(lines) < step:
+                break
+        self.assertGreater(step, 10)
+
+    def test_a_task_works_for_the_block_around_its_loop(self):
+        async def inner():
+            with lock as grant:
+                return grant is lock.grant
+
+        lock = self.client.lock(self.name, reentrant=True, timeout=0)
+        with lock:
+            self.assertTrue(asyncio.run(inner()))
+
     def test_a_decorated_generator_works_under_the_latch(self):
         @self.client.lock(self.name, participant="a")
         def steps():
@@ -255,6 +316,7 @@ class Locks(Case):
         lock = self.client.lock(self.name)
         self.assertRaisesRegex(TypeError, "AsyncClient", lock, work)
         self.assertRaisesRegex(TypeError, "AsyncClient", lock(lambda: work()))
+        self.assertRaisesRegex(TypeError, "after the release", lock(contextlib.contextmanager(lambda: (yield))))
 
 
 class Tasks(Case):
@@ -331,6 +393,19 @@ class Tasks(Case):
             self.logged("was lost")
             with self.assertRaises(latchd.GrantLost):
                 await task
+
+        self.play(work)
+
+    def test_a_close_that_is_cancelled_goes_on(self):
+        async def work(client):
+            async def close():
+                asyncio.current_task().cancel()
+                await client.close()
+
+            lock = client.lock(self.name)
+            await lock.acquire()
+            await asyncio.wait([asyncio.create_task(close())])
+            until("the end of the grant", PATIENCE, lambda: not lock.grant.valid)
 
         self.play(work)
 

@@ -54,6 +54,22 @@ class Forks(Case):
                     sys.exit(0)
                 print(os.waitpid(child, 0)[1], client.get(name).holder.token == grant.token)"""), "0 True\n")
 
+    def test_a_block_that_ends_in_a_daemon_is_logged(self):
+        self.python("""if True:
+            import os, sys, latchd
+            with latchd.Client().latch(sys.argv[1]):
+                if os.fork():
+                    os._exit(os.wait()[1])""", log="the latch .* was lost .* parent process\n")
+
+    def test_closed_descriptors_end_the_grants_and_the_client_goes_on(self):
+        self.assertEqual(self.python("""if True:
+            import os, sys, latchd
+            client = latchd.Client()
+            grant = client.latch(sys.argv[1], ttl=600)
+            os.closerange(3, 1000)
+            print(grant.lost.wait(30), client.get(sys.argv[1]).holder.token == grant.token)""",
+            log="the program has closed .*\n"), "True True\n")
+
     def test_a_fork_runs_nothing_in_the_parent(self):
         self.assertEqual(self.python("""if True:
             import os, sys, latchd
@@ -109,6 +125,28 @@ class Threads(Case):
     def test_an_exit_without_close_neither_hangs_nor_complains(self):
         self.python("import sys, latchd; client = latchd.Client(); grant = client.latch(sys.argv[1]); "
                     "states = client.observe(sys.argv[1]); next(states)")
+
+    def test_a_finalizer_that_calls_the_client_gets_an_error(self):
+        self.assertEqual(self.python("""if True:
+            import queue, sys, latchd
+            client, told = latchd.Client(), queue.SimpleQueue()
+            def finalizer():
+                try:
+                    client.get(sys.argv[1])
+                except latchd.Closed as error:
+                    told.put("finalizer" in str(error))
+            client._core.runtime.post(None, finalizer)
+            print(told.get())"""), "True\n")
+
+    def test_the_programs_signals_and_random_numbers_stay_its_own(self):
+        self.assertEqual(self.python("""if True:
+            import os, random, signal, sys, latchd
+            state = random.getstate()
+            with latchd.Client().lock(sys.argv[1]):
+                signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+                os.kill(os.getpid(), signal.SIGTERM)
+                print(signal.sigwait([signal.SIGTERM]) == signal.SIGTERM, random.getstate() == state)"""),
+            "True True\n")
 
     def test_a_certificate_of_another_authority_is_denied_at_once(self):
         folder = self.enterContext(tempfile.TemporaryDirectory())

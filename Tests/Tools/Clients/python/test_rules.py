@@ -316,6 +316,34 @@ class Rules(unittest.TestCase):
         with latchd.Client(self.node.address.replace("127.0.0.1", "localhost"), tls="") as client:
             client.latch("a").release()
 
+    def test_a_name_leads_past_an_address_that_is_silent(self):
+        silent = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        ports = silent.getsockname()[1], int(self.node.address.split(":")[1])
+
+        def look_up(*arguments):
+            if len(arguments) > 5:
+                raise socket.gaierror
+            return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.1", port)) for port in ports]
+
+        with mock.patch("_socket.getaddrinfo", look_up), latchd.Client("localhost:1", tls="") as client:
+            client.latch("a").release()
+
+    def test_a_call_outlasts_a_graceful_goaway(self):
+        def answer(*_):
+            self.node.server.stop(PATIENCE)
+            until("the GOAWAY", lambda: all(one.is_retired for one in connections()))
+            return [holding(4)]
+
+        def connections():
+            return self.client._core.nodes.pool._connections[self.node.address]
+
+        self.node.on_acquire = answer
+        self.assertEqual(self.client.latch("a").token, 4)
+
+    def test_another_async_library_is_refused(self):
+        with self.assertRaisesRegex(latchd.Refused, "trio"):
+            latchd.AsyncClient(self.node.address, tls="").get("a").send(None)
+
     def test_a_server_of_another_protocol_is_named(self):
         def serve():
             while True:
