@@ -156,6 +156,26 @@ static inline pid_t latchd_collect_child(void) {
     return child;
 }
 
+// Asks the kernel to execute a file of these bytes, which must be no program and no script. Returns the error. It is
+// ENOEXEC if binfmt_misc has no handler for them. A handler does not start, because the file closes on exec.
+static inline int latchd_try_format(const unsigned char *bytes, size_t count) {
+#ifdef __linux__
+    const unsigned close_on_exec = 1;
+    const int empty_path = 0x1000;
+    char name[] = "latchctl";
+    char *words[] = {name, NULL};
+    int file = (int)syscall(SYS_memfd_create, name, close_on_exec);
+    if (file < 0) return errno;
+    errno = EIO;
+    if (write(file, bytes, count) == (ssize_t)count) syscall(SYS_execveat, file, "", words, words + 1, empty_path);
+    int error = errno;
+    close(file);
+    return error;
+#else
+    return ENOSYS;
+#endif
+}
+
 // Creates a pipe. Both ends close on exec.
 static inline int latchd_pipe(int ends[2]) {
 #ifdef __linux__

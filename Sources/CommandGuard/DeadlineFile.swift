@@ -1,15 +1,24 @@
 import ConsoleOutput
+import Dispatch
 import Files
 import Foundation
 import LatchClient
+import Synchronization
 
 /// The file that tells a command until when it certainly holds its latch. Every renewal replaces
 /// the whole file, so a reader never sees half of it.
-struct DeadlineFile {
+///
+/// A thread of its own writes the file, so a slow file system delays nothing else.
+final class DeadlineFile: Sendable {
     /// The environment variable with the path of the file.
     static let variable = "LATCHD_DEADLINE_FILE"
 
     let path: String
+    private let queue: DispatchQueue = DispatchQueue(label: "deadline file")
+    /// The change that has not begun yet. A newer one replaces it.
+    private let next: Mutex<(@Sendable () -> Void)?> = Mutex(nil)
+    private let unfinished: Atomic<Int> = Atomic(0)
+    private let hasFailed: Atomic<Bool> = Atomic(false)
 
     /// Chooses a path in a new folder that only this user can read. It takes the first place that
     /// has room for that folder.
@@ -34,15 +43,47 @@ struct DeadlineFile {
         )
     }
 
-    /// Replaces the file. A failure is not fatal: the environment still has the token, and the
+    /// Replaces the file soon. A failure is not fatal: the environment still has the token, and the
     /// guard does not need the file.
-    func write(_ content: JSONObject) throws(FileBytes.Failure) {
-        let draft = try FileDraft(of: path, isSecret: false)
-        try draft.write(Array((content.text(pretty: true) + "\n").utf8))
-        try draft.publish(isDurable: false)
+    ///
+    /// - Parameter complain: Receives the first failure.
+    func write(_ content: JSONObject, complain: @escaping @Sendable (String) -> Void) {
+        let bytes = Array((content.text(pretty: true) + "\n").utf8)
+        change {
+            do throws(FileBytes.Failure) {
+                let draft = try FileDraft(of: self.path, isSecret: false)
+                try draft.write(bytes)
+                try draft.publish(isDurable: false)
+            } catch {
+                guard !self.hasFailed.exchange(true, ordering: .relaxed) else { return }
+                complain("cannot write \(self.path): \(error.message)")
+            }
+        }
     }
 
-    func remove() { Self.remove(path) }
+    /// Removes the file soon.
+    func remove() { change { Self.remove(self.path) } }
+
+    /// Waits until all changes are made, but at most `limit`.
+    func settle(within limit: Duration) async {
+        let end = BootTime.now + limit
+        while unfinished.load(ordering: .acquiring) > 0, BootTime.now < end {
+            try? await Task.sleep(for: .milliseconds(1))
+        }
+    }
+
+    private func change(_ work: @escaping @Sendable () -> Void) {
+        let isPlanned = next.withLock { next in
+            defer { next = work }
+            return next != nil
+        }
+        guard !isPlanned else { return }
+        unfinished.add(1, ordering: .relaxed)
+        queue.async {
+            self.next.withLock { $0.take() }?()
+            self.unfinished.subtract(1, ordering: .releasing)
+        }
+    }
 
     /// Removes the file and its folder.
     static func remove(_ path: String) {

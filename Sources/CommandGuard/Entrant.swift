@@ -13,13 +13,17 @@ struct Entrant: Sendable {
     private let cluster: LatchCluster
     private let held: Held
     private let tell: @Sendable (RunCore.Input) -> Void
+    /// The earlier requests, if this one takes the place of their unused term.
+    private let replaced: OwnRequests?
 
     init(
-        _ plan: RunSession.Plan, cluster: LatchCluster, held: Held,
-        tell: @escaping @Sendable (RunCore.Input) -> Void
+        _ plan: RunSession.Plan, rules: RunRules, replacing replaced: OwnRequests? = nil,
+        cluster: LatchCluster, held: Held, tell: @escaping @Sendable (RunCore.Input) -> Void
     ) {
         (name, namespace, participant) = (plan.name, plan.namespace, plan.participant)
-        (value, rules, explain) = (plan.value, plan.rules, plan.explain)
+        (value, explain) = (plan.value, plan.explain)
+        self.rules = rules
+        self.replaced = replaced
         self.cluster = cluster
         self.held = held
         self.tell = tell
@@ -28,26 +32,74 @@ struct Entrant: Sendable {
     /// Joins the latch, and reports every state until the participation ends.
     func takePart() async {
         do {
-            while await follow(try await join()) {}
-        } catch let error as LatchError {
-            if let since = error.sinceLastTerm { return tell(.skipped(sinceLastTerm: since)) }
-            tell(.refused(explain(error), isWorthRetrying: error.isWorthAnotherAttempt))
+            while try await follow(try await join()) {}
         } catch {
-            tell(.refused("\(error)", isWorthRetrying: false))
+            if let since = (error as? LatchError)?.sinceLastTerm {
+                return tell(.skipped(sinceLastTerm: since))
+            }
+            let refused = refusal(error)
+            tell(.refused(refused.reason, isWorthRetrying: refused.isWorthRetrying))
         }
     }
 
+    /// Reads the terms of the latch.
+    func history() async -> Result<OwnRequests.History, Refused> {
+        do {
+            return .success(.init(try await cluster.history(name, namespace: namespace)))
+        } catch let error as LatchError where error.code == .notFound {
+            return .success(.init(terms: []))
+        } catch {
+            return .failure(refusal(error))
+        }
+    }
+
+    /// Reads whether a request would get the latch at once.
+    func isFree() async -> Result<Bool, Refused> {
+        do {
+            let latch = try await cluster.latch(name, namespace: namespace)
+            let hasRoom = latch.slots == rules.slots && latch.holders.count < latch.slots
+            return .success(latch.participants.isEmpty || hasRoom)
+        } catch let error as LatchError where error.code == .notFound {
+            return .success(true)
+        } catch {
+            return .failure(refusal(error))
+        }
+    }
+
+    private func refusal(_ error: any Error) -> Refused {
+        guard let error = error as? LatchError else {
+            return error as? Refused ?? Refused(reason: "\(error)", isWorthRetrying: false)
+        }
+        return Refused(reason: explain(error), isWorthRetrying: error.isWorthAnotherAttempt)
+    }
+
     private func join() async throws -> LatchHold {
-        let hold = try await cluster.hold(
-            name, namespace: namespace, participant: participant, ttl: rules.budget.ttl,
-            isOnlyIfFree: rules.isOnlyIfFree, slots: rules.slots,
-            minimumInterval: rules.minimumInterval, value: value)
-        held.set(hold)
-        return hold
+        do {
+            let hold = try await cluster.hold(
+                name, namespace: namespace, participant: participant, ttl: rules.budget.ttl,
+                isOnlyIfFree: rules.isOnlyIfFree, slots: rules.slots,
+                minimumInterval: replaced == nil ? rules.minimumInterval : .zero, value: value)
+            held.set(hold)
+            return hold
+        } catch {
+            if (error as? LatchError)?.isWorthAnotherAttempt != false { held.noteUnanswered() }
+            throw error
+        }
+    }
+
+    /// Throws if another participant has begun a term since the unused one.
+    private func confirmTakeover(by hold: LatchHold) async throws(Refused) {
+        guard let replaced, rules.minimumInterval > .zero else { return }
+        let history = try await history().get()
+        let verdict = replaced.judge(
+            history, interval: rules.minimumInterval, holding: hold.sessionID, at: .now)
+        guard verdict == .mayRun else {
+            throw Refused(reason: RunCourse.unusedTerm, isWorthRetrying: false)
+        }
     }
 
     /// Reports the states of `hold`. Returns whether to join again.
-    private func follow(_ hold: LatchHold) async -> Bool {
+    private func follow(_ hold: LatchHold) async throws(Refused) -> Bool {
         if hold.isBusy {
             tell(.queued(position: rules.slots + 1, holder: await hold.holderName()))
             return false
@@ -59,11 +111,13 @@ struct Entrant: Sendable {
             case .queued(let position):
                 tell(.queued(position: position, holder: await hold.holderName()))
             case .holding(let grant), .jeopardy(let grant):
+                if !hasHeld { try await confirmTakeover(by: hold) }
                 if !hasHeld, !value.isEmpty, !hold.publishesValue { publish(on: hold) }
                 hasHeld = true
                 tell(.holding(RunGrant(grant)))
             // A skip that came while the stream was broken has no cause. A new request shows it.
-            case .lost(.removed) where !hasHeld && rules.minimumInterval > .zero: return true
+            case .lost(.removed) where !hasHeld && rules.minimumInterval > .zero && replaced == nil:
+                return true
             case .lost(let reason):
                 let since = hold.skip?.sinceLastTerm
                 tell(since.map { .skipped(sinceLastTerm: $0) } ?? .lost(reason.description))

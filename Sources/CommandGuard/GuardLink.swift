@@ -21,12 +21,13 @@ final class GuardLink {
     ///   - environment: The variables to add to the environment of this process.
     ///   - defaultSignals: The signals that this process handles or ignores, but the command must
     ///     not.
+    ///   - isRehearsal: Whether the guard only checks the command. See ``Rehearsal``.
     ///   - program: The path of latchctl.
     /// - Throws: ``RunFailure``. No process was started then.
     init(
         timing: GuardTiming, deadline: BootTime, terminalGroup: Int32, jeopardyCommand: [String],
         command: [UnsafeMutablePointer<CChar>], environment: [String: String],
-        defaultSignals: [Int32], program: String = ownProgram
+        defaultSignals: [Int32], isRehearsal: Bool = false, program: String = ownProgram
     ) throws(RunFailure) {
         let orders = try Self.pipe()
         defer { close(orders.read) }
@@ -41,7 +42,7 @@ final class GuardLink {
         let arguments = GuardProcess.Setup(
             control: orders.read, report: answers.write, timing: timing, deadline: deadline,
             terminalGroup: terminalGroup, jeopardyCommand: jeopardyCommand.map(cString),
-            command: command
+            command: command, isRehearsal: isRehearsal
         ).arguments
         defer { for text in arguments.dropLast(command.count) { text.deallocate() } }
         let (pid, error) = Spawn(

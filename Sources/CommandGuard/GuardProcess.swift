@@ -23,6 +23,8 @@ package final class GuardProcess {
         /// The words of the command to run in jeopardy. May be empty.
         var jeopardyCommand: [UnsafeMutablePointer<CChar>]
         var command: [UnsafeMutablePointer<CChar>]
+        /// See ``Rehearsal``.
+        var isRehearsal: Bool = false
     }
 
     private let setup: Setup
@@ -124,7 +126,7 @@ package final class GuardProcess {
     ) -> (pid: Int32, error: Int32) {
         let trampoline = Trampoline(
             guardID: getpid(), latestStart: core.latestStart, report: report,
-            takesTerminal: takesTerminal, command: words)
+            takesTerminal: takesTerminal, command: words, isRehearsal: setup.isRehearsal)
         let kept = report >= 0 ? [report] : []
         return Spawn(path: ownProgram, arguments: trampoline.arguments, kept: kept).start()
     }
@@ -283,7 +285,7 @@ package final class GuardProcess {
 
 extension GuardProcess.Setup {
     /// The positions of the numbers. The words of the two commands follow them.
-    private static let numbers = 2..<10
+    private static let numbers = 2..<11
 
     init?(_ arguments: [UnsafeMutablePointer<CChar>]) {
         let texts = arguments.map { String(cString: $0) }
@@ -301,7 +303,8 @@ extension GuardProcess.Setup {
                 killGrace: .nanoseconds(values[3]), margin: .nanoseconds(values[4]),
                 jeopardyLead: .nanoseconds(values[5])),
             deadline: BootTime(nanoseconds: values[2]), terminalGroup: terminal,
-            jeopardyCommand: Array(words[..<count]), command: Array(words[count...]))
+            jeopardyCommand: Array(words[..<count]), command: Array(words[count...]),
+            isRehearsal: values[8] != 0)
     }
 
     /// The arguments that ``init(_:)`` reads.
@@ -309,7 +312,7 @@ extension GuardProcess.Setup {
         let values: [Int64] = [
             Int64(control), Int64(report), deadline.nanoseconds, timing.killGrace.nanoseconds,
             timing.margin.nanoseconds, timing.jeopardyLead.nanoseconds, Int64(terminalGroup),
-            Int64(jeopardyCommand.count),
+            Int64(jeopardyCommand.count), isRehearsal ? 1 : 0,
         ]
         return [cString("latchctl"), cString(GuardProcess.mode)] + values.map { cString("\($0)") }
             + jeopardyCommand + command

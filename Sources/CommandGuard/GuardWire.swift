@@ -81,6 +81,11 @@ enum GuardNeed: String, CaseIterable, Sendable {
         case .command: "start a process (posix_spawn)"
         }
     }
+
+    /// Returns the message for a guard that lacks this feature.
+    func failure(errno: Int32) -> String {
+        RunFailure("the guard of the command cannot \(words)", errno: errno).message
+    }
 }
 
 /// A message from the guard to latchctl: one line in a pipe. If the pipe ends without
@@ -92,6 +97,8 @@ enum GuardReport: Error, Hashable {
     case failed(GuardNeed, errno: Int32)
     /// The command was not started, because SIGTERM was already due.
     case late
+    /// The command cannot be executed.
+    case notExecuted(Program.Obstacle)
     /// `/proc` cannot be read. Only the process group gets signals, and the guard assumes that
     /// processes are left.
     case blind(errno: Int32)
@@ -107,6 +114,7 @@ enum GuardReport: Error, Hashable {
         case .started(let pid): "started \(pid)"
         case .failed(let need, let number): "failed \(need.rawValue) \(number)"
         case .late: "late"
+        case .notExecuted(let obstacle): "unexecuted \(obstacle.errno) \(obstacle.cause)"
         case .blind(let number): "blind \(number)"
         case .jeopardy: "jeopardy"
         case .ending(let reason): "ending \(reason.rawValue)"
@@ -118,6 +126,11 @@ enum GuardReport: Error, Hashable {
 
     /// Returns the report with this line. Nil if there is none.
     init?(line: String) {
+        let words = line.split(separator: " ", maxSplits: 2, omittingEmptySubsequences: false)
+        if words.count == 3, words[0] == "unexecuted", let number = Int32(words[1]) {
+            self = .notExecuted(Program.Obstacle(errno: number, cause: String(words[2])))
+            return
+        }
         let number = line.split(separator: " ").last.flatMap { Int32($0) } ?? 0
         var reports: [Self] = [
             .started(number), .late, .blind(errno: number), .jeopardy, .exited(.exited(number)),

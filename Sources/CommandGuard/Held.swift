@@ -1,19 +1,44 @@
 import LatchClient
 import Synchronization
 
-/// The hold of the current attempt. Several tasks share it.
+/// The hold of the current attempt, and the traces of its requests. Several tasks share it.
 final class Held: Sendable {
-    private let hold = Mutex<LatchHold?>(nil)
+    private struct State {
+        var hold: LatchHold?
+        var sessions: Set<UInt64> = []
+        var isAnyUnanswered: Bool = false
+    }
 
-    var current: LatchHold? { hold.withLock { $0 } }
+    private let state: Mutex<State> = Mutex(State())
 
-    func set(_ new: LatchHold) { hold.withLock { $0 = new } }
+    var current: LatchHold? { state.withLock { $0.hold } }
+
+    func set(_ new: LatchHold) {
+        _ = take()
+        state.withLock { $0.hold = new }
+    }
 
     /// Returns the hold and forgets it.
     func take() -> LatchHold? {
-        hold.withLock { hold in
-            defer { hold = nil }
-            return hold
+        guard let hold = state.withLock({ $0.hold.take() }) else { return nil }
+        let session = hold.sessionID
+        // These two answers prove that the request has begun no term.
+        if hold.isSkipped || hold.isBusy && session == 0 { return hold }
+        state.withLock { state in
+            if session == 0 { state.isAnyUnanswered = true } else { state.sessions.insert(session) }
+        }
+        return hold
+    }
+
+    /// Notes a request that the cluster may have executed without an answer.
+    func noteUnanswered() { state.withLock { $0.isAnyUnanswered = true } }
+
+    /// Returns the result of an attempt whose hold was taken, and forgets its requests.
+    func outcome(_ end: RunEnd) -> RunCourse.Outcome {
+        state.withLock { state in
+            defer { state = State() }
+            return RunCourse.Outcome(
+                end: end, sessions: state.sessions, isAnyUnanswered: state.isAnyUnanswered)
         }
     }
 }

@@ -1,98 +1,6 @@
 import Foundation
 import LatchClient
 
-/// The result of one attempt to run the command under the latch.
-enum RunEnd: Hashable, Sendable {
-    /// The command ended by itself.
-    case ended(ProcessEnd)
-    /// The latch was lost. If the command ran, it was ended because of that.
-    case lost(String)
-    /// Another participant holds the latch, and the user did not want to wait.
-    case busy(holder: String?)
-    /// The latch was not granted in time.
-    case notInTime
-    /// A term began within the minimum interval, this long ago.
-    case skipped(sinceLastTerm: Duration)
-    /// A signal arrived before the command ran, or before it lost the latch.
-    case interrupted(Int32)
-    /// The cluster did not answer, or refused.
-    case refused(String, isWorthRetrying: Bool)
-    /// latchctl or its guard failed.
-    case failed(String)
-
-    /// The exit code of latchctl.
-    var code: Int32 {
-        switch self {
-        case .ended(let end): end.code
-        case .lost: RunExit.lost
-        case .busy: RunExit.busy
-        case .notInTime: RunExit.notInTime
-        case .skipped: RunExit.skipped
-        case .interrupted(let number): 128 + number
-        case .refused: RunExit.unreachable
-        case .failed: RunExit.failure
-        }
-    }
-}
-
-/// The user's options for `latchctl run`.
-package struct RunRules: Sendable {
-    var budget: RunBudget
-    /// `--wait`: the longest time to wait for the latch. Nil: no limit.
-    var wait: Duration?
-    /// `--if-free`.
-    package var isOnlyIfFree = false
-    /// `--retry`.
-    var isRetried = false
-    /// `--slots`.
-    package var slots: Int = 1
-    /// `--min-interval`. Zero: none.
-    package var minimumInterval: Duration = .zero
-    /// `--conflict-exit-code`. Nil: each conflict has its own code.
-    package var conflictCode: Int32?
-
-    package init(
-        budget: RunBudget, wait: Duration? = nil, isOnlyIfFree: Bool = false,
-        isRetried: Bool = false
-    ) {
-        self.budget = budget
-        self.wait = wait
-        self.isOnlyIfFree = isOnlyIfFree
-        self.isRetried = isRetried
-    }
-
-    /// Returns the pause before the next attempt. Nil: there is no further attempt.
-    ///
-    /// - Parameters:
-    ///   - end: The result of the last attempt.
-    ///   - waited: The time since this wait for the latch began.
-    ///   - isCutShort: Whether a loss has ended the command in an earlier attempt.
-    func pause(after end: RunEnd, waited: Duration, isCutShort: Bool = false) -> Duration? {
-        switch end {
-        case .skipped(let sinceLastTerm):
-            // The lost term counts too, so the repetition has to wait for the end of its interval.
-            let rest = max(minimumInterval - sinceLastTerm, .milliseconds(100))
-            return isCutShort && wait.map { waited + rest < $0 } != false ? rest : nil
-        case .ended, .busy, .notInTime, .interrupted, .failed: return nil
-        case .lost: return isRetried ? .milliseconds(100) : nil
-        case .refused(_, let isWorthRetrying):
-            guard isWorthRetrying else { return nil }
-            if let wait { return waited < wait ? .milliseconds(500) : nil }
-            return isRetried ? .milliseconds(500) : nil
-        }
-    }
-
-    /// Returns the exit code of latchctl after its last attempt. The code for conflicts never hides
-    /// that the command was cut short.
-    func code(after end: RunEnd, isCutShort: Bool) -> Int32 {
-        switch end {
-        case .skipped where isCutShort: RunExit.lost
-        case .busy, .notInTime, .skipped: isCutShort ? end.code : conflictCode ?? end.code
-        case .ended, .lost, .interrupted, .refused, .failed: end.code
-        }
-    }
-}
-
 /// Decides for latchctl what happens from the Join to the end of the command. A value: time is an
 /// argument. The guard decides independently, and either of the two is enough to end the command.
 struct RunCore {
@@ -101,6 +9,8 @@ struct RunCore {
         case holding(RunGrant)
         /// A renewal was acknowledged. The latch is certainly held until this moment.
         case renewed(BootTime)
+        /// The cluster has renewed the place, whether it holds or waits.
+        case heard
         /// Whether the servers renew nothing, because the right to the latch was withdrawn.
         case lacksRight(Bool)
         case lost(String)
@@ -133,6 +43,8 @@ struct RunCore {
 
     private enum Phase {
         case waiting
+        /// The grant has too little time left, so the command starts after the next renewal.
+        case granted(RunGrant)
         case running(RunGrant)
         case over
     }
@@ -154,6 +66,22 @@ struct RunCore {
     private var isVanished = false
     private var isOverdue = false
     private var lacksRight: Bool = false
+    private var obstacle: Program.Obstacle?
+    private var silence: Silence
+    private var lastTick: BootTime?
+    /// The moment to report processes that the ended command has left, and that outlast SIGKILL.
+    private var lingeringAt: BootTime?
+    /// Whether the latch was granted.
+    private(set) var wasGranted: Bool = false
+    /// Whether the command may have started.
+    private(set) var didStart: Bool = false
+
+    static let earlyDeath: String = """
+        the guard of the command was killed before it had started the command; \
+        journalctl -k shows whether memory was short
+        """
+
+    private static let lateness: String = "the deadline came before the command was started"
 
     /// The signals that end a wait.
     static let endingSignals = [SIGINT, SIGTERM, SIGHUP, SIGQUIT]
@@ -161,11 +89,13 @@ struct RunCore {
     init(rules: RunRules, waitUntil: BootTime?) {
         self.rules = rules
         self.waitUntil = waitUntil
+        silence = Silence(ttl: rules.budget.ttl)
     }
 
     mutating func handle(_ input: Input, at now: BootTime) -> [Action] {
         switch phase {
         case .waiting: return handleWaiting(input, now)
+        case .granted(let grant): return handleGranted(input, grant, now)
         case .running(let grant): return handleRunning(input, grant, now)
         case .over: return []
         }
@@ -178,16 +108,53 @@ struct RunCore {
             let name = holder.map(printable) ?? "nobody"
             return [.say("waiting, position \(position) behind \(name)")] + checkWait(now)
         case .holding(let grant):
-            phase = .running(grant)
-            return [.publish(grant), .start(grant)]
+            wasGranted = true
+            let actions = startIfFresh(grant, now)
+            return actions.isEmpty ? [.say("granted; waiting for a renewal first")] : actions
         case .lost(let reason): return finish(.lost(reason))
         case .skipped(let since): return finish(.skipped(sinceLastTerm: since))
         case .refused(let reason, let isWorthRetrying):
             return finish(.refused(reason, isWorthRetrying: isWorthRetrying))
         case .signal(let number):
             return Self.endingSignals.contains(number) ? finish(.interrupted(number)) : []
-        case .tick: return checkWait(now)
+        case .heard:
+            silence.end()
+            return []
+        case .tick:
+            // A longer gap is a pause of this process, and no silence of the cluster.
+            let isSilent = silence.last(for: min(now - (lastTick ?? now), .seconds(1)))
+            lastTick = now
+            guard isSilent else { return checkWait(now) }
+            return [waitUntil == nil ? .warn(Silence.words) : .say(Silence.words)] + checkWait(now)
         case .renewed, .lacksRight, .report, .notStarted, .guardVanished, .killed: return []
+        }
+    }
+
+    /// Starts the command, unless the grant is in jeopardy: the command would be ended at once.
+    private mutating func startIfFresh(_ grant: RunGrant, _ now: BootTime) -> [Action] {
+        guard now < grant.deadline - rules.budget.timing.jeopardyLead else {
+            phase = .granted(grant)
+            return []
+        }
+        phase = .running(grant)
+        didStart = true
+        return [.publish(grant), .start(grant)]
+    }
+
+    /// The term has begun, so `--wait` does not apply. The deadline limits this phase.
+    private mutating func handleGranted(
+        _ input: Input, _ grant: RunGrant, _ now: BootTime
+    ) -> [Action] {
+        switch input {
+        case .holding(let newest): return startIfFresh(newest, now)
+        case .renewed(let deadline):
+            var grant = grant
+            grant.deadline = max(grant.deadline, deadline)
+            return startIfFresh(grant, now)
+        case .queued, .skipped: return finish(.lost("the latch was handed over"))
+        case .tick: return now < grant.deadline ? [] : finish(.lost(Self.lateness))
+        case .lost, .refused, .signal: return handleWaiting(input, now)
+        case .heard, .lacksRight, .report, .notStarted, .guardVanished, .killed: return []
         }
     }
 
@@ -206,6 +173,7 @@ struct RunCore {
             }
             return renew(grant, until: other.deadline)
         case .renewed(let deadline): return renew(grant, until: deadline)
+        case .heard: return []
         case .lacksRight(let isLacking):
             lacksRight = isLacking
             return []
@@ -214,8 +182,10 @@ struct RunCore {
         case .signal(let number):
             if number == SIGINT || number == SIGTERM { ending = number }
             return [.order(.signal(number))]
-        case .report(let report): return handleReport(report)
-        case .notStarted(let reason): return finish(.failed(reason))
+        case .report(let report): return handleReport(report, now)
+        case .notStarted(let reason):
+            didStart = false
+            return finish(.failed(reason))
         case .guardVanished: return vanish()
         case .killed(isAnyLeft: true): return warnIfOverdue(grant, now)
         case .killed(isAnyLeft: false):
@@ -226,7 +196,12 @@ struct RunCore {
             // from here.
             let backstop = grant.deadline - rules.budget.margin + rules.budget.margin / 2
             if now >= backstop { isKilling = true }
-            return isKilling ? [.kill] : []
+            if isKilling { return [.kill] }
+            guard let moment = lingeringAt, now >= moment else { return [] }
+            lingeringAt = nil
+            return [
+                .warn("processes of the command outlast SIGKILL; the latch stays held for them")
+            ]
         }
     }
 
@@ -236,10 +211,7 @@ struct RunCore {
             failure =
                 isStarted
                 ? "the guard of the command was killed, so latchctl has killed the command"
-                : """
-                the guard of the command was killed before it had started the command; \
-                journalctl -k shows whether memory was short
-                """
+                : Self.earlyDeath
         }
         isVanished = true
         isKilling = true
@@ -271,18 +243,22 @@ struct RunCore {
         return [.order(.end), .say("LOST: \(reason); ending the command")]
     }
 
-    private mutating func handleReport(_ report: GuardReport) -> [Action] {
+    private mutating func handleReport(_ report: GuardReport, _ now: BootTime) -> [Action] {
         switch report {
         case .started(let pid):
             isStarted = true
             return [.say("the command runs as process \(pid)")]
         case .failed(let need, let number):
-            failure =
-                RunFailure("the guard of the command cannot \(need.words)", errno: number)
-                .message
+            failure = need.failure(errno: number)
+            didStart = false
+            return []
+        case .notExecuted(let reason):
+            obstacle = reason
+            didStart = false
             return []
         case .late:
-            loss = "the deadline came before the command was started"
+            loss = Self.lateness
+            didStart = false
             return []
         case .blind(let number):
             return [
@@ -300,6 +276,7 @@ struct RunCore {
         case .ending(.told), .ending(.orphaned): return []
         case .exited(let how):
             end = how
+            lingeringAt = now + rules.budget.killGrace + Silence.patience
             return []
         case .gone: return finish(conclusion)
         }
@@ -308,6 +285,7 @@ struct RunCore {
     /// The result of the attempt, once no process is left.
     private var conclusion: RunEnd {
         if let failure { return .failed(failure) }
+        if let obstacle { return .notExecuted(obstacle) }
         if let loss { return .lost(loss) }
         // latchctl killed the command itself, after the guard was late.
         if isKilling, end == nil || end == .signaled(SIGKILL) {

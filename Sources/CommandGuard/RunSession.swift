@@ -1,11 +1,10 @@
 import CProcess
 import ConsoleOutput
-import Files
 import Foundation
 package import LatchClient
 
-/// Executes the decisions of ``RunCore``: joins the latch, starts the guard, sends it the
-/// deadlines, and leaves.
+/// Executes the decisions of ``RunCourse`` and ``RunCore``: joins the latch, starts the guard,
+/// sends it the deadlines, and leaves.
 package final class RunSession {
     private typealias Inputs = AsyncStream<Event>
 
@@ -13,6 +12,11 @@ package final class RunSession {
     private struct Event: Sendable {
         let attempt: Int
         let input: RunCore.Input
+    }
+
+    /// A signal has ended a wait.
+    private struct Interruption: Error {
+        let number: Int32
     }
 
     private let plan: Plan
@@ -25,10 +29,7 @@ package final class RunSession {
     private var attempt = 0
     private var core: RunCore
     private var link: GuardLink?
-    private var hasComplainedOfFile = false
     private var isBlind = false
-    /// Whether an attempt has started the command.
-    private var hasRun: Bool = false
     /// The result of the last attempt, if the cluster refused it.
     private var refusal: RunEnd?
     /// The attempt number of signals: they concern every attempt.
@@ -55,10 +56,10 @@ package final class RunSession {
         do {
             file = try DeadlineFile()
         } catch {
-            say("WARNING: \(DeadlineFile.variable) is empty: \(error.message)")
+            plan.say("WARNING: \(DeadlineFile.variable) is empty: \(error.message)")
         }
         if Children.collectEnded() {
-            say(
+            plan.say(
                 """
                 WARNING: latchctl has child processes that it did not start, as after `helper & exec latchctl …`. \
                 If the guard of the command is killed, latchctl ends these processes too.
@@ -68,63 +69,139 @@ package final class RunSession {
 
     /// Runs the command, and reports the result. Returns the exit code for latchctl.
     package func run() async -> Int32 {
-        let end = await repeatAttempts()
-        tell(end, nil)
-        return plan.rules.code(after: end, isCutShort: hasRun)
+        plan.say(plan.rules.budget.explanation)
+        var course = makeCourse()
+        let end: RunEnd
+        do {
+            let obstacle = try await findObstacle()
+            // `--wait` counts from the first request.
+            if obstacle == nil { course = makeCourse() }
+            end = try await repeatAttempts(&course, obstacle: obstacle)
+        } catch {
+            end = .interrupted(error.number)
+        }
+        plan.tell(end, nil)
+        if let warning = course.warning(after: end) { plan.warn(warning) }
+        file?.remove()
+        await file?.settle(within: .seconds(1))
+        return plan.rules.code(after: end, isCutShort: course.hasRun)
     }
 
-    /// Repeats attempts until the rules allow no further one. Returns the result of the last
-    /// attempt.
-    private func repeatAttempts() async -> RunEnd {
-        defer { file?.remove() }
-        say(plan.rules.budget.explanation)
-        var waitsSince = BootTime.now
+    private func makeCourse() -> RunCourse {
+        let own = OwnRequests(
+            participant: plan.participant, isNameUnique: plan.isNameUnique, since: .now)
+        return RunCourse(rules: plan.rules, timeout: plan.timeout, own: own)
+    }
+
+    /// Takes the steps of the course. Returns the result of the last one.
+    private func repeatAttempts(
+        _ course: inout RunCourse, obstacle: RunEnd?
+    ) async throws(Interruption) -> RunEnd {
+        var step = obstacle.map { course.ended(.init(end: $0), at: .now) } ?? .attempt(.usual)
         while true {
-            let end = await runOnce(waitsSince: waitsSince)
-            let waited = BootTime.now - waitsSince
-            guard let pause = plan.rules.pause(after: end, waited: waited, isCutShort: hasRun)
-            else { return end }
-            tell(end, "trying again")
-            if case .refused = end { refusal = end } else { refusal = nil }
-            if let number = await self.pause(pause) { return .interrupted(number) }
-            if case .lost = end { waitsSince = .now }
+            switch step {
+            case .attempt(let request):
+                step = course.ended(await runOnce(request, of: course), at: .now)
+            case .retry(let end, let pause):
+                plan.tell(end, "trying again")
+                if case .refused = end { refusal = end } else { refusal = nil }
+                try await wait { _ = try? await Task.sleep(for: pause) }
+                let obstacle = try await findObstacle()
+                step = obstacle.map { course.ended(.init(end: $0), at: .now) } ?? .attempt(.usual)
+            case .readHistory(let pause):
+                let history = try await wait { [reader] in
+                    try? await Task.sleep(for: pause)
+                    return await reader.history()
+                }
+                step = course.read(history, at: .now)
+            case .exit(let end): return end
+            }
         }
     }
 
-    /// Pauses. Returns the signal that ended the pause early, or nil.
-    private func pause(_ span: Duration) async -> Int32? {
+    /// Returns the result of `work`, unless a signal ends the wait.
+    private func wait<Value: Sendable>(
+        for work: @escaping @Sendable () async -> Value
+    ) async throws(Interruption) -> Value {
         attempt += 1
         let number = attempt
-        let timer = Task { [output] in
-            try? await Task.sleep(for: span)
-            output.yield(Event(attempt: number, input: .tick))
+        let task = Task { [output] in
+            defer { output.yield(Event(attempt: number, input: .tick)) }
+            return await work()
         }
-        defer { timer.cancel() }
+        defer { task.cancel() }
         for await event in inputs {
             if case .signal(let signal) = event.input, RunCore.endingSignals.contains(signal) {
-                return signal
+                throw Interruption(number: signal)
             }
-            if event.attempt == number { return nil }
+            if event.attempt == number { break }
         }
-        return nil
+        return await task.value
+    }
+
+    // MARK: Before a request
+
+    private var reader: Entrant {
+        Entrant(plan, rules: plan.rules, cluster: cluster, held: held) { _ in }
+    }
+
+    /// Returns the reason not to ask for the latch, or nil.
+    private func findObstacle() async throws(Interruption) -> RunEnd? {
+        guard let obstacle = try await rehearse() else { return nil }
+        guard plan.rules.minimumInterval == .zero else { return obstacle }
+        // A holder may still make the command, or may have just made it.
+        switch try await wait(for: { [reader] in await reader.isFree() }) {
+        case .success(let isFree): return isFree ? try await rehearse() : nil
+        case .failure(let refused): return refused.isWorthRetrying ? refused.end : nil
+        }
+    }
+
+    private func rehearse() async throws(Interruption) -> RunEnd? {
+        let grant = RunGrant(fencingToken: .max, term: 1, deadline: .now + Rehearsal.limit)
+        let link: GuardLink
+        do {
+            plan.inherited.closeOthersOnExec()
+            link = try GuardLink(
+                timing: Rehearsal.timing, deadline: grant.deadline, terminalGroup: 0,
+                jeopardyCommand: [], command: plan.command, environment: environment(grant),
+                defaultSignals: signals.defaults, isRehearsal: true)
+        } catch {
+            return .failed(error.message)
+        }
+        defer { link.end() }
+        return try await wait { [reports = link.reports] in await Rehearsal.obstacle(in: reports) }
     }
 
     // MARK: One attempt
 
-    private func runOnce(waitsSince: BootTime) async -> RunEnd {
+    private func runOnce(
+        _ request: RunCourse.Request, of course: RunCourse
+    ) async -> RunCourse.Outcome {
         attempt += 1
-        core = RunCore(rules: plan.rules, waitUntil: plan.rules.wait.map { waitsSince + $0 })
-        let joining = join(attempt: attempt)
+        var rules = plan.rules
+        if request != .usual { rules.isOnlyIfFree = true }
+        if request == .takeover { plan.say("an earlier request has begun a term; asking again") }
+        core = RunCore(rules: rules, waitUntil: course.waitUntil(at: .now))
+        let entrant = Entrant(
+            plan, rules: rules, replacing: request == .takeover ? course.own : nil,
+            cluster: cluster, held: held
+        ) { [output, attempt] in output.yield(Event(attempt: attempt, input: $0)) }
+        let joining = Task { await entrant.takePart() }
         let ticking = tick(attempt: attempt)
-        let end = await follow()
+        var end = await follow()
         ticking.cancel()
         joining.cancel()
         link?.end()
         link = nil
-        guard end != .notInTime else { return await endWait(joining) }
-        await joining.value
-        await leave(after: end)
-        return end
+        if end == .notInTime {
+            end = await endWait(joining)
+        } else {
+            await joining.value
+            await leave(after: end)
+        }
+        var outcome = held.outcome(end)
+        (outcome.wasGranted, outcome.didStart) = (core.wasGranted, core.didStart)
+        return outcome
     }
 
     /// Leaves the queue after `--wait`. Only a cluster that works can have kept the latch from this
@@ -151,21 +228,17 @@ package final class RunSession {
 
     private let held = Held()
 
-    /// Joins the latch, and reports every state until the participation ends.
-    private func join(attempt: Int) -> Task<Void, Never> {
-        let entrant = Entrant(plan, cluster: cluster, held: held) { [output] in
-            output.yield(Event(attempt: attempt, input: $0))
-        }
-        return Task { await entrant.takePart() }
-    }
-
     /// Sends ticks, and every new deadline. A late report of a renewal is harmless: the guard then
     /// only acts earlier than necessary.
     private func tick(attempt: Int) -> Task<Void, Never> {
         let period = min(max(plan.rules.budget.ttl / 40, .milliseconds(5)), .milliseconds(250))
         return Task { [output, held] in
-            var last: ContinuousClock.Instant?
+            var (last, heard): (ContinuousClock.Instant?, ContinuousClock.Instant?)
             while !Task.isCancelled {
+                if let deadline = held.current?.deadline, deadline != heard {
+                    heard = deadline
+                    output.yield(Event(attempt: attempt, input: .heard))
+                }
                 if let grant = held.current?.grant, grant.deadline != last {
                     last = grant.deadline
                     let deadline = BootTime(noLaterThan: grant.deadline)
@@ -186,6 +259,10 @@ package final class RunSession {
             var open = core.handle(event.input, at: .now)[...]
             while let action = open.popFirst() {
                 if case .finish(let end) = action { return end }
+                // The command finds its file, unless waiting for that would cost it the grant.
+                if case .start = action {
+                    await file?.settle(within: min(plan.rules.budget.ttl / 10, .seconds(1)))
+                }
                 open += perform(action).flatMap { core.handle($0, at: .now) }
             }
         }
@@ -195,8 +272,8 @@ package final class RunSession {
     /// Performs an action. Returns the inputs that follow from it.
     private func perform(_ action: RunCore.Action) -> [RunCore.Input] {
         switch action {
-        case .say(let text): say(text)
-        case .warn(let text): Console.mention("latchctl: \(text)")
+        case .say(let text): plan.say(text)
+        case .warn(let text): plan.warn(text)
         case .start(let grant): return start(grant)
         case .order(let order): link?.send(order)
         case .publish(let grant): publish(grant)
@@ -208,8 +285,7 @@ package final class RunSession {
 
     private func start(_ grant: RunGrant) -> [RunCore.Input] {
         let slot = plan.rules.slots > 1 ? ", slot \(grant.slot)" : ""
-        say("HOLDING token \(grant.fencingToken), term \(grant.term)\(slot)")
-        hasRun = true
+        plan.say("HOLDING token \(grant.fencingToken), term \(grant.term)\(slot)")
         do {
             plan.inherited.closeOthersOnExec()
             let link = try GuardLink(
@@ -253,19 +329,14 @@ package final class RunSession {
         guard let file else { return }
         let left = milliseconds(grant.deadline - .now)
         let unix = Int64(Date().timeIntervalSince1970 * 1_000) + left
-        do {
-            // `deadline_boottime_ns` is on CLOCK_BOOTTIME, which also runs while the machine
-            // sleeps. `deadline_unix_ms` is the same moment on the wall clock, which may be
-            // changed.
-            try file.write([
-                "namespace": plan.namespace, "latch": plan.name, "participant": plan.participant,
-                "fencing_token": String(grant.fencingToken), "term": grant.term, "slot": grant.slot,
-                "deadline_boottime_ns": grant.deadline.nanoseconds, "deadline_unix_ms": unix,
-            ])
-        } catch {
-            guard !hasComplainedOfFile else { return }
-            hasComplainedOfFile = true
-            say("WARNING: cannot write \(file.path): \(error.message)")
+        // `deadline_boottime_ns` is on CLOCK_BOOTTIME, which also runs while the machine sleeps.
+        // `deadline_unix_ms` is the same moment on the wall clock, which may be changed.
+        file.write([
+            "namespace": plan.namespace, "latch": plan.name, "participant": plan.participant,
+            "fencing_token": String(grant.fencingToken), "term": grant.term, "slot": grant.slot,
+            "deadline_boottime_ns": grant.deadline.nanoseconds, "deadline_unix_ms": unix,
+        ]) { [isQuiet = plan.isQuiet] in
+            if !isQuiet { Console.mention("latchctl: WARNING: \($0)") }
         }
     }
 
@@ -275,7 +346,7 @@ package final class RunSession {
         if let blindness, isAnyLeft, !isBlind {
             isBlind = true
             let why = RunFailure("latchctl cannot read /proc", errno: blindness.errno)
-            Console.mention("latchctl: \(RunCore.blindness(why))")
+            plan.warn(RunCore.blindness(why))
         }
         return [.killed(isAnyLeft: isAnyLeft)]
     }
@@ -289,38 +360,8 @@ package final class RunSession {
             try await hold.leave()
         } catch {
             if case .lost = end { return }
-            say("the session was not closed; it ends by itself within \(plan.rules.budget.ttl)")
+            plan.say(
+                "the session was not closed; it ends by itself within \(plan.rules.budget.ttl)")
         }
-    }
-
-    // MARK: Words
-
-    private func tell(_ end: RunEnd, _ next: String?) {
-        switch end {
-        case .ended(.exited): break
-        case .ended(.signaled(let number)): say("the command was ended by signal \(number)")
-        case .lost(let reason):
-            say("the latch was lost: \(reason)" + (next.map { "; \($0)" } ?? ""))
-        case .busy(let holder):
-            let name = holder.map(printable) ?? "somebody else"
-            let slots = plan.rules.slots
-            say(slots > 1 ? "all \(slots) slots are held, the first by \(name)" : "held by \(name)")
-        case .skipped(let since):
-            say(
-                "skipped: a term began \(readable(since)) ago, and --min-interval is "
-                    + "\(TimeSpan(plan.rules.minimumInterval))"
-                    + (next.map { "; \($0) after it" } ?? ""))
-        case .notInTime: say("the latch was not granted in time")
-        case .interrupted(let number): say("ended by signal \(number)")
-        case .refused(let reason, _):
-            // The reason has several lines, and the last one is advice.
-            Console.mention(reason)
-            if let next { Console.mention("latchctl: \(next)") }
-        case .failed(let reason): Console.mention("latchctl: \(reason)")
-        }
-    }
-
-    private func say(_ text: String) {
-        if !plan.isQuiet { Console.mention("latchctl: \(text)") }
     }
 }

@@ -1,7 +1,6 @@
 import CProcess
 import ConsoleOutput
 import Foundation
-import LatchClient
 
 /// The first code in the new process. It does what `posix_spawn` cannot do, and then replaces
 /// itself with the command.
@@ -13,10 +12,12 @@ package struct Trampoline {
     var guardID: Int32
     /// From this moment on the command must not start.
     var latestStart: BootTime
-    /// The descriptor for the report that it was too late. Negative: no report.
+    /// The descriptor for the report that the command did not start. Negative: no report.
     var report: Int32
     var takesTerminal: Bool
     var command: [UnsafeMutablePointer<CChar>]
+    /// Whether to check the command instead of executing it. See ``Rehearsal``.
+    var isRehearsal: Bool = false
 
     package static func main() -> Never {
         guard let trampoline = Trampoline(rawArguments) else {
@@ -31,6 +32,10 @@ package struct Trampoline {
         _ = latchd_signal_at_parents_death(SIGKILL)
         guard getppid() == guardID else { exit(RunExit.failure) }
         if report >= 0 { _ = fcntl(report, F_SETFD, FD_CLOEXEC) }
+        if isRehearsal {
+            if let obstacle = Program.obstacle(to: Program.bytes(command[0])) { fail(obstacle) }
+            exit(0)
+        }
         if takesTerminal { Terminal.give(to: getpid()) }
         let words: [UnsafeMutablePointer<CChar>?] = command + [nil]
         // Check this last. The process may have been stopped until now, perhaps together with its
@@ -41,16 +46,25 @@ package struct Trampoline {
         }
         execvp(command[0], words)
         let reason = errno
-        Console.complain(
-            "latchctl: cannot run \(printable(String(cString: command[0]))): \(String(cString: strerror(reason)))"
-        )
-        exit(reason == ENOENT ? RunExit.notFound : RunExit.notExecutable)
+        let predicted = Program.obstacle(to: Program.bytes(command[0]))
+        fail(predicted.flatMap { $0.errno == reason ? $0 : nil } ?? .init(errno: reason))
+    }
+
+    private func fail(_ obstacle: Program.Obstacle) -> Never {
+        // latchctl prints the message. A full standard error would keep this process, and so the
+        // latch.
+        if report >= 0 {
+            GuardReport.notExecuted(obstacle).write(to: report)
+        } else {
+            Console.complain("latchctl: \(obstacle.message(for: String(cString: command[0])))")
+        }
+        exit(obstacle.code)
     }
 }
 
 extension Trampoline {
     /// The positions of the numbers. The command follows them.
-    private static let numbers = 2..<6
+    private static let numbers = 2..<7
 
     init?(_ arguments: [UnsafeMutablePointer<CChar>]) {
         guard arguments.count > Self.numbers.upperBound else { return nil }
@@ -60,13 +74,15 @@ extension Trampoline {
         else { return nil }
         self.init(
             guardID: guardID, latestStart: BootTime(nanoseconds: values[1]), report: report,
-            takesTerminal: values[3] == 1, command: Array(arguments[Self.numbers.upperBound...]))
+            takesTerminal: values[3] == 1, command: Array(arguments[Self.numbers.upperBound...]),
+            isRehearsal: values[4] != 0)
     }
 
     /// The arguments that ``init(_:)`` reads.
     var arguments: [UnsafeMutablePointer<CChar>] {
         let values: [Int64] = [
             Int64(guardID), latestStart.nanoseconds, Int64(report), takesTerminal ? 1 : 0,
+            isRehearsal ? 1 : 0,
         ]
         return [cString("latchctl"), cString(Self.mode)] + values.map { cString("\($0)") } + command
     }

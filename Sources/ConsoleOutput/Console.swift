@@ -2,7 +2,6 @@ import Dispatch
 import Files
 import Foundation
 import PlainText
-import Synchronization
 
 /// Writes whole lines without a buffer, so that the reader of a pipe gets each line at once.
 ///
@@ -67,31 +66,25 @@ package enum Console {
     }
 }
 
-/// Output for `latchctl run`. It must not wait for a slow reader, and must not end when the reader
-/// does.
+/// Output for a participant. A renewal, a release or the end of the process must not wait for a
+/// slow reader.
 extension Console {
-    private static let mentions = DispatchQueue(label: "standard error")
-    private static let waiting = Atomic<Int>(0)
-    private static let mostWaiting = 200
-
-    /// Writes a line to standard error in the background. The line is lost if the reader is gone,
-    /// or if ``mostWaiting`` lines wait already.
-    package static func mention(_ line: String) {
-        guard waiting.add(1, ordering: .relaxed).newValue <= mostWaiting else {
-            waiting.subtract(1, ordering: .relaxed)
-            return
-        }
-        mentions.async {
-            withoutStopping { _ = write(line + "\n", to: 2) }
-            waiting.subtract(1, ordering: .relaxed)
-        }
+    private static let mentions: Backlog = Backlog { line in
+        withoutStopping { _ = write(line + "\n", to: 2) }
     }
+    private static let reports: Backlog = Backlog(say)
 
-    /// Waits until all lines of ``mention(_:)`` are written, but at most `seconds`.
+    /// Writes a line to standard error in the background. The line is lost if the reader is gone.
+    package static func mention(_ line: String) { mentions.add(line) }
+
+    /// Does ``say(_:)`` in the background.
+    package static func report(_ line: String) { reports.add(line) }
+
+    /// Waits until all lines of ``mention(_:)`` and ``report(_:)`` are written, but at most
+    /// `seconds`.
     package static func finishMentions(within seconds: Double) {
-        let written = DispatchSemaphore(value: 0)
-        mentions.async { written.signal() }
-        _ = written.wait(timeout: .now() + seconds)
+        let end: DispatchTime = .now() + seconds
+        for backlog in [reports, mentions] { backlog.finish(until: end) }
     }
 
     /// Runs `body`, which uses the terminal. In the background the kernel would stop this process

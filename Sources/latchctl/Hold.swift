@@ -1,4 +1,5 @@
 import ArgumentParser
+import CommandGuard
 import ConsoleOutput
 import LatchClient
 
@@ -61,23 +62,54 @@ struct Hold: AsyncParsableCommand {
         let participant = participant.makeName()
         // A port that is in use must not cost another participant the latch, so listen first.
         let site = try await listen()
+        defer { Console.finishMentions(within: 1) }
         try await cluster.withCluster { cluster in
-            let hold = try await cluster.hold(
-                latch.name, namespace: latch.namespace, participant: participant,
-                ttl: ttl.duration, slots: holding.slots)
+            let hold = try await reportingSilence(of: nil) {
+                try await cluster.hold(
+                    latch.name, namespace: latch.namespace, participant: participant,
+                    ttl: ttl.duration, slots: holding.slots)
+            }
             let showing = site?.show(hold, on: cluster)
             defer { showing?.cancel() }
-            telling.say(
+            say(
                 "joined \(printable(latch.name)) as \(printable(participant)), TTL \(ttl)",
                 ["event": "joined", "participant": participant])
-            guard let reason = try await interrupts.run({ await report(hold) }) else {
-                return try await leave(hold)
+            let reason = try await reportingSilence(of: hold) {
+                try await interrupts.run { await report(hold) }
             }
-            telling.say("LOST: \(reason)", ["event": "lost", "reason": "\(reason)"])
+            guard let reason else { return try await leave(hold) }
+            say("LOST: \(reason)", ["event": "lost", "reason": "\(reason)"])
+            // The loss comes a little before the deadline. Readers may work until the deadline.
+            if reason == .deadlinePassed {
+                try? await Task.sleep(until: min(hold.deadline, .now + .milliseconds(250)))
+            }
             // The session of a lost hold ends after its TTL at the latest.
             try? await hold.leave()
             throw Exit.lost
         }
+    }
+
+    /// Reports a change without waiting for the reader.
+    private func say(_ line: String, _ value: JSONObject) {
+        telling.say(line, value, with: Console.report)
+    }
+
+    /// Runs `body`, and reports it if the cluster is silent meanwhile.
+    ///
+    /// - Parameter hold: The place that the cluster should renew. Nil: there is none yet.
+    private func reportingSilence<Value>(
+        of hold: LatchHold?, _ body: () async throws -> Value
+    ) async throws -> Value {
+        let watching = Task {
+            var (silence, deadline) = (Silence(ttl: hold?.ttl ?? .zero), hold?.deadline)
+            while (try? await Task.sleep(for: .seconds(1))) != nil {
+                if hold?.deadline != deadline { silence.end() }
+                deadline = hold?.deadline
+                if silence.last(for: .seconds(1)) { Console.mention("latchctl: \(Silence.words)") }
+            }
+        }
+        defer { watching.cancel() }
+        return try await body()
     }
 
     private func listen() async throws -> HoldSite? {
@@ -99,14 +131,14 @@ struct Hold: AsyncParsableCommand {
                 switch state {
                 case .queued(let position):
                     let holder = await hold.holderName()
-                    telling.say(
+                    say(
                         waitingText(position: position, holder: holder),
                         ["event": "waiting", "position": position, "holder": holder])
                 case .holding(let grant), .jeopardy(let grant):
                     if grant == latest { continue }
                     latest = grant
                     let slot = holding.slots > 1 ? ", slot \(grant.slot)" : ""
-                    telling.say(
+                    say(
                         "HOLDING token \(grant.fencingToken), term \(grant.term)\(slot)",
                         grant.json(hasSlots: holding.slots > 1))
                     // Every grant empties the value. Publish it in a task, so that a slow node
@@ -115,7 +147,10 @@ struct Hold: AsyncParsableCommand {
                         publishing.addTask { await tell(value, of: hold) }
                     }
                 // After a hand-over this participant waits again. Only the last loss is the end.
-                case .lost(let why): reason = why
+                case .lost(let why):
+                    reason = why
+                    // The new place may come much later, from a node that is slow.
+                    if why == .handedOver { say("handed over", ["event": "handed-over"]) }
                 case .idle: continue
                 }
             }
@@ -126,9 +161,9 @@ struct Hold: AsyncParsableCommand {
     private func leave(_ hold: LatchHold) async throws {
         do {
             try await hold.leave()
-            telling.say("left", ["event": "left"])
+            say("left", ["event": "left"])
         } catch let error as LatchError {
-            Console.complain(
+            Console.mention(
                 explain(error) + "\nThe session was not closed; it ends by itself within \(ttl).")
             throw Exit.failure
         }
@@ -138,10 +173,9 @@ struct Hold: AsyncParsableCommand {
     private func tell(_ value: String, of hold: LatchHold) async {
         do {
             try await hold.publish(value)
-            telling.say(
-                "published \(printable(value))", ["event": "published", "value": value])
+            say("published \(printable(value))", ["event": "published", "value": value])
         } catch let error as LatchError {
-            Console.complain("\(explain(error))\nThe value was not published.")
+            Console.mention("\(explain(error))\nThe value was not published.")
         } catch {
             // The task was cancelled, because the command leaves the latch.
         }

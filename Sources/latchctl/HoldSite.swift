@@ -1,4 +1,5 @@
 import ConsoleOutput
+import Foundation
 import LatchClient
 import NIOCore
 import NIOHTTP1
@@ -19,7 +20,9 @@ final class HoldSite: Sendable {
     }
 
     /// A further connection ends the oldest one, so that the lease never lacks descriptors.
-    private static let mostConnections: Int = 256
+    private static let mostConnections: Int = min(256, max(1, Int(getdtablesize()) / 4))
+    /// The renewals use other threads, so no number of requests stands before them.
+    private static let group: MultiThreadedEventLoopGroup = .init(numberOfThreads: 1)
     /// The longest life of a connection. Each has one request.
     private static let patience: TimeAmount = .seconds(10)
 
@@ -30,7 +33,7 @@ final class HoldSite: Sendable {
     /// - Throws: `ListenFailure`.
     init(listeningOn endpoint: Endpoint) async throws {
         self.endpoint = endpoint
-        let group = MultiThreadedEventLoopGroup.singleton
+        let group = Self.group
         _ = try await ServerBootstrap(group: group)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
             .childChannelInitializer { channel in
@@ -82,8 +85,8 @@ final class HoldSite: Sendable {
             return state.failure
         }
         guard failure?.code != before?.code else { return }
-        guard let failure else { return Console.complain("latchctl: --http sees the latch again") }
-        Console.complain(
+        guard let failure else { return Console.mention("latchctl: --http sees the latch again") }
+        Console.mention(
             "\(explain(failure))\n--http cannot see the latch, and tries again every second.")
     }
 

@@ -25,7 +25,8 @@ struct Run: AsyncParsableCommand {
             With --min-interval, latchctl skips the command if a term of the latch began less than that long ago, even \
             if that command failed. The cluster measures this by its own time, which stands still while it has no \
             leader. So choose less than the period: 4m for every five minutes, 23h for daily. After a loss, --retry \
-            waits for the end of the interval.
+            waits for the end of the interval. latchctl checks the command before it asks for the latch, so a machine \
+            that cannot run it leaves the interval to the others.
 
             latchctl passes the signals HUP, INT, QUIT, TERM, USR1, USR2 and WINCH on to the command's process group. \
             While it waits for the latch, the first four end latchctl. When the command ends, latchctl also ends the \
@@ -169,7 +170,8 @@ struct Run: AsyncParsableCommand {
             let inherited = Descriptors.current
             let plan = RunSession.Plan(
                 name: latch.name, namespace: latch.namespace,
-                participant: participant.makeName(), value: holding.publish ?? "",
+                participant: participant.makeName(), isNameUnique: participant.participant == nil,
+                value: holding.publish ?? "",
                 rules: rules, timeout: cluster.timeout.duration,
                 command: Array(rawArguments.suffix(command.count)),
                 jeopardyCommand: onJeopardy.flatMap(commandWords) ?? [],

@@ -1,0 +1,94 @@
+/// The result of one attempt to run the command under the latch.
+enum RunEnd: Hashable, Sendable {
+    /// The command ended by itself.
+    case ended(ProcessEnd)
+    /// The latch was lost. If the command ran, it was ended because of that.
+    case lost(String)
+    /// Another participant holds the latch, and the user did not want to wait.
+    case busy(holder: String?)
+    /// The latch was not granted in time.
+    case notInTime
+    /// A term began within the minimum interval, this long ago.
+    case skipped(sinceLastTerm: Duration)
+    /// A signal arrived before the command ran, or before it lost the latch.
+    case interrupted(Int32)
+    /// The cluster did not answer, or refused.
+    case refused(String, isWorthRetrying: Bool)
+    /// latchctl or its guard failed.
+    case failed(String)
+    /// The command cannot be executed.
+    case notExecuted(Program.Obstacle)
+
+    /// The exit code of latchctl.
+    var code: Int32 {
+        switch self {
+        case .ended(let end): end.code
+        case .lost: RunExit.lost
+        case .busy: RunExit.busy
+        case .notInTime: RunExit.notInTime
+        case .skipped: RunExit.skipped
+        case .interrupted(let number): 128 + number
+        case .refused: RunExit.unreachable
+        case .failed: RunExit.failure
+        case .notExecuted(let obstacle): obstacle.code
+        }
+    }
+}
+
+/// The user's options for `latchctl run`.
+package struct RunRules: Sendable {
+    var budget: RunBudget
+    /// `--wait`: the longest time to wait for the latch. Nil: no limit.
+    var wait: Duration?
+    /// `--if-free`.
+    package var isOnlyIfFree = false
+    /// `--retry`.
+    var isRetried = false
+    /// `--slots`.
+    package var slots: Int = 1
+    /// `--min-interval`. Zero: none.
+    package var minimumInterval: Duration = .zero
+    /// `--conflict-exit-code`. Nil: each conflict has its own code.
+    package var conflictCode: Int32?
+
+    package init(
+        budget: RunBudget, wait: Duration? = nil, isOnlyIfFree: Bool = false,
+        isRetried: Bool = false
+    ) {
+        self.budget = budget
+        self.wait = wait
+        self.isOnlyIfFree = isOnlyIfFree
+        self.isRetried = isRetried
+    }
+
+    /// Returns the pause before the next attempt. Nil: there is no further attempt.
+    ///
+    /// - Parameters:
+    ///   - end: The result of the last attempt.
+    ///   - waited: The time since this wait for the latch began.
+    ///   - isCutShort: Whether a loss has ended the command in an earlier attempt.
+    func pause(after end: RunEnd, waited: Duration, isCutShort: Bool = false) -> Duration? {
+        switch end {
+        case .skipped(let sinceLastTerm):
+            // The lost term counts too, so the repetition has to wait for the end of its interval.
+            let rest = max(minimumInterval - sinceLastTerm, .milliseconds(100))
+            return isCutShort && wait.map { waited + rest < $0 } != false ? rest : nil
+        case .ended, .busy, .notInTime, .interrupted, .failed, .notExecuted: return nil
+        case .lost: return isRetried ? .milliseconds(100) : nil
+        case .refused(_, let isWorthRetrying):
+            guard isWorthRetrying else { return nil }
+            if let wait { return waited < wait ? .milliseconds(500) : nil }
+            return isRetried ? .milliseconds(500) : nil
+        }
+    }
+
+    /// Returns the exit code of latchctl after its last attempt. The code for conflicts never hides
+    /// that the command was cut short.
+    func code(after end: RunEnd, isCutShort: Bool) -> Int32 {
+        switch end {
+        case .skipped where isCutShort: RunExit.lost
+        case .busy, .notInTime, .skipped: isCutShort ? end.code : conflictCode ?? end.code
+        case .ended, .lost, .interrupted, .refused, .failed, .notExecuted: end.code
+        }
+    }
+}
