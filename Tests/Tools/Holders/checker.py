@@ -157,17 +157,20 @@ class History:
 
     def needless_losses(self):
         """a burst, a fork or a blocked log alone cost a latch"""
-        losses = [(term.begin, lost) for term in self.terms for lost in term.only("lost")
-                  if lost.time < self.cancelled.get(lost.job, math.inf)]
-        outages = [lost.time for begin, lost in losses if begin.rest[0] == WITNESS]
+        outages = [lost.time for _, begin, lost in self.harmless_losses() if begin.rest[0] == WITNESS]
         witnesses = [term for term in self.terms if term.begin.rest[0] == WITNESS and term.only("step")]
+        for scene, begin, lost in self.harmless_losses():
+            is_witnessed = any(one.begin.time < lost.time < one.only("step")[-1].time for one in witnesses)
+            if is_witnessed and not any(abs(time - lost.time) < self.ttl for time in outages):
+                yield scene, begin, lost
+
+    def harmless_losses(self):
+        """The losses in scenes whose faults must cost no latch."""
         for scene in (one for one in self.words["scene"] if HARMLESS.issuperset(one.rest)):
             calm = self.next("calm", scene)
-            for begin, lost in losses:
-                is_witnessed = any(one.begin.time < lost.time < one.only("step")[-1].time for one in witnesses)
-                is_outage = any(abs(time - lost.time) < self.ttl for time in outages)
-                if scene.time < lost.time < calm and is_witnessed and not is_outage:
-                    yield scene, begin, lost
+            for term in self.terms:
+                end = min(calm, self.cancelled.get(term.begin.job, math.inf))
+                yield from ((scene, term.begin, lost) for lost in term.only("lost") if scene.time < lost.time < end)
 
     def failures(self):
         """a worker failed, or the driver waited in vain"""

@@ -63,6 +63,8 @@ def run_round(options, seed):
     if violations or gaps:
         print(f"FAILED: seed {seed}, {len(violations)} violations; the records and logs are in {folder}")
         return False
+    if excused := len(list(history.harmless_losses())):
+        print(f"NOT JUDGED: {excused} losses beside a burst, a fork or a blocked log, because the cluster stalled")
     shutil.rmtree(folder)
     return True
 

@@ -285,12 +285,18 @@ class Round:
     def burst_fault(self, victims):
         calls = self.options.burst
         latches = self.random.choice([calls, calls // 10 + 1])
-        bursts = [self.start(victim, "burst", calls, latches, self.ttl_ms) for victim in victims]
+        bursts = {}
+
+        def unfinished():
+            # An outage may fail all calls of a burst, which then begins again.
+            for victim in victims:
+                if victim not in bursts or self.seen[bursts[victim]] == {"burst", "done"}:
+                    bursts[victim] = self.start(victim, "burst", calls, latches, self.ttl_ms)
+            return [f"success of {job}" for job in bursts.values() if "success" not in self.seen[job]]
+
+        unfinished()
         yield
-        self.expect("done", bursts)
-        # An outage may have failed all calls of a burst.
-        failed = [self.jobs[job] for job in bursts if "success" not in self.seen[job]]
-        self.expect("success", [self.start(victim, "burst", calls, latches, self.ttl_ms) for victim in failed])
+        self.wait(unfinished)
 
     # Faults of connections and nodes
 
