@@ -212,7 +212,7 @@ struct GuardCoreTests {
 }
 
 /// A small generator. The same seed gives the same run.
-private struct Random {
+struct Random {
     var state: UInt64
 
     mutating func next(_ bound: Int) -> Int {
