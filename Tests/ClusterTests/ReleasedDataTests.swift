@@ -2,17 +2,18 @@ import AtomixAPI
 import ClusterHarness
 import Foundation
 import GRPCCore
+import LatchAPI
 import LatchClient
 import LocalMachine
 import Testing
 
 extension FailoverTests {
     /// Tests/Support/Fixtures/README.md tells the story of the files.
-    @Suite("A real node opens the data and the backup of f88f290", .serialized)
+    @Suite("A real node opens the data and the backups of the releases", .serialized)
     struct ReleasedDataTests {
         private static let folder = URL(fileURLWithPath: #filePath).resolvingSymlinksInPath()
             .deletingLastPathComponent().deletingLastPathComponent()
-            .appendingPathComponent("Support/Fixtures/f88f290")
+            .appendingPathComponent("Support/Fixtures")
 
         /// Copies a file or a directory, with the rights that latchd gave it. Git does not keep
         /// them.
@@ -35,6 +36,32 @@ extension FailoverTests {
             try await #expect(process.exit(within: 20) == 0, "\(process.output)")
             return process.output
         }
+
+        /// Starts the node anew from a data directory or a backup, in which `latchd verify` must
+        /// find the index and the digest that the release found.
+        private func start(
+            _ cluster: TestCluster, from name: String, index: Int, digest: String
+        ) async throws -> LatchCluster {
+            await cluster.kill(1)
+            let isBackup = name.hasSuffix(".latch")
+            let target =
+                isBackup
+                ? cluster.folder.appendingPathComponent("backup.latch")
+                : cluster.dataDirectory(of: 1)
+            try copy(name, to: target)
+            let verdict = try await latchd(["verify", target.path], in: cluster)
+            #expect(verdict.contains("index \(index),") && verdict.contains("digest \(digest)"))
+            if isBackup {
+                _ = try await latchd(
+                    ["restore", target.path, "--config", cluster.configurationFile(of: 1).path],
+                    in: cluster)
+            }
+            try await cluster.start(1)
+            _ = try await cluster.leader()
+            return try LatchCluster(endpoints: cluster.endpoints)
+        }
+
+        // MARK: f88f290
 
         /// Checks the history and the rules, which are the same in the data and in the backup.
         private func expectPast(
@@ -64,15 +91,8 @@ extension FailoverTests {
         @Test("holders, queues and streams go on from the data directory, at level 1")
         func data() async throws {
             try await TestCluster.withCluster(of: 1) { cluster in
-                await cluster.kill(1)
-                try copy("data", to: cluster.dataDirectory(of: 1))
-                let verdict = try await latchd(
-                    ["verify", cluster.dataDirectory(of: 1).path], in: cluster)
-                #expect(verdict.contains("index 113,") && verdict.contains("digest 613f2c4a"))
-                try await cluster.start(1)
-                _ = try await cluster.leader()
-
-                let client = try LatchCluster(endpoints: cluster.endpoints)
+                let client = try await start(
+                    cluster, from: "f88f290/data", index: 113, digest: "613f2c4a")
                 #expect(try await client.nodeStatus().level == 1)
                 let latches = try await client.allLatches()
                 #expect(latches.map(\.name) == ["busy", "job", "late", "stock", "unused"])
@@ -107,18 +127,8 @@ extension FailoverTests {
         @Test("the backup is restored with its history and rules, and tokens go on above it")
         func backup() async throws {
             try await TestCluster.withCluster(of: 1) { cluster in
-                await cluster.kill(1)
-                let file = cluster.folder.appendingPathComponent("backup.latch")
-                try copy("backup.latch", to: file)
-                let verdict = try await latchd(["verify", file.path], in: cluster)
-                #expect(verdict.contains("index 112,") && verdict.contains("digest 6c59d693"))
-                _ = try await latchd(
-                    ["restore", file.path, "--config", cluster.configurationFile(of: 1).path],
-                    in: cluster)
-                try await cluster.start(1)
-                _ = try await cluster.leader()
-
-                let client = try LatchCluster(endpoints: cluster.endpoints)
+                let client = try await start(
+                    cluster, from: "f88f290/backup.latch", index: 112, digest: "6c59d693")
                 let latches = try await client.allLatches()
                 #expect(latches.map(\.name) == ["busy", "job", "late", "stock", "unused"])
                 #expect(latches.allSatisfy { $0.participants.isEmpty })
@@ -126,6 +136,114 @@ extension FailoverTests {
                 let grant = try await client.withLatch("job") { $0 }
                 #expect(grant.term == 4 && grant.fencingToken > 112)
                 await client.shutdown()
+            }
+        }
+
+        // MARK: 25dce99e
+
+        private static let rules = folder.appendingPathComponent("25dce99e/rules.txt")
+
+        private func expectReleasedRules(in cluster: TestCluster) async throws {
+            let shown = try await Tool(cluster, endpoints: cluster.endpoints).run([
+                "access", "show",
+            ])
+            // The other line says that the cluster has no certificates.
+            let lines = shown.text.split(separator: "\n").filter { !$0.contains("certificates") }
+            let released = try String(contentsOf: Self.rules, encoding: .utf8)
+            #expect(lines == released.split(separator: "\n"))
+        }
+
+        /// Checks the histories, the interval and the rules, which outlast a restore.
+        private func expectPastWithSlots(
+            of cluster: TestCluster, _ client: LatchCluster, lastEnd: LatchTerm.Cause?
+        ) async throws {
+            let job = try await client.history("job").terms
+            #expect(job.map(\.holder) == ["alpha", "beta", "gamma"])
+            #expect(job.map(\.ended?.cause) == [.closed, .handedOver, lastEnd])
+            #expect(job.map(\.endedBy) == [nil, "oncall", nil])
+            #expect(job.dropLast().last?.chain == 0x475F_2B8F_96EA_ABB1)
+            let pool = try await client.history("pool").terms
+            #expect(pool.map(\.fencingToken) == [142, 143, 144, 149, 150, 152, 153])
+            #expect(pool.map(\.slot) == [0, 1, 2, 1, 2, 0, 0])
+            #expect(pool.suffix(2).map(\.ended?.cause) == [.evicted, lastEnd])
+            let unused = try await client.history("unused").terms
+            #expect(unused.map(\.ended?.cause) == [.expired, .closed])
+
+            #expect(try await client.history("nightly").terms.map(\.exitStatus) == [3])
+            let skip = await #expect(throws: LatchError.self) {
+                try await client.withLatch("nightly", minimumInterval: .seconds(86_400)) { _ in }
+            }
+            #expect(skip?.reason == .skipped)
+            try await expectReleasedRules(in: cluster)
+        }
+
+        @Test(
+            "leases, slots, intervals and keys go on from a snapshot of layout 7 or 8, and its log",
+            arguments: [("data-7", 169, "099b2be5"), ("data-8", 202, "c48a9dd7")])
+        func dataWithLeases(name: String, index: Int, digest: String) async throws {
+            try await TestCluster.withCluster(of: 1) { cluster in
+                let client = try await start(
+                    cluster, from: "25dce99e/\(name)", index: index, digest: digest)
+                #expect(try await client.nodeStatus().level == 2)
+                let job = try await client.latch("job")
+                #expect(job.participants == ["gamma", "delta", "joined", "beta"])
+                #expect(job.fencingToken == 124 && job.value == "10.0.0.3:80")
+                let pool = try await client.latch("pool")
+                #expect(pool.participants == [6, 4, 5, 1, 2].map { "worker-\($0)" })
+                #expect(pool.slots == 3 && pool.holders.map(\.fencingToken) == [153, 149, 150])
+                #expect(pool.holders.map(\.value) == ["", "", "gpu-2"])
+                #expect(try await client.latch("stock").participants == ["one", "two"])
+                let keys = try await client.allLatches(namespace: "etcd.v3")
+                #expect(keys.map(\.name) == ["gone", "mutex", "plain"])
+                #expect(keys.map(\.holder) == [nil, "mutex/7", "lease-8"])
+                let mutex = try await client.latch("mutex", namespace: "etcd.v3")
+                #expect(mutex.participants == ["mutex/7", "mutex/8"] && mutex.value == "leader")
+                try await expectPastWithSlots(of: cluster, client, lastEnd: nil)
+
+                // Lease 9 learns its two losses. Lease 10 ends with all its grants.
+                try await NodeConnection.with(endpoint: cluster.endpoint(of: 1)) { connection in
+                    var watch = Latchd_V1_WatchLeaseRequest()
+                    watch.leaseID = 9
+                    let losses = try await connection.latchV1.watchLease(watch) { response in
+                        try await response.messages.first { _ in true }?.losses
+                    }
+                    #expect(losses?.map(\.requestID) == [3, 6])
+                    #expect(losses?.map(\.cause) == [.evicted, .deleted])
+                    var revocation = Latchd_V1_RevokeLeaseRequest()
+                    revocation.leaseID = 10
+                    _ = try await connection.latchV1.revokeLease(revocation)
+                }
+                let next = try await client.latch("job")
+                #expect(next.participants == ["delta", "joined"])
+                #expect(next.fencingToken ?? 0 > index)
+                #expect(try await client.latch("pool").holders.isEmpty)
+                await client.shutdown()
+            }
+        }
+
+        @Test("a backup of layout 8 is restored without holders, and with its intervals")
+        func backupWithLeases() async throws {
+            try await TestCluster.withCluster(of: 1) { cluster in
+                let client = try await start(
+                    cluster, from: "25dce99e/backup.latch", index: 202, digest: "c48a9dd7")
+                #expect(try await client.nodeStatus().level == 2)
+                let latches = try await client.allLatches()
+                #expect(latches.count == 11 && latches.allSatisfy { $0.participants.isEmpty })
+                try await expectPastWithSlots(of: cluster, client, lastEnd: .restored)
+                let grant = try await client.withLatch("job") { $0 }
+                #expect(grant.term == 4 && grant.fencingToken > 202)
+                await client.shutdown()
+            }
+        }
+
+        @Test("the file that `access show` wrote gives the same rules again")
+        func ruleFile() async throws {
+            try await TestCluster.withCluster(of: 1) { cluster in
+                let applied = try await Tool(cluster, endpoints: cluster.endpoints).run([
+                    "access", "apply", Self.rules.path,
+                ])
+                #expect(applied.code == 0, "\(applied.text)")
+                try await expectReleasedRules(in: cluster)
             }
         }
     }

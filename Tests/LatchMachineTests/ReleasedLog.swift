@@ -2,21 +2,25 @@ import Foundation
 import LatchMachine
 import Testing
 
-/// Replays a log of the release f88f290, and compares each step with what that release recorded.
+/// Replays a log of a release, and compares each step with what that release recorded.
 /// Tests/Support/Fixtures/README.md describes the lines.
 struct ReleasedLog {
     static let folder = URL(fileURLWithPath: #filePath).resolvingSymlinksInPath()
         .deletingLastPathComponent().deletingLastPathComponent()
-        .appendingPathComponent("Support/Fixtures/f88f290")
+        .appendingPathComponent("Support/Fixtures")
+
+    struct Difference: Error, CustomStringConvertible { let description: String }
 
     private(set) var machine = LatchMachine()
+    /// The command of each entry, by its index.
+    private(set) var commands: [UInt64: Command] = [:]
     private var limits = Limits.standard
 
     /// Replays the log up to its end, or throws at the first difference.
     ///
     /// - Parameter restarts: Whether the machine begins anew from its snapshot at each checkpoint.
-    init(replaying name: String, restarts: Bool) throws {
-        for line in try Self.lines(of: name) {
+    init(replaying lines: [Substring], restarts: Bool) throws {
+        for line in lines {
             let words = line.split(separator: " ").map(String.init)
             switch words[0] {
             case "begin":
@@ -27,7 +31,7 @@ struct ReleasedLog {
             default:
                 let bytes = machine.encodeSnapshot()
                 let found = "snapshot \(bytes.count) \(String(Self.hash(bytes), radix: 16))"
-                try #require(found == String(line), "after entry \(machine.lastApplied)")
+                try compare(found, with: String(line))
                 try #require(machine.brokenInvariants() == [], "after entry \(machine.lastApplied)")
                 if restarts { machine = try LatchMachine(snapshot: bytes, limits: limits) }
             }
@@ -43,17 +47,59 @@ struct ReleasedLog {
         let (index, term) = (machine.lastApplied + 1, try #require(UInt64(words[1])))
         var outcomes: [Outcome] = []
         machine.apply(record, at: index, raftTerm: term, into: &outcomes)
+        commands[index] = record.command
 
-        // The digest counts the participants of an answer, but leaves out their names.
-        let names = outcomes.flatMap(Self.latches(in:)).map { latch in
+        try #require(record.encoded() == bytes, "entry \(index): \(record.command)")
+        // A real node tells its digest only between calls, and never the hash of the details.
+        for (found, word) in zip([machine.digest, Self.details(of: outcomes)], words[3...]) {
+            try compare(String(found, radix: 16), with: word)
+        }
+    }
+
+    private func compare(_ found: String, with released: String) throws {
+        guard found != released else { return }
+        let index = machine.lastApplied
+        let command = commands[index].map { "\($0)" } ?? "no command"
+        throw Difference(description: "entry \(index) (\(command)) gives \(found), not \(released)")
+    }
+
+    /// The hash of what clients learn and the digest leaves out: names, values and causes.
+    static func details(of outcomes: [Outcome]) -> UInt64 {
+        let names = outcomes.flatMap(latches(in:)).map { latch in
             ([latch.holder ?? "", latch.value] + Array(latch.participants)).joined(separator: "\0")
         }
-        let hashOfNames = Self.hash(Array(names.joined(separator: "\n").utf8)) >> 40
-        try #require(record.encoded() == bytes, "entry \(index): \(record.command)")
-        try #require(
-            machine.digest == UInt64(words[3], radix: 16), "entry \(index): \(record.command)")
-        try #require(
-            hashOfNames == UInt64(words[4], radix: 16), "entry \(index): \(record.command)")
+        let lines = names + outcomes.compactMap(details(ofLevel2:))
+        return hash(Array(lines.joined(separator: "\n").utf8)) >> 40
+    }
+
+    private static func details(ofLevel2 outcome: Outcome) -> String? {
+        if case .answer(.placed(let place)) = outcome {
+            if case .skipped(let since) = place.standing { return "\(place.holder) \(since)" }
+            if case .out(let cause?) = place.standing { return "\(place.holder) \(cause.rawValue)" }
+            return place.holder
+        }
+        if case .departed(let key, let departure) = outcome, key.isOfLease {
+            if case .skipped(let since) = departure { return "skipped \(since)" }
+            if case .out(let cause) = departure { return "out \(cause.rawValue)" }
+            return departure == .handedOver ? "handed over" : "timed out"
+        }
+        if case .answer(.keyed(.transacted(_, let results), let revision)) = outcome {
+            return "\(revision) \(results.flatMap(\.pairs).map(text(of:)))"
+        }
+        if case .answer(.keyed(.refused(let refusal), _)) = outcome {
+            // The name of the case, without a text that may change.
+            return String("\(refusal)".prefix { $0 != "(" })
+        }
+        if case .keysChanged(let events) = outcome {
+            return events.map { text(of: $0.previous) + text(of: $0.current) }.joined()
+        }
+        return nil
+    }
+
+    private static func text(of pair: KeyValue?) -> String {
+        guard let pair else { return "-" }
+        return
+            "\(pair.key.bytes) \(pair.value.bytes) \(pair.createRevision) \(pair.version) \(pair.lease)"
     }
 
     /// The states that an outcome shows to clients.
@@ -66,29 +112,37 @@ struct ReleasedLog {
 
     private static func latches(in answer: Answer) -> [LatchState] {
         if case .streamOpened(_, let replay) = answer { return latches(in: replay) }
-        return answer.latch.map { [$0] } ?? []
+        if case .latched(let latch, _) = answer { return [latch] }
+        return []
     }
 
     private static func latches(in frames: [Frame]) -> [LatchState] {
         frames.compactMap { if case .changed(let latch) = $0.content { latch } else { nil } }
     }
 
-    private static func limits(_ numbers: [Int]) -> Limits {
-        var limits = Limits.standard
-        let fields: [WritableKeyPath<Limits, Int>] = [
+    /// The limits in the order of a `begin` line. The lines of f88f290 have the first ten.
+    static var fieldsOfLimits: [WritableKeyPath<Limits, Int>] {
+        [
             \.sessions, \.primitives, \.participantsPerLatch, \.streamsPerSession,
             \.earlyCommandsPerSession, \.answersPerSession, \.eventsPerLatch, \.ringNamesPerLatch,
-            \.termsInAllLedgers, \.sessionsPerExpiry,
+            \.termsInAllLedgers, \.sessionsPerExpiry, \.contendersPerLatch, \.acquisitions,
+            \.acquisitionsPerLease, \.keysPerLease, \.keyEvents,
         ]
-        for (field, number) in zip(fields, numbers) { limits[keyPath: field] = number }
+    }
+
+    private static func limits(_ numbers: [Int]) -> Limits {
+        var limits = Limits.standard
+        for (field, number) in zip(fieldsOfLimits, numbers.dropLast()) {
+            limits[keyPath: field] = number
+        }
         if let last = numbers.last { limits.forgetAfterMilliseconds = UInt64(last) }
         return limits
     }
 
-    private static func lines(of name: String) throws -> [Substring] {
+    static func lines(of file: String) throws -> [Substring] {
         let (gzip, pipe) = (Process(), Pipe())
         gzip.executableURL = URL(fileURLWithPath: "/usr/bin/env")
-        gzip.arguments = ["gzip", "-dc", folder.appendingPathComponent("logs/\(name).gz").path]
+        gzip.arguments = ["gzip", "-dc", folder.appendingPathComponent(file).path]
         gzip.standardOutput = pipe
         try gzip.run()
         let text = try #require(try pipe.fileHandleForReading.readToEnd())

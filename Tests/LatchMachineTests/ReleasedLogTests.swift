@@ -3,11 +3,22 @@ import LatchMachine
 import Testing
 
 /// A failure here is a fault of the code. The files and their checksums never change.
-@Suite("The machine applies the logs of f88f290 to the byte")
+@Suite("The machine applies the logs of the releases to the byte")
 struct ReleasedLogTests {
-    private static let logs: [(name: String, entries: UInt64)] =
-        [("commands", 95), ("limits", 340), ("long-queue", 1_491)]
-        + (1...8).map { ("random-\($0)", $0 <= 6 ? 400 : 1_000) }
+    private static let logs: [(file: String, entries: UInt64)] = {
+        var logs: [(String, UInt64)] = [
+            ("f88f290/logs/commands.gz", 95), ("f88f290/logs/limits.gz", 340),
+            ("f88f290/logs/long-queue.gz", 1_491), (logOfNode, 202),
+        ]
+        for seed in 1...8 {
+            logs.append(("f88f290/logs/random-\(seed).gz", seed <= 6 ? 400 : 1_000))
+        }
+        for seed in [4, 14, 19, 24, 40, 49, 54, 58, 59, 60, 68, 71] {
+            logs.append(("25dce99e/logs/drill-\(seed).gz", 600))
+        }
+        return logs
+    }()
+    private static let logOfNode = "25dce99e/logs/node.gz"
 
     private func bytes(of file: String) throws -> [UInt8] {
         Array(try Data(contentsOf: ReleasedLog.folder.appendingPathComponent(file)))
@@ -16,14 +27,81 @@ struct ReleasedLogTests {
     @Test(
         "every entry gives the same digest, and every snapshot the same bytes", arguments: logs,
         [false, true])
-    func replay(log: (name: String, entries: UInt64), restarts: Bool) throws {
-        let machine = try ReleasedLog(replaying: log.name, restarts: restarts).machine
+    func replay(log: (file: String, entries: UInt64), restarts: Bool) throws {
+        let lines = try ReleasedLog.lines(of: log.file)
+        let machine = try ReleasedLog(replaying: lines, restarts: restarts).machine
         #expect(machine.lastApplied == log.entries)
+    }
+
+    @Test(
+        "a replay fails at another digest, other details or another snapshot",
+        arguments: [("entry", 3), ("entry", 4), ("snapshot", 2)])
+    func tampered(kind: String, word: Int) throws {
+        var lines = try ReleasedLog.lines(of: "25dce99e/logs/drill-4.gz").prefix(50)
+        let position = try #require(lines.lastIndex { $0.hasPrefix(kind) })
+        var words = lines[position].split(separator: " ")
+        words[word] = "0"
+        lines[position] = Substring(words.joined(separator: " "))
+        #expect(throws: ReleasedLog.Difference.self) {
+            try ReleasedLog(replaying: Array(lines), restarts: false)
+        }
+    }
+
+    /// The codes in the first bytes of a command and of those inside it, such as `21 14 4`.
+    private func codes(of command: Command) -> [UInt8] {
+        let bytes = command.encoded()
+        if case .by(_, let inner) = command { return [bytes[0]] + codes(of: inner) }
+        if case .inSlot(_, let inner) = command { return [bytes[0]] + codes(of: inner) }
+        guard case .brief(let name, _, _, _) = command else { return [bytes[0]] }
+        // Two lengths, the session and the request id come before the code of a session's command.
+        return [bytes[0], bytes[25 + name.namespace.utf8.count + name.name.utf8.count]]
+    }
+
+    @Test("after its snapshot at index 100, the node's log has every command of level 2 and below")
+    func everyCommand() throws {
+        let log = try ReleasedLog(replaying: ReleasedLog.lines(of: Self.logOfNode), restarts: false)
+        // `data-7` ends at index 169, and `latchd restore` writes its command into no log.
+        let commands = (101...169).compactMap { log.commands[$0] } + [.restore(incarnation: 0)]
+        let found: [[UInt8]] = commands.map(codes(of:))
+        let released = Set<UInt8>(1...21).union(30...33)
+        let unsigned: [[UInt8]] = found.map { $0[0] == 13 ? Array($0.dropFirst()) : $0 }
+        #expect(Set((found + unsigned).map { $0[0] }) == released)
+        // A brief command joins, leaves, hands over or publishes. Three commands may name a slot.
+        let forms: Set<[UInt8]> = [
+            [14, 1], [14, 2], [14, 3], [14, 4], [21, 9], [21, 14, 3], [21, 14, 4],
+        ]
+        #expect(forms.subtracting(unsigned).isEmpty)
+
+        // The list is complete: any other code that the decoder takes belongs to a later level.
+        for code in Set(UInt8.min...UInt8.max).subtracting(released) {
+            for length in 0..<64 {
+                let command = try? Command(decoding: [code] + [UInt8](repeating: 0, count: length))
+                if let command { #expect(command.level > 2, "no entry has the code \(code)") }
+            }
+        }
+    }
+
+    @Test(
+        "a node's snapshot of layout 7 or 8 is written again as it was, and its log gives the same",
+        arguments: [(7 as UInt8, 100 as UInt64), (8, 200)])
+    func snapshotOfNode(layout: UInt8, index: UInt64) throws {
+        let released = try bytes(of: "25dce99e/snapshot-\(layout)")
+        #expect(released.starts(with: Array("LATCHSNP".utf8) + [0, layout]))
+        let machine = try LatchMachine(snapshot: released)
+        #expect(machine.lastApplied == index && machine.encodeSnapshot() == released)
+
+        var entries: UInt64 = 0
+        let lines = try ReleasedLog.lines(of: Self.logOfNode).prefix {
+            if $0.hasPrefix("entry") || $0 == "skip" { entries += 1 }
+            return entries <= index
+        }
+        let replayed = try ReleasedLog(replaying: Array(lines), restarts: false).machine
+        #expect(replayed.encodeSnapshot() == released)
     }
 
     @Test("a snapshot of layout 6 is read, and written again as it was")
     func snapshot() throws {
-        let released = try bytes(of: "snapshot-6")
+        let released = try bytes(of: "f88f290/snapshot-6")
         #expect(released.starts(with: Array("LATCHSNP".utf8) + [0, 6]))
         let machine = try LatchMachine(snapshot: released)
         #expect(machine.encodeSnapshot() == released)
@@ -57,8 +135,45 @@ struct ReleasedLogTests {
             "logs/random-8.gz": "17fc915414ac6745",
             "snapshot-6": "4ac7665ad1b94e2c",
         ]
-        for (file, checksum) in pinned {
-            #expect(String(ReleasedLog.hash(try bytes(of: file)), radix: 16) == checksum, "\(file)")
+        try expect(pinned, in: "f88f290")
+    }
+
+    @Test("the files are those that 25dce99e wrote")
+    func checksumsWithLeases() throws {
+        let pinned = [
+            "backup.latch": "cf4a8a6da7672d23",
+            "data-7/latchd.lock": "7ad5e8b81d5f0d5b",
+            "data-7/latchd.sqlite": "4e4ddd3f4f725cad",
+            "data-7/latchd.sqlite-wal": "cbf29ce484222325",
+            "data-7/latchd.watermark": "c03ae094ff9ae7e4",
+            "data-8/latchd.lock": "7054871929e1bd8",
+            "data-8/latchd.sqlite": "1f7cf2f9b786c31b",
+            "data-8/latchd.sqlite-wal": "cbf29ce484222325",
+            "data-8/latchd.watermark": "d36ebd7da2ac1de3",
+            "logs/drill-14.gz": "63a097e8b7a0388d",
+            "logs/drill-19.gz": "c4b7421722cc173f",
+            "logs/drill-24.gz": "1393907195b3ba43",
+            "logs/drill-4.gz": "2e8c43636920f498",
+            "logs/drill-40.gz": "667aa0917bddf9b3",
+            "logs/drill-49.gz": "dc07c5ac59c5e376",
+            "logs/drill-54.gz": "f430b99317013dbd",
+            "logs/drill-58.gz": "9cd8358845995ffd",
+            "logs/drill-59.gz": "3984ed09addb4f21",
+            "logs/drill-60.gz": "ca83ffb55e61850f",
+            "logs/drill-68.gz": "72b5b41c4935c74d",
+            "logs/drill-71.gz": "469e25f3e0a439d1",
+            "logs/node.gz": "16ab0d70b2f92824",
+            "rules.txt": "60c0a882139cef4c",
+            "snapshot-7": "86c7aa58a01a5fa4",
+            "snapshot-8": "6de000f4f7756e74",
+        ]
+        try expect(pinned, in: "25dce99e")
+    }
+
+    private func expect(_ checksums: [String: String], in release: String) throws {
+        for (file, checksum) in checksums {
+            let found = ReleasedLog.hash(try bytes(of: "\(release)/\(file)"))
+            #expect(String(found, radix: 16) == checksum, "\(file)")
         }
     }
 }
