@@ -84,14 +84,12 @@ chaos: release ## Real nodes and clients, real faults, checked histories, for MI
 	.build/release/latchchaos --latchd .build/release/latchd --minutes $$(awk 'BEGIN { print $(MINUTES) * 0.7 }') --whole
 	Tests/Tools/Holders/run --bin .build/release --minutes $$(awk 'BEGIN { print $(MINUTES) * 0.3 }')
 
-upgrade: setup ## From each release to this tree and back, under load; FROM=25dce99e selects
+upgrade: release ## From each release to this tree and back, under load; FROM=25dce99e selects
 	@.ci/setup upgrade
-	@.ci/build --product latchd
-	@.ci/build --product latchctl
 	@set -e; for commit in $(FROM); do \
 		echo "== from $$commit"; \
-		$(if $(RELEASED),,.ci/build-released $$commit;) \
-		Tests/Tools/Upgrade/upgrade.py --old $(or $(RELEASED),.build-$$commit/debug) --new .build/debug; \
+		$(if $(RELEASED),,.ci/build-released $$commit release;) \
+		Tests/Tools/Upgrade/upgrade.py --old $(or $(RELEASED),.build-$$commit/release) --new .build/release; \
 	done
 
 clients: build ## The libraries for Swift, Go and Python in every scenario, with real nodes

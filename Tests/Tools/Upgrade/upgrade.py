@@ -6,13 +6,14 @@ step every holder must still have its token. The nodes tell which levels they kn
 """
 import argparse
 import os
+import shutil
 import sys
 import time
 from pathlib import Path
 
 from holders import Holder, Turns, other
 from mixed_cluster import KINDS, PATIENCE, MixedCluster, expect, until
-from packages import Package, PackageHolder, build_runners, use_calls
+from packages import ROOT, Package, PackageHolder, build_runners, use_calls
 
 
 def keys(value):
@@ -216,7 +217,12 @@ def main():
             Story(cluster, runners).play()
         except BaseException:
             for n in cluster.ids:
-                print(f"--- node {n} ({cluster.kinds[n]})", *cluster.output(n).splitlines()[-20:], sep="\n", file=sys.stderr)
+                # The frames of a trap would push its message out.
+                lines = [line for line in cluster.output(n).splitlines() if "<unavailable>" not in line]
+                print(f"--- node {n} ({cluster.kinds[n]})", *lines[-20:], sep="\n", file=sys.stderr)
+            kept = shutil.copytree(cluster.folder, ROOT / ".build" / Path(cluster.folder).name,
+                                   ignore=shutil.ignore_patterns("data*"))
+            print(f"The whole logs are in {kept}", file=sys.stderr)
             raise
     print("The upgrade passed.")
 
