@@ -38,7 +38,8 @@ type plan struct {
 	onFailure func(err *Error, retry rules.Retry)
 }
 
-func (p *plan) isUrgent() bool { return p.gate == nil }
+// isUrgent is true of renewals and releases. Their gates keep them few.
+func (p *plan) isUrgent() bool { return p.gate == nil || p.lane != programLane }
 
 // newPlan is for a call of the program.
 func (c *Client) newPlan() plan {

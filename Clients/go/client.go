@@ -74,7 +74,8 @@ type Client struct {
 }
 
 // A mutex lets renewals and loss signals pass the crowd of a burst, which waits at the door.
-type mutex struct{ door, inner sync.Mutex }
+// Releases wait at the exit, so they pass that crowd, and a burst of them delays no renewal.
+type mutex struct{ door, exit, inner sync.Mutex }
 
 func (m *mutex) Lock()   { m.lock(false) }
 func (m *mutex) Unlock() { m.inner.Unlock() }

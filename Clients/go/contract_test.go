@@ -313,6 +313,20 @@ func TestRenewalsAndLossesPassTheCrowdAtTheMutex(t *testing.T) {
 	expectLoss(t, grant, LostDeadline)
 }
 
+func TestReleasePassesTheCrowdAndAValidGrantNeedsNoMutex(t *testing.T) {
+	_, client, ctx := start(t)
+	grant, err := client.Acquire(ctx, "a", TTL(time.Hour))
+	must(t, err)
+	must(t, grant.Err())
+	client.mu.Lock()
+	must(t, grant.Err())
+	client.mu.Unlock()
+	client.mu.door.Lock()
+	defer client.mu.door.Unlock()
+	must(t, grant.Release())
+	expectLoss(t, grant, LostReleased)
+}
+
 func TestCallbackThatPanicsOrBlocksLeavesNoPlace(t *testing.T) {
 	f, client, ctx := start(t)
 	f.onAcquire(func(_ *pb.AcquireRequest, stream acquireStream) error {

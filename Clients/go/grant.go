@@ -107,7 +107,8 @@ func (g *Grant) Release() error {
 	p, l, c := g.handle.place, g.handle.lease, g.handle.lease.c
 	var left time.Duration
 	var cancelWork context.CancelFunc
-	l.step(func(at instant) {
+	c.mu.exit.Lock()
+	l.stepFirst(func(at instant) {
 		if l.core.Advance(at); p.member.End == "" {
 			left, p.isReleasing = p.member.Deadline()-at, true
 		}
@@ -117,11 +118,16 @@ func (g *Grant) Release() error {
 			p.member.Release(at)
 		}
 	})
+	c.mu.exit.Unlock()
 	runtime.SetFinalizer(g.handle, nil)
 	if cancelWork != nil {
 		cancelWork()
 	}
 	if left == 0 {
+		// The program may end next, before the line about its loss is written.
+		ctx, cancel := context.WithTimeout(context.Background(), logTime)
+		defer cancel()
+		c.log.flush(ctx.Done())
 		return nil
 	}
 	err := p.sendRelease(c.ctx, least(left, c.timeout))
@@ -147,11 +153,16 @@ func (p *place) look(see func(*rules.Member)) {
 	})
 }
 
-// err takes c.mu.
+// err takes c.mu once for each renewal, so that goroutines which poll the grant delay none.
 func (p *place) err() (err error) {
-	p.look(func(*rules.Member) {
+	if until := instant(p.validUntil.Load()); until != 0 && now() < until {
+		return nil
+	}
+	p.look(func(m *rules.Member) {
 		if p.over != nil {
 			err = p.over
+		} else {
+			p.validUntil.Store(int64(m.EndsAt()))
 		}
 	})
 	return err

@@ -173,6 +173,7 @@ func (c *Client) startLease(a *attempt, l *lease, ttl time.Duration, validForMs 
 
 func (l *lease) add(p *place) {
 	p.lease, p.member = l, l.core.Join(now(), p.until, p)
+	p.member.HasInterval = p.minInterval > 0
 	l.settle()
 }
 

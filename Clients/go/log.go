@@ -4,10 +4,14 @@ import (
 	"fmt"
 	"log"
 	"sync"
+	"time"
 )
 
 // The lines that may wait for the logger. Lines about waits leave room for losses.
 const roomForWaits, roomForLosses = 1000, 100_000
+
+// logTime is the longest wait of a release for the logger.
+const logTime = 100 * time.Millisecond
 
 // A journal passes lines to the program's logger, which may block or panic.
 type journal struct {

@@ -2,6 +2,7 @@ package latchd
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"example.com/latchd/internal/rules"
@@ -22,6 +23,8 @@ type place struct {
 	cause pb.Cause
 	// over says why the participation has ended.
 	over *Error
+	// validUntil lets the program ask its grant without c.mu. It is never later than the grant's end.
+	validUntil atomic.Int64
 
 	// The waiter is interrupted by stopWaiting, and learns of other changes by changed.
 	stopWaiting context.CancelFunc
@@ -84,6 +87,7 @@ func (p *place) settle() {
 func (p *place) end(why *Error) {
 	c := p.lease.c
 	p.over = why
+	p.validUntil.Store(0)
 	if !p.isHeld {
 		go p.stopWaiting()
 		return
@@ -227,7 +231,7 @@ func (p *place) sendRelease(ctx context.Context, timeout time.Duration) error {
 		return err
 	})
 	if err == nil {
-		l.step(p.member.Released)
+		l.stepFirst(p.member.Released)
 	}
 	return err
 }

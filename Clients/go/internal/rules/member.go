@@ -50,8 +50,10 @@ type Member struct {
 	// ID is the request id, and Token the reported token.
 	ID, Token uint64
 	// Limit is the end of the wait, or Never.
-	Limit    Instant
-	HasBegun bool
+	Limit Instant
+	// HasInterval gives the cluster more time to end the wait, because only it knows whether a term began.
+	HasInterval bool
+	HasBegun    bool
 	// End says why the participation is over, since EndedAt.
 	End     State
 	EndedAt Instant
@@ -109,6 +111,9 @@ func (m *Member) State() State {
 
 // Deadline returns the moment before which only an operator can pass the latch on.
 func (m *Member) Deadline() Instant { return Least(m.lease.deadline, m.frozen) }
+
+// EndsAt returns the moment at which the grant ends without a further renewal.
+func (m *Member) EndsAt() Instant { return m.Deadline() - m.lease.lead() }
 
 // IsKnown reports whether the cluster may have the member, now or later.
 func (m *Member) IsKnown() bool { return m.lease.members[m.ID] == m }
@@ -170,7 +175,11 @@ func (m *Member) Place(now Instant, ticket Ticket, place Place) {
 func (m *Member) stand(ticket Ticket, place Place) {
 	l := m.lease
 	if !m.isPlaced && m.Limit < Never {
-		m.setAlarm(Most(m.Limit, l.now) + l.waitDelay)
+		delay := l.waitDelay
+		if m.HasInterval {
+			delay = Patience
+		}
+		m.setAlarm(Most(m.Limit, l.now) + delay)
 	}
 	m.isPlaced, m.isCutOff, m.index = true, false, place.Index
 	if place.State != Holding {

@@ -34,6 +34,17 @@ func TestRulesImportNothingThatActs(t *testing.T) {
 	equal(t, found.Imports, []string{"container/heap", "time"})
 }
 
+func TestWithAnIntervalASlowClusterStillEndsTheWait(t *testing.T) {
+	l := NewLease(0, 60*s, 0, 60*s)
+	m := l.Join(0, s, nil)
+	m.HasInterval = true
+	m.Place(0, m.Ask(0), Place{State: Queued, Index: 1})
+	l.Advance(2900 * ms)
+	equal(t, m.State(), Waiting)
+	l.Advance(3 * s)
+	equal(t, m.State(), Busy)
+}
+
 func TestCycleTouchesNoOtherMember(t *testing.T) {
 	l := NewLease(0, 3*s, 0, 3*s)
 	for i := uint64(1); i <= 1000; i++ {

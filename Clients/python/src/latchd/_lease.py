@@ -122,7 +122,7 @@ class Lease:
         `on_wait` is called after each answer that has not ended the call.
         """
         self._check()
-        member = self.rules.join(now(), limit)
+        member = self.rules.join(now(), limit, wish.min_interval_ms > 0)
         one = self.participants[member.number] = Participant(self, member, wish)
         retry = self._retry(self.nodes.calls, self.nodes.settings.timeout)
         task = one.asking = asyncio.current_task()

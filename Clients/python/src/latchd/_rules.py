@@ -67,8 +67,8 @@ class Loss(NamedTuple):
 class Member:
     """One place in a latch, with at most one grant."""
 
-    def __init__(self, number: int, limit: float) -> None:
-        self.number, self.limit = number, limit
+    def __init__(self, number: int, limit: float, delay: float) -> None:
+        self.number, self.limit, self.delay = number, limit, delay
         #: The reported token, and the log index of the newest place.
         self.token = self.index = 0
         self.has_begun = False
@@ -178,11 +178,11 @@ class LeaseRules:
 
     # The program
 
-    def join(self, now: float, limit: float) -> Member:
-        """`limit` is the end of the wait."""
+    def join(self, now: float, limit: float, has_interval: bool = False) -> Member:
+        """`limit` is the end of the wait. With an interval only the cluster knows whether a term began by then."""
         self.advance(now)
         self._last_number += 1
-        member = Member(self._last_number, limit)
+        member = Member(self._last_number, limit, ATTEMPT if has_interval else self.wait_delay)
         if self.is_over:
             member.end = "ended"
         else:
@@ -228,7 +228,7 @@ class LeaseRules:
         if place.log_index < member.index:
             return
         if not member.is_placed:
-            self._set_alarm(member, max(member.limit, now) + self.wait_delay)
+            self._set_alarm(member, max(member.limit, now) + member.delay)
         member.is_placed, member.is_cut_off, member.index = True, False, place.log_index
         token, is_fresh = place.token if place.state == "holding" else 0, place.log_index > self._stale_index
         if not member.has_begun:

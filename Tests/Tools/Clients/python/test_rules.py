@@ -268,6 +268,13 @@ class Rules(unittest.TestCase):
         self.assertRaises(latchd.Unavailable, self.client.latch, "a", timeout=0.05, min_interval=60)
         self.assertEqual(self.node.seen["release"], [1, 2])
 
+    def test_with_an_interval_a_slow_cluster_still_ends_the_wait(self):
+        rules = latchd._rules.LeaseRules(60, 0, 60)
+        member = rules.join(0, 1, has_interval=True)
+        rules.place(0, member, rules.ask(0, member), latchd._rules.Place("queued"))
+        rules.advance(2.9)
+        self.assertEqual((member.end, rules.wake_at), ("", 3))
+
     def test_a_release_is_repeated_after_its_caller_has_gone_on(self):
         self.node.on_release = lambda context: refuse(context, grpc.StatusCode.PERMISSION_DENIED, "")
         with mock.patch("latchd._core._RELEASE_TIME", 0):
