@@ -76,6 +76,8 @@ fuzz: setup ## Coverage-guided fuzzing of every decoder for MINUTES=10 together
 
 mutants: setup ## Prove the tests: every deliberate bug must be noticed
 	python3 Tests/Tools/Mutants/mutants.py
+	@.ci/setup clients
+	python3 Tests/Tools/Mutants/clients.py
 
 chaos: release ## Real nodes and clients, real faults, checked histories, for MINUTES=10
 	@.ci/setup chaos
