@@ -142,7 +142,7 @@ let package = Package(
             name: "LatchClient",
             dependencies: [
                 "LatchAPI", "Sockets", grpcCore, grpcProtobuf, protobuf, nioCore, nioPosix,
-                nioHTTP2,
+                nioHTTP2, logging, heap,
                 product("ServiceLifecycle", "swift-service-lifecycle"),
             ],
             swiftSettings: strict),
@@ -333,7 +333,7 @@ let package = Package(
             dependencies: [
                 "ConsoleOutput", "LatchAPI", "LatchClient", "latchctl", "CommandGuard",
                 "SeededRandom", "GRPCEdge",
-                arguments, grpcCore, nioCore, nioPosix, protobuf,
+                arguments, grpcCore, logging, nioCore, nioPosix, protobuf,
             ],
             swiftSettings: strict),
         .testTarget(

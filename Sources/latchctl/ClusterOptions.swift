@@ -77,6 +77,8 @@ struct ClusterOptions: ParsableArguments {
     func makeCluster(wait: Duration? = nil) throws -> LatchCluster {
         var settings = LatchSettings()
         if let wait { settings.patience = min(settings.patience, wait / 2) }
+        // The commands report losses and waits themselves.
+        settings.isLogged = false
         settings.tls = tlsDirectory
         settings.timeout = timeout.duration
         settings.attemptTimeout = min(settings.attemptTimeout, timeout.duration)

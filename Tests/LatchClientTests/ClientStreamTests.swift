@@ -65,29 +65,4 @@ struct ClientStreamTests {
         #expect(first.grant != nil && second.grant != nil)
         await client.shutdown()
     }
-
-    @Test(
-        "a grant that a node confirms is mended, unless it was abandoned meanwhile",
-        arguments: [false, true])
-    func mending(isAbandoned: Bool) async throws {
-        try await ScriptedLeases.with {
-            $0 == 1 ? .holding(token: 10) : .silent
-        } _: { leases, _, client in
-            let hold = try await client.hold("a", ttl: long)
-            let acquisition = try #require(hold.participation as? Acquisition)
-            leases.lose(1, token: 10, .expired)
-            try await leases.tellWatches()
-            try await eventually("it asks again") { !leases.seen.openAcquires.isEmpty }
-            // The confirmation has arrived, and its task has not mended the grant yet.
-            acquisition.tracker.update {
-                $0.receive(.holding(token: 10, term: 1), index: 20, at: $1)
-            }
-            if isAbandoned {
-                hold.stopRenewing()
-                for await _ in hold.states {}
-            }
-            acquisition.mend(withdrawal: 11)
-            #expect(acquisition.tracker.current.isWithdrawn == isAbandoned)
-        }
-    }
 }

@@ -145,7 +145,8 @@ struct SharedLeaseTests {
             let acquires = leases.seen.acquires
             try #require(acquires.map(\.hasWaitMs) == [true, true])
             #expect(acquires[0].waitMs == 0 && acquires[1].waitMs <= 300)
-            #expect(leases.seen.released == [2])
+            // The caller and the lease may both send the Release of a request that is over.
+            #expect(Set(leases.seen.released) == [2])
         }
     }
 
@@ -410,7 +411,7 @@ struct AbandonedAcquisitionTests {
                 }
                 #expect(error?.code == code)
             }
-            #expect(leases.seen.released == [2])
+            #expect(Set(leases.seen.released) == [2])
         }
     }
 

@@ -11,27 +11,28 @@ private func at(_ milliseconds: Int) -> ContinuousClock.Instant {
 
 private let alive = Lifetime.Answer.alive(validFor: .milliseconds(1_000))
 
-/// A tracker for a session that was opened at 0 with a TTL of 1 s. It is certain until 999.
+/// A tracker for a session that was opened at 0 with a TTL of 1 s. Its deadline is 999, and a
+/// grant ends at 949.
 private func makeBelief() -> ParticipantTracker {
     ParticipantTracker(lifetime: Lifetime(validFor: .milliseconds(1_000), sentAt: at(0)))
 }
 
 @Suite("The certain knowledge of a client")
 struct ParticipantTrackerTests {
-    @Test("a grant begins once, and ends at its deadline with no answer from anybody")
+    @Test("a grant begins once, and ends before its deadline with no answer from anybody")
     func deadline() {
         var tracker = makeBelief()
         #expect(
             tracker.receive(.holding(token: 7, term: 1), index: 7, at: at(10))
                 == [.began(token: 7, term: 1)])
         #expect(tracker.receive(.holding(token: 7, term: 1), index: 7, at: at(20)) == [])
-        #expect(tracker.holds(7, at: at(998)))
-        #expect(!tracker.holds(7, at: at(999)))
+        #expect(tracker.holds(7, at: at(948)) && tracker.deadline(of: 7, at: at(948)) == at(999))
+        #expect(!tracker.holds(7, at: at(949)) && tracker.deadline(of: 7, at: at(949)) == at(949))
         #expect(tracker.nextMoment == at(600))
         #expect(tracker.advance(to: at(600)) == [.jeopardy])
-        #expect(tracker.nextMoment == at(999))
+        #expect(tracker.nextMoment == at(949))
         #expect(
-            tracker.advance(to: at(999)) == [.ended(.deadlinePassed), .over(.deadlinePassed)])
+            tracker.advance(to: at(949)) == [.ended(.deadlinePassed), .over(.deadlinePassed)])
         #expect(tracker.receive(alive, sentAt: at(900), at: at(1_000)) == [])
         #expect(!tracker.holds(7, at: at(1_001)))
     }
@@ -69,7 +70,7 @@ struct ParticipantTrackerTests {
         var tracker = makeBelief()
         _ = tracker.receive(.holding(token: 7, term: 1), index: 7, at: at(10))
         #expect(tracker.receive(.jeopardy, sentAt: at(300), at: at(350)) == [.jeopardy])
-        #expect(tracker.holds(7, at: at(998)))
+        #expect(tracker.holds(7, at: at(948)))
         // An answer to a beat before the newest confirmation changes nothing.
         #expect(tracker.receive(alive, sentAt: at(400), at: at(450)) == [.confirmed])
         #expect(tracker.receive(.jeopardy, sentAt: at(350), at: at(460)) == [])

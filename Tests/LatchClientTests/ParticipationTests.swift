@@ -188,12 +188,14 @@ struct ShutdownPatienceTests {
             configuration.ttl = ttl
             configuration.shutdownPatience = patience
             let (mayEnd, endWork) = AsyncStream<Void>.makeStream()
+            let isWorking = Atomic(false)
             let latch = try Latch("a", on: client, configuration: configuration) { _ in
+                isWorking.store(true, ordering: .relaxed)
                 // This separate task is not cancelled.
                 await Task { for await _ in mayEnd {} }.value
             }
             let running = Task { try await latch.run() }
-            try await eventually("it holds") { latch.grant != nil }
+            try await eventually("it works") { isWorking.load(ordering: .relaxed) }
             let grant = try #require(latch.grant)
             running.cancel()
             do {

@@ -28,6 +28,7 @@ final class ScriptedLeases: Sendable {
         var acquires: [Latchd_V1_AcquireRequest] = []
         var openAcquires: [Call] = []
         var isReleaseRefused = false
+        var areReleasesUnanswered = false
         var refusedReleases = 0
         var releases: [(requestID: UInt64, at: ContinuousClock.Instant)] = []
         var exitStatuses: [UInt32?] = []
@@ -215,6 +216,7 @@ final class ScriptedLeases: Sendable {
             return state.isReleaseRefused
         }
         if isRefused { return ScriptedNode.refuse(call, .unavailable, "no-leader") }
+        if seen.areReleasesUnanswered { return }
         ScriptedNode.send(Latchd_V1_ReleaseResponse(), on: call)
         call.finish()
     }

@@ -25,6 +25,7 @@ final class ScriptedNode: Sendable {
         var joins: [Latchd_V1_JoinRequest] = []
         var openJoins: [Call] = []
         var beats = 0
+        var areBeatsIgnored = false
         /// The answer to a beat. The session is always alive.
         var life = Latchd_V1_SessionLife()
         var isCloseRefused = false
@@ -49,15 +50,16 @@ final class ScriptedNode: Sendable {
     }
 
     /// Begins to listen as a node of a cluster. Uses the last port again, if there was one.
-    func start(as cluster: String = "test") async throws {
+    func start(
+        as cluster: String = "test", on group: MultiThreadedEventLoopGroup = .singleton
+    ) async throws {
         var settings = EdgeSettings(endpoint: .loopback(port: seen.port))
         settings.addressee = Addressee(
             field: "latchd-cluster", name: cluster,
             refusal: GRPCStatus(.failedPrecondition, "another cluster"),
             trailers: [("latchd-reason", "other-cluster"), ("latchd-cluster", cluster)])
         let server = GRPCServer(
-            methods: methods, settings: settings, group: MultiThreadedEventLoopGroup.singleton,
-            onEvent: { _ in })
+            methods: methods, settings: settings, group: group, onEvent: { _ in })
         let port = try await server.start().port ?? 0
         state.withLock { state in
             (state.server, state.port, state.cluster) = (server, port, cluster)
@@ -105,6 +107,10 @@ final class ScriptedNode: Sendable {
     /// Changes the answer to all later beats.
     func setLife(_ change: @Sendable (inout Latchd_V1_SessionLife) -> Void) {
         state.withLock { change(&$0.life) }
+    }
+
+    func ignoreBeats() {
+        state.withLock { $0.areBeatsIgnored = true }
     }
 
     func refuseCloses(_ isRefused: Bool) {
@@ -176,6 +182,7 @@ final class ScriptedNode: Sendable {
             guard let beat = try? Latchd_V1_KeepAliveRequest(serializedBytes: Array(bytes)) else {
                 return call.finish(GRPCStatus(.invalidArgument))
             }
+            guard !self.seen.areBeatsIgnored else { return }
             let life = self.state.withLock { state in
                 state.beats += 1
                 var life = state.life

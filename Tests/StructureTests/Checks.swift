@@ -29,6 +29,12 @@ enum Checks {
         }
     }
 
+    static func clientRules(_ file: SourceFile) -> [Finding] {
+        matches("(\(TargetRules.forbiddenInClientRules))", in: file).map {
+            Finding(path: file.path, line: $0.line, message: "\($0.word): the rules are pure")
+        }
+    }
+
     // MARK: Style
 
     static func lengths(_ file: SourceFile) -> [Finding] {

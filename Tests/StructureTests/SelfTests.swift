@@ -55,6 +55,13 @@ struct SelfTests {
         #expect(Checks.pureWords(core(text)).isEmpty)
     }
 
+    @Test(
+        "a clock, a lock or a task in the client's rules is found",
+        arguments: ["advance(to: .now)", "let state = Mutex(0)", "Task { }", "ContinuousClock()"])
+    func impureClientRules(text: String) {
+        #expect(Checks.clientRules(core(text)).count == 1)
+    }
+
     @Test("lines and files that are too long are found, at the place")
     func lengths() {
         let long = String(repeating: "x", count: 101)

@@ -45,6 +45,12 @@ struct StructureTests {
         expectNone(files.flatMap(Checks.pureWords))
     }
 
+    @Test(
+        "the client's rules have no clock, no lock and no task", arguments: TargetRules.clientRules)
+    func clientRules(path: String) throws {
+        expectNone(Checks.clientRules(try #require(SourceTree.file(path))))
+    }
+
     @Test("the storage and the transport do not know each other, nor the core the machine")
     func strangers() {
         let pairs = [

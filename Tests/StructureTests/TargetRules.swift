@@ -72,7 +72,7 @@ enum TargetRules {
             name: "LatchClient", targets: ["LatchAPI", "Sockets"],
             products: [
                 "GRPCCore", "GRPCProtobuf", "SwiftProtobuf", "NIOCore", "NIOPosix", "NIOHTTP2",
-                "ServiceLifecycle",
+                "ServiceLifecycle", "Logging", "HeapModule",
             ]),
         TargetRule(name: "CProcess", targets: []),
         TargetRule(
@@ -105,6 +105,16 @@ enum TargetRules {
 
     /// The products whose modules have other names, or that have several modules.
     static let modulesOfProducts = ["NIOHTTP2": ["NIOHTTP2", "NIOHPACK"]]
+
+    /// The files of `LatchClient` that hold its rules.
+    static let clientRules = [
+        "Lifetime", "ParticipantTracker", "MemberRules", "LeaseRules", "BeatBook",
+        "KeepAliveSchedule",
+    ].map { "Sources/LatchClient/Participation/\($0).swift" }
+
+    /// Words that those files must not contain. They name the instants of a clock, but read none.
+    static let forbiddenInClientRules =
+        #"\b(async|await|actor|Task|Mutex|Atomic|Dispatch\w+|Date|Logger|Calls)\b|\.now\b|\.random\(|Clock\(\)"#
 
     /// Regular expressions for words that the code of a pure target must not contain, with the
     /// reasons.

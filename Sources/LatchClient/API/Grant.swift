@@ -8,7 +8,8 @@
 /// Call ``check()`` before each important step, and send the ``fencingToken`` with every write. The
 /// deadline counts from the moment when the last acknowledged keep-alive was *sent*. Its clock,
 /// `ContinuousClock`, also runs while the machine sleeps. The deadline is early by a thousandth of
-/// the TTL (at least 1 ms), because two clocks never run at exactly the same rate.
+/// the TTL (at least 1 ms), because two clocks never run at exactly the same rate. The grant ends
+/// a twentieth of the TTL before its deadline, at most 250 ms, because timers fire late.
 public struct Grant: Sendable {
     /// A number that grows with every grant. Send it with every write to the protected data, and
     /// let the store refuse a token that is smaller than the largest it has seen. Only this stops a
@@ -23,7 +24,7 @@ public struct Grant: Sendable {
 
     private enum Source: Sendable {
         case fixed(ContinuousClock.Instant)
-        case tracker(SharedTracker)
+        case tracker(any SharedTracker)
     }
 
     /// Creates a grant with a fixed deadline, for tests.
@@ -39,7 +40,7 @@ public struct Grant: Sendable {
         source = .fixed(deadline)
     }
 
-    init(fencingToken: UInt64, term: UInt64, slot: Int, tracker: SharedTracker) {
+    init(fencingToken: UInt64, term: UInt64, slot: Int, tracker: any SharedTracker) {
         self.fencingToken = fencingToken
         self.term = term
         self.slot = slot

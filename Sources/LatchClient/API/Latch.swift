@@ -1,3 +1,4 @@
+import Logging
 public import ServiceLifecycle
 import Synchronization
 
@@ -67,10 +68,12 @@ public final class Latch: Service {
         _ name: String, on cluster: LatchCluster, configuration: Configuration = Configuration(),
         whileHolding work: (@Sendable (Grant) async throws -> Void)? = nil
     ) throws {
-        request = try ParticipationRequest(
+        var request: ParticipationRequest = try ParticipationRequest(
             name, namespace: configuration.namespace, participant: configuration.participant,
             ttl: configuration.ttl, slots: configuration.slots,
             minimumInterval: configuration.minimumInterval)
+        request.isStandby = true
+        self.request = request
         self.name = name
         self.configuration = configuration
         self.cluster = cluster
@@ -123,17 +126,20 @@ public final class Latch: Service {
     /// Takes part in the latch until graceful shutdown, cancellation, or an error of the work.
     /// - Throws: The error of the work. ``LatchError`` if the cluster refuses for good.
     public func run() async throws {
-        let work = LatchWork(work)
+        let work = LatchWork(work, of: request, log: cluster.calls.log)
         defer {
             board.show(.idle)
             board.finish()
         }
-        let participating = Task { try await takePart(with: work) }
+        let participating = Task(executorPreference: LibraryThread.releases) {
+            try await self.takePart(with: work)
+        }
         try await withTaskCancellationOrGracefulShutdownHandler {
             try await participating.value
         } onCancelOrGracefulShutdown: {
             participating.cancel()
         }
+        await cluster.calls.log.flush()
         if let failure = work.failure { throw failure }
     }
 
@@ -158,14 +164,21 @@ public final class Latch: Service {
                 let pause = schedule.pause(after: reason, random: .random(in: 0..<1))
             else { return }
             board.show(.idle)
-            try? await Task.sleep(for: max(pause, restOfInterval), clock: .continuous)
+            let time: Duration = max(pause, restOfInterval)
+            cluster.calls.log.say(
+                .info, "joining again in \(readable(time)): \(reason)", of: request)
+            try? await rest(for: time)
         }
     }
 
     /// Joins, and works under each grant until the place is lost, the work fails, or the task is
     /// cancelled. Always ends the work first, and then leaves the latch.
     private func takePartOnce(with work: LatchWork) async throws -> LossReason {
-        let hold = try await LatchHold(request, on: cluster) { [board] in board.show($0) }
+        let hold = try await LatchHold(request, on: cluster) { [board] state in
+            board.show(state)
+            // The task that follows the states may wait behind many releases.
+            if case .lost = state { work.cancel() }
+        }
         self.hold.withLock { $0 = hold }
         defer { self.hold.withLock { $0 = nil } }
         await work.follow(hold)
@@ -176,15 +189,15 @@ public final class Latch: Service {
             result = .failure(error)
         }
         work.cancel()
-        let patience = Task { [patience = configuration.shutdownPatience] in
-            try await Task.sleep(for: patience, clock: .continuous)
+        let patience = Task(executorPreference: LibraryThread.releases) { [configuration] in
+            try await rest(for: configuration.shutdownPatience)
             hold.stopRenewing()
         }
         await work.waitForEnd()
         patience.cancel()
         // If no node confirms this, the latch is free after the TTL.
         try? await hold.leave()
-        if let skip = hold.skip { throw skip }
+        if let failure = hold.failure { throw failure }
         return try result.get()
     }
 }

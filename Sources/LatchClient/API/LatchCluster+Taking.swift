@@ -27,9 +27,11 @@ extension LatchCluster {
     ///   - wait: The longest time to wait for the latch. Nil: no limit. Zero: only try. The first
     ///     answer of the cluster may take up to ``LatchSettings/timeout`` in any case.
     ///   - body: The work that needs the latch.
-    /// - Returns: The result of `body`, also if the grant was lost before `body` returned.
+    /// - Returns: The result of `body`, also if the grant was lost before `body` returned. The
+    ///   loss is logged.
     /// - Throws: The error of `body`. ``LatchError``: `grantLost` if `body` stopped because the
-    ///   grant was lost, `waitedTooLong` if `wait` has passed, or another code if the cluster
+    ///   grant was lost, `waitedTooLong` if `wait` has passed while another participant held the
+    ///   latch, or another code if the cluster
     ///   refuses or does not answer. `CancellationError`.
     public func withLatch<Result: Sendable>(
         _ name: String, namespace: String = LatchCluster.defaultNamespace,
@@ -58,7 +60,8 @@ extension LatchCluster {
     ///     most 400 days. The cluster checks it on arrival, and again when the turn comes. It
     ///     counts in log time, which stands still while the cluster has no leader.
     /// - Throws: Also ``LatchError`` with a ``LatchError/reason``: `skipped`, `slotsMismatch` or
-    ///   `upgradeNeeded`.
+    ///   `upgradeNeeded`. The code is `outcomeUnknown` instead of a skip if this call itself may
+    ///   have begun the last term, without running `body`.
     public func withLatch<Result: Sendable>(
         _ name: String, namespace: String = LatchCluster.defaultNamespace,
         participant: String? = nil, ttl: Duration = .seconds(10), wait: Duration? = nil,
@@ -69,14 +72,18 @@ extension LatchCluster {
             name, namespace: namespace, participant: participant, ttl: ttl, slots: slots,
             minimumInterval: minimumInterval)
         request.waitsUntil = wait.map { ContinuousClock.now + $0 }
-        request.needsPosition = false
+        request.isForOneGrant = true
+        var unseen: UnseenTerm = UnseenTerm()
         var schedule = RejoinSchedule(policy: .default)
         var isRepeated = false
         while true {
-            if let result = try await SingleGrant.run(request, on: self, body) { return result }
+            if let result = try await SingleGrant.run(request, on: self, unseen: &unseen, body) {
+                return result
+            }
             // Even a try is repeated once, because it may have met a lease that was over.
             if isRepeated, let limit = request.waitsUntil, limit <= .now {
-                throw LatchError.waitedTooLong(for: request.name)
+                throw request.minimumInterval > .zero
+                    ? LatchError.unseenTerm(request) : .waitedTooLong(for: request.name)
             }
             isRepeated = true
             // The place was lost before the grant. Join again, at the end of the queue.
@@ -95,6 +102,7 @@ extension LatchCluster {
     ///     milliseconds. If this process dies, the next participant waits at most that long. All
     ///     participants of this client with the same TTL share one lease.
     /// - Throws: ``LatchError``.
+    @_disfavoredOverload
     public func hold(
         _ name: String, namespace: String = LatchCluster.defaultNamespace,
         participant: String? = nil, ttl: Duration = .seconds(10)
@@ -108,6 +116,7 @@ extension LatchCluster {
     /// ``withLatch(_:namespace:participant:ttl:wait:slots:minimumInterval:_:)`` explains both.
     /// - Throws: Also ``LatchError`` with a ``LatchError/reason``: `skipped`, `slotsMismatch` or
     ///   `upgradeNeeded`. ``LatchHold/isSkipped`` shows a skip that comes later.
+    @_disfavoredOverload
     public func hold(
         _ name: String, namespace: String = LatchCluster.defaultNamespace,
         participant: String? = nil, ttl: Duration = .seconds(10), slots: Int = 1,
@@ -118,24 +127,42 @@ extension LatchCluster {
             slots: slots, minimumInterval: minimumInterval)
     }
 
+    /// Joins a latch as ``hold(_:namespace:participant:ttl:slots:minimumInterval:)`` does. If the
+    /// hold is dropped without ``LatchHold/leave()``, the warning names `file` and `line`.
+    public func hold(
+        _ name: String, namespace: String = LatchCluster.defaultNamespace,
+        participant: String? = nil, ttl: Duration = .seconds(10), slots: Int = 1,
+        minimumInterval: Duration = .zero, file: String = #fileID, line: Int = #line
+    ) async throws -> LatchHold {
+        try await hold(
+            name, namespace: namespace, participant: participant, ttl: ttl, isOnlyIfFree: false,
+            slots: slots, minimumInterval: minimumInterval, origin: "\(file):\(line)")
+    }
+
     /// - Parameters:
     ///   - isOnlyIfFree: Whether to stay out of the queue if no slot is free: see
     ///     ``LatchHold/isBusy``. On a cluster without leases the caller must leave it.
     ///   - value: See ``LatchHold/publishesValue``.
     package func hold(
         _ name: String, namespace: String, participant: String?, ttl: Duration, isOnlyIfFree: Bool,
-        slots: Int = 1, minimumInterval: Duration = .zero, value: String = ""
+        slots: Int = 1, minimumInterval: Duration = .zero, value: String = "", origin: String? = nil
     ) async throws -> LatchHold {
         var request = try ParticipationRequest(
             name, namespace: namespace, participant: participant, ttl: ttl, slots: slots,
             minimumInterval: minimumInterval)
         request.value = value
         if isOnlyIfFree { request.waitsUntil = .now }
+        var unseen: UnseenTerm = UnseenTerm()
         // The shared lease may have ended before this client has heard of it.
         for _ in 0..<2 {
-            let hold = try await LatchHold(request, on: self).waitForPlace()
-            if let skip = hold.skip { throw skip }
+            let hold = try await LatchHold(request, on: self, after: unseen, origin: origin)
+                .waitForPlace()
+            if let failure = hold.failure {
+                await hold.participation.tryToLeave()
+                throw failure
+            }
             if hold.sessionID != 0 || hold.state != .lost(.sessionEnded) { return hold }
+            unseen = hold.participation.report.unseen
         }
         throw LatchError(.sessionLost, "the lease ended before the participant had its place")
     }

@@ -16,6 +16,7 @@ import LatchAPI
 /// - ``withLatch(_:namespace:participant:ttl:wait:_:)``
 /// - ``withLatch(_:namespace:participant:ttl:wait:slots:minimumInterval:_:)``
 /// - ``Latch``
+/// - ``hold(_:namespace:participant:ttl:slots:minimumInterval:file:line:)``
 /// - ``hold(_:namespace:participant:ttl:)``
 /// - ``hold(_:namespace:participant:ttl:slots:minimumInterval:)``
 /// ### Looking
@@ -66,12 +67,14 @@ public final class LatchCluster: Sendable {
     /// The endpoints, without duplicates.
     public var endpoints: [Endpoint] { calls.endpoints }
 
-    /// Ends all observations and closes all connections. Leave the latches first: a latch that is
-    /// still held stays so until its TTL has passed. A lease without latches is revoked, if a node
-    /// answers within a quarter of a second.
+    /// Ends all grants and observations, and closes all connections. Leave the latches first: the
+    /// work under a latch may still run, so that latch stays held until its TTL has passed. A lease
+    /// without latches is revoked, if a node answers within a quarter of a second.
     public func shutdown() async {
         await leases.revokeIdle()
         await calls.channels.shutdown()
+        keeper.abandonAll(.shutDown)
+        await calls.log.flush()
     }
 
     // MARK: Status

@@ -93,6 +93,8 @@ public struct LatchError: Error, Sendable, CustomStringConvertible {
         self.reason = reason
     }
 
+    static let shutDown: LatchError = LatchError(.shutDown, "the client was shut down")
+
     static let upgradeNeeded: LatchError = LatchError(
         .refused,
         """
@@ -109,6 +111,24 @@ public struct LatchError: Error, Sendable, CustomStringConvertible {
             """, reason: .skipped)
         error.sinceLastTerm = sinceLastTerm
         return error
+    }
+
+    /// The error in place of a skip that the call itself may have caused.
+    static func unseenTerm(_ request: ParticipationRequest) -> LatchError {
+        LatchError(
+            .outcomeUnknown,
+            """
+            an earlier attempt of this call may have begun the last term of \
+            \(quoted(request.name.name)), so its minimum interval runs although no work was done
+            """)
+    }
+
+    /// The error of a wait whose time ends during an outage.
+    static func cutOff(_ request: ParticipationRequest) -> LatchError {
+        LatchError(
+            .unreachable,
+            "the time to wait for \(quoted(request.name.name)) ended while the cluster did not answer"
+        )
     }
 
     /// The message, followed by the failure of each node.

@@ -1,4 +1,5 @@
 import LatchAPI
+import Logging
 import SwiftProtobuf
 import Synchronization
 
@@ -14,7 +15,7 @@ import Synchronization
 /// A hold never joins again after a loss. ``Latch`` and
 /// ``LatchCluster/withLatch(_:namespace:participant:ttl:wait:_:)`` do.
 ///
-/// ``grant`` becomes nil at its deadline, even if no node can be reached. See ``Grant`` for how the
+/// ``grant`` is nil by its deadline, even if no node can be reached. See ``Grant`` for how the
 /// deadline counts. A participant that waits keeps its place as long as its lease lives on the
 /// servers, even while they cannot be reached.
 public final class LatchHold: Sendable {
@@ -28,6 +29,8 @@ public final class LatchHold: Sendable {
     public var ttl: Duration { participation.request.ttl }
 
     let participation: any Participation
+    /// The file and line of the call that made this hold. Nil if they are not known.
+    private let origin: String?
     private let board = StateBoard()
     /// Joins, and keeps the place. Throws if it could not join.
     private let running: Task<Void, any Error>
@@ -38,10 +41,13 @@ public final class LatchHold: Sendable {
     /// - Parameter onState: Receives each state. It runs under a lock, so it must not use the hold.
     init(
         _ request: ParticipationRequest, on cluster: LatchCluster,
+        after unseen: UnseenTerm = UnseenTerm(), origin: String? = nil,
         onState: @escaping @Sendable (ParticipantState) -> Void = { _ in }
     ) async throws {
+        self.origin = origin
         let board = board
-        let participation = try await cluster.participate(request) { change, tracker in
+        let participation = try await cluster.participate(request, after: unseen) {
+            change, tracker in
             let state = board.current.next(after: change, of: tracker)
             board.show(state)
             onState(state)
@@ -54,10 +60,21 @@ public final class LatchHold: Sendable {
         }
     }
 
-    /// Stops the renewal, so the latch is free after the TTL. Prefer ``leave()``.
-    deinit { stopRenewing() }
+    /// Warns, and stops the renewal, so the latch is free after the TTL. Prefer ``leave()``.
+    deinit {
+        if participation.tracker.end == nil {
+            participation.calls.log.say(
+                .warning,
+                "the hold\(origin.map { " from \($0)" } ?? "") was dropped without leave(), so it is given up",
+                of: participation.request)
+        }
+        stopRenewing()
+    }
 
-    func stopRenewing() { running.cancel() }
+    func stopRenewing() {
+        participation.abandon()
+        running.cancel()
+    }
 
     /// Returns as soon as the participant is in the queue. If that fails, takes it out again.
     func waitForPlace() async throws -> LatchHold {
@@ -88,7 +105,10 @@ public final class LatchHold: Sendable {
     /// Its state is then ``ParticipantState/lost(_:)``, with the reason `failed`.
     public var isSkipped: Bool { skip != nil }
 
-    package var skip: LatchError? { participation.report.skip }
+    package var skip: LatchError? { failure?.reason == .skipped ? failure : nil }
+
+    /// The error that has ended the hold before any grant: a skip, a refusal, or an outage.
+    package var failure: LatchError? { participation.report.failure }
 
     /// Whether the cluster publishes the value of the request by itself, with the first grant.
     package var publishesValue: Bool { participation is Acquisition }
@@ -197,7 +217,9 @@ public final class LatchHold: Sendable {
             if let leaving { return leaving }
             participation.endLocally(.resigned)
             running.cancel()
-            let task = Task { [participation] in try await participation.leaveInTime() }
+            let task = Task(executorPreference: LibraryThread.releases) { [participation] in
+                try await participation.leaveInTime()
+            }
             leaving = task
             return task
         }

@@ -1,3 +1,4 @@
+public import Logging
 package import Sockets
 
 /// The time limits of a ``LatchCluster``, and the name of its cluster. The defaults suit a LAN.
@@ -28,6 +29,16 @@ public struct LatchSettings: Sendable {
     /// How long the stream of a latch may be silent before the client goes to another node. The
     /// servers send a sign of life every 5 s.
     public var streamPatience: Duration = .seconds(12)
+
+    /// The logger for losses, dropped holds and long waits. The client calls it on a thread of its
+    /// own, so it may block. Nil: a logger with the label `latchd`.
+    public var logger: Logger?
+
+    /// Whether the client logs. A program that reports every state itself turns this off.
+    package var isLogged: Bool = true
+
+    /// The time after which a wait without a limit is logged.
+    package var silentWait: Duration = .seconds(10)
 
     /// The longest time for which a call waits for silent endpoints to tell their cluster.
     package var patience: Duration = .seconds(1)

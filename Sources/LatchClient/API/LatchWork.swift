@@ -8,9 +8,16 @@ final class LatchWork: Sendable {
     }
 
     private let body: (@Sendable (Grant) async throws -> Void)?
+    private let request: ParticipationRequest
+    private let log: ClientLog
     private let state = Mutex(State())
 
-    init(_ body: (@Sendable (Grant) async throws -> Void)?) {
+    init(
+        _ body: (@Sendable (Grant) async throws -> Void)?, of request: ParticipationRequest,
+        log: ClientLog
+    ) {
+        self.request = request
+        self.log = log
         self.body = body
     }
 
@@ -36,13 +43,13 @@ final class LatchWork: Sendable {
         guard let body else { return }
         state.withLock { state in
             let before = state.task
-            before?.cancel()
+            before?.cancelAside()
             state.task = Task {
-                await before?.value
+                await self.waitForEnd(of: before)
                 // The grant may be lost by now, because the earlier work took long to end.
                 guard grant.isValid, !Task.isCancelled else { return }
                 do {
-                    try await body(grant)
+                    try await ParticipantLog.work(under: grant, of: self.request.name, body)
                 } catch {
                     guard !Task.isCancelled, grant.isValid else { return }
                     self.state.withLock { $0.failure = error }
@@ -54,11 +61,18 @@ final class LatchWork: Sendable {
 
     /// Cancels the work.
     func cancel() {
-        state.withLock { $0.task }?.cancel()
+        state.withLock { $0.task }?.cancelAside()
     }
 
     /// Waits until the work has ended.
     func waitForEnd() async {
-        await state.withLock { $0.task }?.value
+        await waitForEnd(of: state.withLock { $0.task })
+    }
+
+    private func waitForEnd(of task: Task<Void, Never>?) async {
+        guard let task else { return }
+        let wait: UInt64 = log.beginWait(of: request) { "still waiting for cancelled work to end" }
+        await task.value
+        log.endWait(wait)
     }
 }

@@ -1,3 +1,4 @@
+import Dispatch
 import Synchronization
 
 /// Where a participant stands in its latch.
@@ -28,7 +29,7 @@ public enum ParticipantState: Sendable, Hashable {
     }
 
     /// Returns the state that follows from a change that `tracker` reports.
-    func next(after change: ParticipantTracker.Change, of tracker: SharedTracker)
+    func next(after change: ParticipantTracker.Change, of tracker: any SharedTracker)
         -> ParticipantState
     {
         switch change {
@@ -69,6 +70,9 @@ public enum LossReason: Sendable, Hashable, CustomStringConvertible {
 
     /// The text of ``failed(_:)`` for a holder that has lost its right.
     package static let withdrawal: String = "the right to hold the latch was withdrawn"
+    /// The text of ``failed(_:)`` for a holder whose loss may have been missed.
+    package static let unconfirmed: String =
+        "the grant was not confirmed after more losses than the servers can list"
 
     /// The reason as a text for the user.
     public var description: String {
@@ -111,6 +115,10 @@ final class StateBoard: Sendable {
         var isFinished = false
     }
 
+    /// Wakes the readers of all boards. A change comes under the lock of a tracker. The waking of a
+    /// task may wait for its cancellation handler, and that handler may need the same lock.
+    private static let waking: DispatchQueue = DispatchQueue(label: "latchd.states")
+
     private let state = Mutex(State())
 
     var current: ParticipantState { state.withLock { $0.current } }
@@ -138,7 +146,10 @@ final class StateBoard: Sendable {
         state.withLock { state in
             guard new != state.current else { return }
             state.current = new
-            for reader in state.readers.values { reader.yield(new) }
+            guard !state.readers.isEmpty else { return }
+            Self.waking.async { [readers = state.readers] in
+                for reader in readers.values { reader.yield(new) }
+            }
         }
     }
 
@@ -149,6 +160,7 @@ final class StateBoard: Sendable {
             defer { state.readers = [:] }
             return Array(state.readers.values)
         }
-        for reader in readers { reader.finish() }
+        guard !readers.isEmpty else { return }
+        Self.waking.async { for reader in readers { reader.finish() } }
     }
 }

@@ -1,3 +1,4 @@
+import Logging
 import Synchronization
 
 /// Runs the body of `withLatch` under the first grant of one participation.
@@ -6,44 +7,38 @@ final class SingleGrant: Sendable {
         var grant: (token: UInt64, term: UInt64, slot: Int)?
         var loss: LossReason?
         var cancelWork: (@Sendable () -> Void)?
+        var hasWorkEnded: Bool = false
     }
 
     private let state = Mutex(State())
 
     /// Takes part in the latch, runs `body` under the grant, and leaves.
-    /// - Returns: Nil if the place in the queue was lost before the grant.
+    /// - Parameter unseen: The terms that earlier attempts of this call may have begun.
+    /// - Returns: Nil if the place in the queue or the grant was lost before `body` could begin.
     static func run<Value: Sendable>(
-        _ request: ParticipationRequest, on cluster: LatchCluster,
+        _ request: ParticipationRequest, on cluster: LatchCluster, unseen: inout UnseenTerm,
         _ body: @escaping @Sendable (Grant) async throws -> Value
     ) async throws -> Value? {
         let single = SingleGrant()
-        let participation = try await cluster.participate(request) { change, _ in
+        let participation = try await cluster.participate(request, after: unseen) { change, _ in
             single.note(change)
         }
-        let result: Result<Value?, any Error>
+        let grant: Grant?
         do {
-            result = .success(try await single.work(in: participation, body))
+            grant = try await single.waitForGrant(in: participation)
         } catch {
-            result = .failure(error)
-        }
-        await leave(participation)
-        return try result.get()
-    }
-
-    /// If no node confirms this, the latch is free after the TTL.
-    private static func leave(_ participation: any Participation) async {
-        if !Task.isCancelled {
             // A caller that has waited in vain should not wait for a silent cluster too.
-            guard participation.tracker.current.hasBegun else {
-                return await participation.tryToLeave()
-            }
-            do {
-                return try await participation.leaveInTime()
-            } catch {
-                guard error is CancellationError else { return }
-            }
+            await participation.tryToLeave()
+            throw error
         }
-        await Task { try? await participation.leaveInTime() }.value
+        if let grant, let value = try await single.work(under: grant, in: participation, body) {
+            return value
+        }
+        if grant == nil { await participation.tryToLeave() }
+        unseen = participation.report.unseen
+        let reason: LossReason = participation.tracker.end ?? .removed
+        cluster.calls.log.say(.info, "joining again: \(reason)", of: request)
+        return nil
     }
 
     private func note(_ change: ParticipantTracker.Change) {
@@ -53,50 +48,77 @@ final class SingleGrant: Sendable {
                 state.grant = state.grant ?? (token, term, slot)
             case .ended(let reason):
                 state.loss = state.loss ?? reason
-                // This runs under the lock of the tracker, which a cancellation handler may need.
-                if let cancel = state.cancelWork.take() { Task { cancel() } }
+                if !state.hasWorkEnded { state.cancelWork.take()?() }
             case .queued, .jeopardy, .confirmed, .over: break
             }
         }
     }
 
-    /// Waits for the latch, and runs `body`. Cancels `body` when the grant is lost.
-    private func work<Value: Sendable>(
-        in participation: any Participation,
-        _ body: @escaping @Sendable (Grant) async throws -> Value
-    ) async throws -> Value? {
+    private func waitForGrant(in participation: any Participation) async throws -> Grant? {
         try await participation.waitForGrant()
         try Task.checkCancellation()
-        guard let (token, term, slot) = state.withLock({ $0.loss == nil ? $0.grant : nil }) else {
-            if let skip = participation.report.skip { throw skip }
+        guard let (token, term, slot) = state.withLock({ $0.grant }) else {
+            if let failure = participation.report.failure { throw failure }
             // Only the end of the time to wait resigns here.
             guard participation.tracker.end == .resigned else { return nil }
             throw LatchError.waitedTooLong(for: participation.request.name)
         }
-        let grant = Grant(
-            fencingToken: token, term: term, slot: slot, tracker: participation.tracker)
-        let work = Task { try await body(grant) }
+        return Grant(fencingToken: token, term: term, slot: slot, tracker: participation.tracker)
+    }
+
+    /// Runs `body`, and leaves. Cancels `body` when the grant is lost.
+    private func work<Value: Sendable>(
+        under grant: Grant, in participation: any Participation,
+        _ body: @escaping @Sendable (Grant) async throws -> Value
+    ) async throws -> Value? {
+        let work = Task {
+            var result: Result<Value?, any Error> = .success(nil)
+            do {
+                // This task may have waited long for a thread.
+                if grant.isValid {
+                    let name: LatchName = participation.request.name
+                    result = .success(try await ParticipantLog.work(under: grant, of: name, body))
+                }
+            } catch {
+                result = .failure(error)
+            }
+            return (result, self.leave(participation))
+        }
         let isLost = state.withLock { state in
-            state.cancelWork = { work.cancel() }
-            return state.loss != nil
+            state.cancelWork = { work.cancelAside() }
+            return state.loss != nil && !state.hasWorkEnded
         }
         if isLost { work.cancel() }
-        let result = await withTaskCancellationHandler {
-            await work.result
+        let (result, leaving) = await withTaskCancellationHandler {
+            await work.value
         } onCancel: {
             work.cancel()
         }
-        let loss = state.withLock { state in
-            state.cancelWork = nil
-            return state.loss
-        }
+        state.withLock { $0.cancelWork = nil }
+        let loss: LossReason? = await leaving.value
         // A body that stopped because of the loss is told the reason. Every other result stays.
         if case .failure(let error) = result, error is CancellationError, !Task.isCancelled,
             let loss
         {
-            throw LatchError(.grantLost, "the grant with token \(token) is over: \(loss)")
+            throw LatchError(
+                .grantLost, "the grant with token \(grant.fencingToken) is over: \(loss)")
         }
         return try result.get()
+    }
+
+    /// Leaves the latch, without waiting until the caller's task gets a thread. If no node confirms
+    /// it, the library goes on in the background.
+    /// - Returns: The task that leaves. Its result is the loss under the work, if there was one.
+    private func leave(_ participation: any Participation) -> Task<LossReason?, Never> {
+        let loss: LossReason? = state.withLock { state in
+            state.hasWorkEnded = true
+            return state.loss
+        }
+        return LibraryThread.releases.start {
+            try? await participation.leaveInTime()
+            if participation.tracker.end != .resigned { await participation.calls.log.flush() }
+            return loss
+        }
     }
 }
 

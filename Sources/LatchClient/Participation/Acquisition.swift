@@ -5,19 +5,14 @@ import SwiftProtobuf
 import Synchronization
 
 /// A participation under a ``SharedLease``: one Acquire and one Release. It has a stream only while
-/// it waits. The lease tells it of renewals, losses and the passing of time.
-final class Acquisition: Participation {
+/// it waits. It makes the calls, and the ``LeaseRules`` of its lease decide what they mean.
+final class Acquisition: Participation, SharedTracker {
+    /// The lock of the lease comes before the lock of this state.
     private struct State {
-        var requestID: UInt64
-        var report = ParticipationReport()
-        /// Whether the servers may have this participant, now or later.
-        var needsRelease = false
-        /// Whether a node has reported a place for this request id.
-        var isPlaced = false
-        /// Whether the participant sends no further Acquire.
-        var isGivenUp = false
+        var requestID: UInt64 = 0
+        /// The state of the member until it has joined, and after its end.
+        var member: MemberRules
         var call: (end: DirectCall.End, endpoint: Endpoint)?
-        var waitLimit: Task<Void, any Error>?
     }
 
     /// An earlier attempt has used up the request id, and its answer was lost. The next attempt
@@ -26,28 +21,73 @@ final class Acquisition: Participation {
         let description: String = "the request was refused or over before an answer came"
     }
 
-    /// The servers end a wait themselves. The client does it this much later, if they are silent.
-    private static let waitDelay: Duration = .milliseconds(100)
-
     let request: ParticipationRequest
-    let tracker: SharedTracker
     private let lease: SharedLease
+    private let listener: Listener
     private let state: Mutex<State>
+    /// Rings after each notice.
+    private let alarm: Alarm = Alarm()
 
-    init(
-        _ request: ParticipationRequest, under lease: SharedLease, requestID: UInt64,
-        tracker: SharedTracker
-    ) {
-        self.request = request
+    init(_ member: MemberRules, under lease: SharedLease, listener: @escaping Listener) {
+        request = member.request
         self.lease = lease
-        self.tracker = tracker
-        state = Mutex(State(requestID: requestID))
+        self.listener = listener
+        state = Mutex(State(member: member))
     }
 
     var calls: Calls { lease.calls }
+    var tracker: any SharedTracker { self }
     var owner: ParticipationOwner { .lease(lease.id) }
-    var report: ParticipationReport { state.withLock { $0.report } }
-    private var isPlaced: Bool { state.withLock { $0.isPlaced } }
+    var report: ParticipationReport { look { member, _ in member.report } }
+    private var isPlaced: Bool { look { member, _ in member.isPlaced } }
+    private var requestID: UInt64 { state.withLock { $0.requestID } }
+
+    // MARK: The member in the rules
+
+    private func look<Value: Sendable>(
+        _ body: (MemberRules, ContinuousClock.Instant) -> Value
+    ) -> Value {
+        lease.read { rules, now in
+            state.withLock { body(rules.members[$0.requestID] ?? $0.member, now) }
+        }
+    }
+
+    func read<Value: Sendable>(
+        _ body: (ParticipantTracker, ContinuousClock.Instant) -> Value
+    ) -> Value {
+        look { body($0.tracker, $1) }
+    }
+
+    func update(
+        _ body: (inout ParticipantTracker, ContinuousClock.Instant) -> [ParticipantTracker.Change]
+    ) {
+        lease.change { rules, now in rules.update(requestID, at: now) { body(&$0.tracker, now) } }
+    }
+
+    /// Takes a request id. Runs under the lock of the lease.
+    func join(_ rules: inout LeaseRules, at now: ContinuousClock.Instant) -> UInt64 {
+        state.withLock { state in
+            state.requestID = rules.join(request, after: state.member.report.unseen, at: now)
+            return state.requestID
+        }
+    }
+
+    /// Tells the listener. Runs under the lock of the lease.
+    func record(_ notice: LeaseRules.Notice) {
+        if let last = notice.last { state.withLock { $0.member = last } }
+        for change in notice.changes { listener(change, self) }
+    }
+
+    /// Wakes and starts tasks. Runs after ``record(_:)``, without a lock.
+    func react(to notice: LeaseRules.Notice) {
+        if notice.last?.isUsedUp == false {
+            state.withLock { $0.call }?.end.fail(CancellationError())
+        }
+        if let index = notice.withdrawal {
+            LibraryThread.releases.start { await self.outlast(withdrawal: index) }
+        }
+        alarm.ring()
+    }
 
     // MARK: Taking part
 
@@ -62,20 +102,11 @@ final class Acquisition: Participation {
 
     /// Takes the place, and asks for it again whenever a stream breaks or a hand-over moves it.
     private func follow(untilGrant: Bool) async throws {
-        defer { state.withLock { $0.waitLimit.take() }?.cancel() }
         try await takePlace()
-        while case let last = tracker.current, last.end == nil, !Task.isCancelled {
-            if untilGrant {
-                if last.hasBegun { return }
-                // The time limit also applies to a grant that waits for a renewal.
-                state.withLock { startWaitLimit(&$0) }
-            }
-            if last.awaitsGrant { await askAgain() } else { await tracker.alarm.wait() }
+        while case let last = current, last.end == nil, !Task.isCancelled {
+            if untilGrant, last.hasBegun { return }
+            if last.awaitsGrant { await askAgain() } else { await alarm.wait() }
         }
-    }
-
-    private func startWaitLimit(_ state: inout State) {
-        if state.waitLimit == nil { state.waitLimit = limitWait(delay: Self.waitDelay) }
     }
 
     /// Repeats the Acquire until a node reports a place, and reads that stream to its end.
@@ -88,14 +119,18 @@ final class Acquisition: Participation {
                 do {
                     try await self.acquire(in: attempt)
                 } catch  where self.isPlaced {
-                    if self.tracker.end == nil, !Task.isCancelled {
+                    if self.end == nil, !Task.isCancelled {
                         self.calls.recordOutcome(of: attempt.endpoint, failed: true)
                     }
                     // The time limit of a call does not apply to a participant that waits.
                     throw CancellationError()
                 }
             }
-        } catch  where isPlaced || (tracker.end != nil && !Task.isCancelled) {
+        } catch let failure as LatchError {
+            lease.change { rules, now in
+                rules.update(requestID, at: now) { $0.end(with: failure, at: now) }
+            }
+        } catch  where isPlaced || (end != nil && !Task.isCancelled) {
             return
         }
     }
@@ -109,46 +144,56 @@ final class Acquisition: Participation {
                 let attempt = try await self.calls.attempt(
                     at: endpoint, timeout: nil, isOfSession: true)
                 try await self.acquire(in: attempt)
-            } catch  where self.tracker.end != nil {
+            } catch  where self.end != nil {
                 return
             }
-            if self.tracker.current.awaitsGrant { throw RPCError.endOfStream }
+            if self.current.awaitsGrant { throw RPCError.endOfStream }
         } onBreak: { error, _, _ in
-            // Any other status may come from a proxy, and another node may do better.
-            guard case .fail(let failure) = CallVerdict(error),
-                failure.code == .shutDown || failure.code == .denied
-            else { return }
-            endLocally(.failed(failure.description))
-            throw failure
+            guard let error = error as? LatchError, error.code == .shutDown else { return }
+            endLocally(.failed(error.description))
+            throw error
+        }
+    }
+
+    /// Repeats the Acquire of a holder whose right was withdrawn, or whose loss may be missing,
+    /// until a node confirms the token or the grant ends.
+    private func outlast(withdrawal index: UInt64) async {
+        var plan = calls.plan
+        (plan.isOfSession, plan.lane) = (true, .releases)
+        var isDoubted: Bool {
+            read { last, _ in last.end == nil && last.isWithdrawn && last.withdrawalIndex == index }
+        }
+        while isDoubted {
+            try? await calls.perform(plan) { try await self.acquire(in: $0) }
+            if isDoubted { try? await rest(for: lease.schedule.backoff.maximum) }
         }
     }
 
     /// Makes one Acquire. Returns after its last response.
     private func acquire(in attempt: Calls.Attempt) async throws {
-        let (requestID, didNeedRelease) = try state.withLock { state in
-            guard !state.isGivenUp else { throw CancellationError() }
-            defer { state.needsRelease = true }
-            return (state.requestID, state.needsRelease)
-        }
+        let ask: LeaseRules.Ask = lease.change { $0.ask(requestID, at: $1) }
+        guard ask.isWanted else { throw CancellationError() }
         let isAnswered = Atomic(false)
         defer { state.withLock { $0.call = nil } }
         do {
             try await calls.call(
-                Latchd_V1_LatchService.Method.Acquire.descriptor, message(requestID), in: attempt
+                Latchd_V1_LatchService.Method.Acquire.descriptor, message(ask.requestID),
+                in: attempt
             ) { end in
-                let isGivenUp = state.withLock { state in
+                let hasEnded: Bool = state.withLock { state in
                     state.call = (end, attempt.endpoint)
-                    return state.isGivenUp
+                    return state.member.tracker.end != nil
                 }
-                if isGivenUp { end.fail(CancellationError()) }
+                if hasEnded { end.fail(CancellationError()) }
             } onResponse: {
-                let isLast = try self.receive(Latchd_V1_AcquireResponse(serializedBytes: $0))
+                let response = try Latchd_V1_AcquireResponse(serializedBytes: $0)
+                let isLast: Bool = try self.receive(response, to: ask)
                 isAnswered.store(isLast, ordering: .releasing)
                 return isLast
             }
             guard isAnswered.load(ordering: .acquiring) else { throw RPCError.endOfStream }
         } catch {
-            judge(error, didNeedRelease: didNeedRelease)
+            lease.change { $0.fail(ask, with: error, at: $1) }
             throw error
         }
     }
@@ -159,7 +204,7 @@ final class Acquisition: Participation {
             $0.requestID = requestID
             $0.latch = request.name.wire
             $0.participant = request.participant
-            $0.reportPosition = request.needsPosition
+            $0.reportPosition = !request.isForOneGrant
             $0.value = request.value
             $0.slots = UInt32(request.slots)
             $0.minIntervalMs = UInt64(milliseconds(request.minimumInterval))
@@ -169,108 +214,19 @@ final class Acquisition: Participation {
         }
     }
 
-    /// Notes what the error of an Acquire says about the lease and the request id.
-    private func judge(_ error: any Error, didNeedRelease: Bool) {
-        let refusal =
-            error as? Refusal ?? (error as? RPCError).flatMap { Refusal(trailers: $0.metadata) }
-        if refusal?.reason == .unknownSession { return lease.noteEnd() }
-        state.withLock { state in
-            guard !state.isPlaced, !state.isGivenUp else { return }
-            if error is UsedUp {
-                state.requestID = lease.renumber(state.requestID)
-                state.needsRelease = false
-            } else if !mayBeDone(after: error) {
-                state.needsRelease = didNeedRelease
-            }
-        }
-    }
-
     /// Applies a response. Returns whether it is the last one of its stream.
-    private func receive(_ response: Latchd_V1_AcquireResponse) throws -> Bool {
-        guard !response.heartbeat, let place = ParticipantTracker.Place(response, to: request)
+    private func receive(
+        _ response: Latchd_V1_AcquireResponse, to ask: LeaseRules.Ask
+    ) throws -> Bool {
+        guard !response.heartbeat, let answer = MemberRules.Answer(response, to: request)
         else { return false }
-        try state.withLock { state in
-            if response.state == .out, !state.isPlaced { throw UsedUp() }
-            if !state.isPlaced, response.state == .queued { startWaitLimit(&state) }
-            state.isPlaced = true
-            if response.sessionID != 0 { state.report.sessionID = response.sessionID }
-            if response.state != .holding { state.report.holder = response.holder }
-            state.report.isBusy = response.state == .busy
-            if response.state == .skipped { state.report.skip = response.skip(of: request) }
-            if case .out = place { state.needsRelease = false }
+        lease.change { rules, now in
+            rules.receive(
+                answer, index: response.index, to: ask, sessionID: response.sessionID,
+                holder: response.state == .holding ? nil : response.holder, at: now)
         }
-        tracker.update { $0.receive(place, index: response.index, at: $1) }
+        guard requestID == ask.requestID else { throw UsedUp() }
         return response.state != .queued
-    }
-
-    // MARK: News from the lease
-
-    /// Applies the loss of a grant. It may arrive before the response with that grant.
-    func receive(_ loss: Latchd_V1_Loss) {
-        switch loss.cause {
-        case .handedOver: update { $0.passOn(loss.fencingToken, at: $1) }
-        case .expired: withdraw { $0.withdraw(index: loss.index, at: $1) }
-        case .evicted, .deleted:
-            state.withLock { $0.needsRelease = false }
-            endLocally(LossReason(loss.cause))
-        case .unspecified, .joined, .resigned, .closed, .restored, .UNRECOGNIZED:
-            endLocally(LossReason(loss.cause))
-        }
-    }
-
-    /// Notes that losses up to the log index `index` are missing.
-    func distrustGrants(upTo index: UInt64) {
-        withdraw { $0.distrustGrants(upTo: index, at: $1) }
-    }
-
-    /// Changes the tracker, and asks for the grant again if that has frozen its deadline.
-    private func withdraw(
-        _ body: (inout ParticipantTracker, ContinuousClock.Instant) -> [ParticipantTracker.Change]
-    ) {
-        var newIndex: UInt64?
-        update { tracker, now in
-            let known = tracker.withdrawalIndex
-            let changes = body(&tracker, now)
-            if tracker.withdrawalIndex > known { newIndex = tracker.withdrawalIndex }
-            return changes
-        }
-        if let index = newIndex { Task { await self.outlast(withdrawal: index) } }
-    }
-
-    /// Repeats the Acquire of a holder whose right was withdrawn, or whose loss may be missing,
-    /// until the grant's deadline. If a node confirms the token in that time, the grant goes on.
-    private func outlast(withdrawal index: UInt64) async {
-        // This deadline is earlier than that of the lease, so it needs its own timer.
-        let timer = Task {
-            try await Task.sleep(until: tracker.lifetime.deadline, clock: .continuous)
-            update { $0.advance(to: $1) }
-        }
-        defer { timer.cancel() }
-        var plan = calls.plan
-        plan.isOfSession = true
-        while case let last = tracker.current, last.end == nil, last.withdrawalIndex == index {
-            if (try? await calls.perform(plan) { try await self.acquire(in: $0) }) != nil {
-                mend(withdrawal: index)
-                if !tracker.current.isWithdrawn || tracker.end != nil { return }
-            }
-            try? await Task.sleep(for: lease.schedule.backoff.maximum, clock: .continuous)
-        }
-    }
-
-    /// Lets a confirmed grant follow the lease again, unless its Release is planned.
-    func mend(withdrawal index: UInt64) {
-        // The order matters: `abandon` plans the Release by this lifetime or a later one.
-        let lifetime = lease.lifetime
-        guard !state.withLock({ $0.isGivenUp }) else { return }
-        update { $0.mend(withdrawal: index, lifetime: lifetime, at: $1) }
-    }
-
-    /// Changes the tracker, and gives up if the participation is over.
-    func update(
-        _ body: (inout ParticipantTracker, ContinuousClock.Instant) -> [ParticipantTracker.Change]
-    ) {
-        tracker.update(body)
-        if tracker.end != nil { abandon() }
     }
 
     /// Leaves the node at `endpoint`, because it is suspected.
@@ -285,38 +241,14 @@ final class Acquisition: Participation {
         update { $0.resign(reason, at: $1) }
     }
 
-    /// Sends no further Acquire, and stops waiting for the open one.
-    private func giveUp() -> (requestID: UInt64, needsRelease: Bool) {
-        let last = state.withLock { state in
-            state.isGivenUp = true
-            return state
-        }
-        last.call?.end.fail(CancellationError())
-        return (last.requestID, last.needsRelease)
-    }
-
-    /// Takes no more renewals, and lets the lease release the latch. The work of a holder may still
-    /// run, so that happens when a session without keep-alives would expire.
-    private func abandon() {
-        let (requestID, needsRelease) = giveUp()
-        guard needsRelease else { return lease.forget(requestID) }
-        let last = tracker.current
-        // A participant that has resigned sends its own Release now.
-        let isDue = last.end != nil && last.end != .resigned && !last.hasBegun
-        lease.abandon(requestID, isDue: isDue)
+    func abandon() {
+        lease.change { $0.abandon(requestID, at: $1) }
     }
 
     func leave(within timeout: Duration) async throws {
-        tracker.update { $0.resign(.resigned, at: $1) }
-        let (requestID, needsRelease) = giveUp()
-        if let status = tracker.current.exitStatus { lease.note(exitStatus: status, of: requestID) }
-        do {
-            if needsRelease { try await lease.release(requestID, within: timeout) }
-        } catch {
-            lease.releaseSoon(requestID)
-            throw error
+        try await lease.release(within: timeout) { rules, now in
+            rules.release(requestID, at: now)
+            return requestID
         }
-        state.withLock { $0.needsRelease = false }
-        lease.forget(requestID)
     }
 }

@@ -1,3 +1,5 @@
+import NIOCore
+import NIOPosix
 import Synchronization
 
 /// Wakes one waiting task at a given moment, or earlier when it rings.
@@ -27,7 +29,17 @@ final class Alarm: Sendable {
                 self.ring()
             }
         }
-        defer { timer?.cancel() }
+        // Swift's timer needs the cooperative pool, and NIO's stands still while the machine is
+        // suspended. So a task on a thread of the library uses both.
+        let second: Scheduled<Void>? = moment.flatMap { moment in
+            MultiThreadedEventLoopGroup.currentEventLoop?.scheduleTask(
+                in: TimeAmount(min(moment - .now, KeepAliveSchedule.longest)), ring)
+        }
+        defer {
+            timer?.cancel()
+            // NIO searches all its timers to cancel one.
+            if let moment, .now < moment { second?.cancel() }
+        }
         await withTaskCancellationHandler {
             await withCheckedContinuation { sleeper in
                 let wasRung = state.withLock { state in
@@ -43,11 +55,23 @@ final class Alarm: Sendable {
     }
 }
 
+/// Sleeps as `Task.sleep` does, but also wakes a ``LibraryThread`` while the cooperative pool is
+/// full.
+func rest(until moment: ContinuousClock.Instant) async throws {
+    let alarm: Alarm = Alarm()
+    while .now < moment, !Task.isCancelled { await alarm.wait(until: moment) }
+    try Task.checkCancellation()
+}
+
+func rest(for time: Duration) async throws {
+    try await rest(until: .now + time)
+}
+
 extension Task where Success == Void, Failure == Never {
     /// Waits until this task ends, `limit` has passed, or the waiting task is cancelled.
     func wait(atMost limit: Duration) async {
         let alarm = Alarm()
-        Task {
+        LibraryThread.releases.start {
             await self.value
             alarm.ring()
         }

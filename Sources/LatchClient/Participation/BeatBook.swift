@@ -18,6 +18,7 @@ package struct BeatBook: Sendable {
 
     private struct Entry {
         let schedule: KeepAliveSchedule
+        var confirmedAt: Instant
         var dueAt: Instant
     }
 
@@ -41,7 +42,8 @@ package struct BeatBook: Sendable {
     package mutating func add(
         _ key: UInt64, schedule: KeepAliveSchedule, confirmedAt: Instant
     ) {
-        entries[key] = Entry(schedule: schedule, dueAt: confirmedAt + schedule.period)
+        entries[key] = Entry(
+            schedule: schedule, confirmedAt: confirmedAt, dueAt: confirmedAt + schedule.period)
     }
 
     /// Removes a session.
@@ -55,6 +57,9 @@ package struct BeatBook: Sendable {
     /// The moment when the stream counts as stalled, unless an answer comes before.
     package var stallsAt: Instant? { outstanding.first?.stallsAt }
 
+    /// The moment when the next beat is sent at the latest, on this stream or on the next one.
+    package var wakeAt: Instant? { [nextDue, stallsAt].compactMap { $0 }.min() }
+
     /// Returns the next beat if a session is due. The caller must send it at `now`. The beat
     /// includes sessions that are due soon, so that there are fewer beats.
     package mutating func takeDue(at now: Instant) -> Beat? {
@@ -62,6 +67,12 @@ package struct BeatBook: Sendable {
         let due = entries.filter { $0.value.dueAt - $0.value.schedule.period / 8 <= now }
             .sorted { ($0.value.dueAt, $0.key) < ($1.value.dueAt, $1.key) }
             .prefix(Self.mostSessions)
+        return take(due.map(\.key), at: now)
+    }
+
+    /// Returns a beat for these sessions. The caller must send it at `now`.
+    package mutating func take(_ keys: [UInt64], at now: Instant) -> Beat {
+        let due = keys.compactMap { key in entries[key].map { (key: key, value: $0) } }
         for (key, entry) in due { entries[key]?.dueAt = now + entry.schedule.period }
         lastSequence += 1
         let beat = Beat(sequence: lastSequence, sentAt: now, sessions: due.map(\.key))
@@ -89,9 +100,19 @@ package struct BeatBook: Sendable {
         outstanding = []
     }
 
-    /// Makes a session due again soon, because the cluster could not decide about it.
-    package mutating func retrySoon(_ key: UInt64, at now: Instant) {
-        guard let entry = entries[key] else { return }
-        entries[key]?.dueAt = min(entry.dueAt, now + entry.schedule.backoff.maximum)
+    /// Notes the answer for one session of `beat`. The session is due again soon, unless a node has
+    /// confirmed it.
+    /// - Parameter answer: Nil if the node has left the session out.
+    package mutating func note(
+        _ answer: Lifetime.Answer?, for key: UInt64, of beat: Beat, at now: Instant
+    ) {
+        guard var entry = entries[key], beat.sentAt > entry.confirmedAt else { return }
+        if case .alive = answer {
+            entry.confirmedAt = beat.sentAt
+            entry.dueAt = max(entry.dueAt, beat.sentAt + entry.schedule.period)
+        } else {
+            entry.dueAt = min(entry.dueAt, now + entry.schedule.backoff.maximum)
+        }
+        entries[key] = entry
     }
 }

@@ -10,13 +10,17 @@ final class JoinedSession: Participation {
     let calls: Calls
     let schedule: KeepAliveSchedule
     let wire: Latchd_V1_Session
-    let tracker: SharedTracker
+    private let ownTracker: SessionTracker
     /// The Join stream.
     let stream: StreamFollower
     private let keeper: SessionKeeper
     /// The request id of the Join. The servers execute a repetition with the same id only once.
     private let joinID = Mutex<UInt64>(1)
-    private let holder = Mutex("")
+    private let facts: Mutex<ParticipationReport>
+    /// Whether the Join stream has broken since its last message.
+    private let isCutOff: Atomic<Bool> = Atomic(false)
+    /// The key of this session in the keeper.
+    private let key: Mutex<UInt64?> = Mutex(nil)
     /// Rings with each change of the tracker.
     private let progress: Alarm
 
@@ -36,64 +40,85 @@ final class JoinedSession: Participation {
             guard response.session.id != 0,
                 case .alive(let validFor) = Lifetime.Answer(response.life)
             else { throw Refusal(.other(""), "the node answered without a session") }
-            return (response.session, Lifetime(validFor: validFor, sentAt: sentAt))
+            return (
+                response.session, Lifetime(ttl: request.ttl, validFor: validFor, sentAt: sentAt)
+            )
         }
         self.request = request
         self.calls = calls
         self.keeper = keeper
         schedule = KeepAliveSchedule(
             ttl: request.ttl, longestAttempt: calls.settings.attemptTimeout)
-        stream = StreamFollower(calls, patience: calls.settings.streamPatience)
+        stream = StreamFollower(calls, patience: calls.settings.streamPatience, on: .releases)
         let progress = Alarm()
         self.progress = progress
-        tracker = SharedTracker(ParticipantTracker(lifetime: lifetime)) { change, tracker in
+        facts = Mutex(ParticipationReport(sessionID: wire.id))
+        ownTracker = SessionTracker(
+            ParticipantTracker(lifetime: lifetime, isForOneGrant: request.isForOneGrant)
+        ) { change, tracker in
             listener(change, tracker)
             progress.ring()
         }
     }
 
+    var tracker: any SharedTracker { ownTracker }
     var owner: ParticipationOwner { .session(wire) }
-
-    var report: ParticipationReport {
-        ParticipationReport(sessionID: wire.id, holder: holder.withLock { $0 })
-    }
+    var report: ParticipationReport { facts.withLock { $0 } }
 
     // MARK: Taking part
 
     func run() async throws {
-        let key = keeper.add(.session(self))
-        defer { keeper.remove(key) }
+        key.withLock { $0 = keeper.add(.session(self)) }
+        defer { abandon() }
         try await join()
-        await keepPlace()
+        await withTaskExecutorPreference(LibraryThread.renewals) { await keepPlace() }
     }
 
     func waitForGrant() async throws {
-        let key = keeper.add(.session(self))
+        key.withLock { $0 = keeper.add(.session(self)) }
         do {
             try await join()
         } catch {
-            keeper.remove(key)
+            abandon()
             throw error
         }
         // The task ends with the participation.
-        Task {
-            await keepPlace()
-            keeper.remove(key)
+        LibraryThread.renewals.start {
+            await self.keepPlace()
+            self.abandon()
         }
-        let limit = tracker.current.hasBegun ? nil : limitWait(delay: .zero)
+        let limit = tracker.current.hasBegun ? nil : limitWait()
         defer { limit?.cancel() }
         while case let last = tracker.current, !last.hasBegun, last.end == nil, !Task.isCancelled {
             await progress.wait()
         }
     }
 
+    /// Starts a task that resigns after the time to wait, unless a grant has begun by then.
+    private func limitWait() -> Task<Void, any Error>? {
+        request.waitsUntil.map { limit in
+            Task(executorPreference: LibraryThread.releases) {
+                try await rest(until: limit)
+                self.tracker.update { tracker, now in
+                    guard !tracker.hasBegun, tracker.end == nil else { return [] }
+                    // An outage must not look like a busy latch.
+                    if self.isCutOff.load(ordering: .relaxed) || tracker.lifetime.isInDoubt(at: now)
+                    {
+                        self.facts.withLock { $0.failure = .cutOff(self.request) }
+                    }
+                    return tracker.resign(.resigned, at: now)
+                }
+            }
+        }
+    }
+
     /// Follows the place and the time until the participation is over or the task is cancelled.
     private func keepPlace() async {
-        let following = Task { await follow() }
-        await tracker.watchTime()
+        let following = LibraryThread.releases.start { await self.follow() }
+        await ownTracker.watchTime()
         if tracker.end == .resigned {
             // The node ends the stream with the session.
-            Task {
+            LibraryThread.releases.start {
                 await following.wait(atMost: DirectCall.grace)
                 following.cancel()
             }
@@ -113,9 +138,14 @@ final class JoinedSession: Participation {
         endLocally(.resigned)
         guard !tracker.lifetime.isOver else { return }
         let message = Latchd_V1_CloseSessionRequest.with { $0.session = wire }
-        _ = try await calls.perform(calls.planToLeave(within: timeout)) {
-            try await $0.latches.closeSession(message, options: $0.options)
+        try await calls.perform(calls.planToLeave(within: timeout)) {
+            try await self.calls.call(
+                Latchd_V1_LatchService.Method.CloseSession.descriptor, message, in: $0)
         }
+    }
+
+    func abandon() {
+        key.withLock { $0.take() }.map(keeper.remove)
     }
 
     func endLocally(_ reason: LossReason) {
@@ -179,6 +209,7 @@ final class JoinedSession: Participation {
                 throw RPCError.endOfStream
             }
         } onBreak: { error, _, _ in
+            isCutOff.store(true, ordering: .relaxed)
             try judge(error)
         }
     }
@@ -204,7 +235,8 @@ final class JoinedSession: Participation {
 
     private func receive(_ response: Latchd_V1_JoinResponse) {
         guard !response.heartbeat, let place = ParticipantTracker.Place(response) else { return }
-        if response.state == .queued { holder.withLock { $0 = response.holder } }
+        isCutOff.store(false, ordering: .relaxed)
+        if response.state == .queued { facts.withLock { $0.holder = response.holder } }
         tracker.update { $0.receive(place, index: response.index, at: $1) }
     }
 }

@@ -39,13 +39,16 @@ final class LeasePool: Sendable {
     /// no leases, or grants none to this caller: the refusal of a session then names the latch.
     /// - Throws: ``LatchError``, `CancellationError`.
     func admit(
-        _ request: ParticipationRequest, listener: @escaping SharedTracker.Listener
+        _ request: ParticipationRequest, after unseen: UnseenTerm,
+        listener: @escaping SharedTracker.Listener
     ) async throws -> Acquisition? {
         let start = ContinuousClock.now
         while true {
             let known = state.withLock { $0.leases[request.ttl] ?? [] }
             for lease in known {
-                if let member = lease.admit(request, isNew: false, listener: listener) {
+                if let member = lease.admit(
+                    request, after: unseen, isNew: false, listener: listener)
+                {
                     return member
                 }
             }
@@ -55,7 +58,8 @@ final class LeasePool: Sendable {
             }
             do {
                 guard let lease = try await granting.getUnlessCancelled() else { return nil }
-                if let member = lease.admit(request, isNew: true, listener: listener) {
+                if let member = lease.admit(request, after: unseen, isNew: true, listener: listener)
+                {
                     return member
                 }
             } catch let error as LatchError {
@@ -118,7 +122,9 @@ final class LeasePool: Sendable {
             return state.idle.count > Self.mostIdle ? state.idle.removeFirst() : nil
         }
         guard let oldest else { return }
-        Task { await oldest.revokeIfIdle(since: .now, within: calls.settings.attemptTimeout) }
+        LibraryThread.releases.start { [calls] in
+            await oldest.revokeIfIdle(since: .now, within: calls.settings.attemptTimeout)
+        }
     }
 
     /// If an answer is lost, that lease holds nothing, and it expires.
@@ -145,8 +151,8 @@ final class LeasePool: Sendable {
             }
             let validFor = min(.milliseconds(response.validForMs), KeepAliveSchedule.longest)
             return SharedLease(
-                id: response.leaseID, ttl: ttl,
-                lifetime: Lifetime(validFor: validFor, sentAt: sentAt), pool: self)
+                id: response.leaseID,
+                lifetime: Lifetime(ttl: ttl, validFor: validFor, sentAt: sentAt), pool: self)
         }
     }
 
@@ -154,7 +160,7 @@ final class LeasePool: Sendable {
     func revokeIdle() async {
         let limit: Duration = calls.settings.shutdownTime
         let revocations = state.withLock { Array($0.leases.values.joined()) }.map { lease in
-            Task { await lease.revokeIfIdle(since: .now, within: limit) }
+            LibraryThread.releases.start { await lease.revokeIfIdle(since: .now, within: limit) }
         }
         for revocation in revocations { await revocation.value }
         await keeper.waitIfEnding(atMost: limit)

@@ -6,6 +6,8 @@
 package struct Lifetime: Hashable, Sendable {
     package typealias Instant = ContinuousClock.Instant
 
+    /// The TTL that the client has asked for. No answer promises more.
+    package let ttl: Duration
     /// The session is certainly alive until this moment.
     package private(set) var deadline: Instant
     /// The moment when the newest confirmed request was sent.
@@ -16,16 +18,23 @@ package struct Lifetime: Hashable, Sendable {
     package private(set) var isDoubted = false
     /// Whether the servers have said that the session is over. This is final.
     package private(set) var isOver = false
+    private let lead: Duration
 
     /// Creates the lifetime of a session or lease that has just begun.
     /// - Parameters:
+    ///   - ttl: The TTL of the request. Nil: `validFor`.
     ///   - validFor: The time that the answer promised.
     ///   - sentAt: The moment when the request was sent.
-    package init(validFor: Duration, sentAt: Instant) {
+    package init(ttl: Duration? = nil, validFor: Duration, sentAt: Instant) {
+        self.ttl = ttl ?? validFor
+        lead = min(self.ttl / 20, .milliseconds(250))
         confirmedAt = sentAt
-        deadline = sentAt + Self.certainLife(of: validFor)
-        doubtAt = sentAt + validFor * 3 / 5
+        deadline = sentAt + Self.certainLife(of: min(validFor, self.ttl))
+        doubtAt = sentAt + self.ttl * 3 / 5
     }
+
+    /// The end of a grant. It is a little before the deadline, because timers fire late.
+    package var endsAt: Instant { deadline - lead }
 
     /// The answer of a node about the session.
     package enum Answer: Hashable, Sendable {
@@ -43,10 +52,10 @@ package struct Lifetime: Hashable, Sendable {
         switch answer {
         case .alive(let validFor):
             guard !isOver else { return }
-            deadline = max(deadline, sentAt + Self.certainLife(of: validFor))
+            deadline = max(deadline, sentAt + Self.certainLife(of: min(validFor, ttl)))
             guard sentAt >= confirmedAt else { return }
             confirmedAt = sentAt
-            doubtAt = sentAt + validFor * 3 / 5
+            doubtAt = sentAt + ttl * 3 / 5
             isDoubted = false
         case .jeopardy:
             if sentAt > confirmedAt { isDoubted = true }
@@ -55,8 +64,8 @@ package struct Lifetime: Hashable, Sendable {
         }
     }
 
-    /// Whether the servers cannot have ended the session yet.
-    package func isCertain(at now: Instant) -> Bool { !isOver && now < deadline }
+    /// Whether a grant may be valid: the servers cannot end the session for a short time yet.
+    package func isCertain(at now: Instant) -> Bool { !isOver && now < endsAt }
 
     /// Whether a confirmation is overdue or the cluster could not decide.
     package func isInDoubt(at now: Instant) -> Bool { isDoubted || now >= doubtAt }

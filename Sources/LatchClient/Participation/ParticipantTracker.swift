@@ -60,7 +60,7 @@ package struct ParticipantTracker: Sendable {
     private var passedOn: UInt64 = 0
     /// The newest place that a node has reported, and its log index.
     private var place: Place?
-    private var placeIndex: UInt64 = 0
+    private(set) var placeIndex: UInt64 = 0
     /// The newest log index at which a beat showed that the session holds nothing, or up to which
     /// losses are missing.
     private var emptyIndex: UInt64 = 0
@@ -68,16 +68,21 @@ package struct ParticipantTracker: Sendable {
     package private(set) var withdrawalIndex: UInt64 = 0
     /// Whether renewals no longer keep the current token, because that right may be missing.
     package private(set) var isWithdrawn = false
+    /// Whether the newest withdrawal is certain, and not just possible after missing losses.
+    private var isRightMissing: Bool = false
     /// Whether a node has refused to renew the session for lack of a right, and none has renewed it
     /// since.
     private var isDenied: Bool = false
     private var toldPosition: Int?
-    private var isInJeopardy = false
+    package private(set) var isInJeopardy = false
     /// The moment when the last token ended.
     private var endedAt: Instant?
+    /// Whether the end of the first token ends the participation.
+    private let isForOneGrant: Bool
 
     /// Creates the tracker for a session that was just opened.
-    package init(lifetime: Lifetime) {
+    package init(lifetime: Lifetime, isForOneGrant: Bool = false) {
+        self.isForOneGrant = isForOneGrant
         self.lifetime = lifetime
     }
 
@@ -119,7 +124,8 @@ package struct ParticipantTracker: Sendable {
         guard index >= placeIndex || isFinal(place) else { return changes }
         // A later beat showed that this grant is over. A queue position may still be right.
         if case .holding(let token, _, _) = place, index <= emptyIndex || token <= passedOn {
-            return changes
+            // Even an old report of a later token shows that the current one is over.
+            guard isWithdrawn, let held, token > held else { return changes }
         }
         placeIndex = max(placeIndex, index)
         self.place = place
@@ -157,7 +163,7 @@ package struct ParticipantTracker: Sendable {
         let changes = advance(to: now)
         emptyIndex = max(emptyIndex, index)
         guard case .holding = place, placeIndex <= index else { return changes }
-        guard held == nil else { return changes + withdraw(index: index, at: now) }
+        guard held == nil else { return changes + freeze(index, isRightMissing: false, now) }
         place = nil
         return changes
     }
@@ -165,10 +171,14 @@ package struct ParticipantTracker: Sendable {
     /// Notes that the right to the latch was withdrawn at the log index `index`. A token that has
     /// begun is in jeopardy, and keeps its present deadline. Otherwise the participation ends.
     package mutating func withdraw(index: UInt64, at now: Instant) -> [Change] {
-        let changes = advance(to: now)
-        guard index > withdrawalIndex else { return changes }
-        (withdrawalIndex, isWithdrawn) = (index, true)
-        return changes + advance(to: now)
+        advance(to: now) + freeze(index, isRightMissing: true, now)
+    }
+
+    private mutating func freeze(_ index: UInt64, isRightMissing: Bool, _ now: Instant) -> [Change]
+    {
+        guard end == nil, index >= withdrawalIndex else { return [] }
+        (withdrawalIndex, isWithdrawn, self.isRightMissing) = (index, true, isRightMissing)
+        return advance(to: now)
     }
 
     /// Lets renewals keep the token again, unless the right was withdrawn once more, or the report
@@ -197,7 +207,7 @@ package struct ParticipantTracker: Sendable {
     package mutating func noteDenial() { isDenied = true }
 
     /// Whether the servers renew nothing, because the right to the latch was withdrawn.
-    package var lacksRight: Bool { isDenied || isWithdrawn && withdrawalIndex > emptyIndex }
+    package var lacksRight: Bool { isDenied || isWithdrawn && isRightMissing }
 
     /// Whether the participation lasts, and no node has reported a grant that still counts.
     package var awaitsGrant: Bool {
@@ -208,12 +218,8 @@ package struct ParticipantTracker: Sendable {
     package mutating func advance(to now: Instant) -> [Change] {
         guard end == nil else { return [] }
         if lifetime.isOver { return endParticipation(.sessionEnded, at: now) }
-        if isWithdrawn, held.map({ !holds($0, at: now) || !isPlace(of: $0) }) ?? true {
-            let reason =
-                withdrawalIndex > emptyIndex
-                ? LossReason.withdrawal
-                : "the grant was not confirmed after more losses than the servers can list"
-            return endParticipation(.failed(reason), at: now)
+        if isWithdrawn, let reason = endOfWithdrawn(at: now) {
+            return endParticipation(reason, at: now)
         }
         if held != nil, !lifetime.isCertain(at: now) {
             return endParticipation(
@@ -226,7 +232,7 @@ package struct ParticipantTracker: Sendable {
         case .queued(let position):
             // A holder returns to the queue only by a hand-over.
             let ended = endToken(.handedOver, at: now)
-            guard toldPosition != position else { return ended }
+            guard end == nil, toldPosition != position else { return ended }
             toldPosition = position
             return ended + [.queued(position: position)]
         case nil: return []
@@ -237,7 +243,7 @@ package struct ParticipantTracker: Sendable {
     package var nextMoment: Instant? {
         guard end == nil else { return nil }
         guard held != nil else { return nil }
-        return isInJeopardy ? lifetime.deadline : min(lifetime.doubtAt, lifetime.deadline)
+        return isInJeopardy ? lifetime.endsAt : min(lifetime.doubtAt, lifetime.endsAt)
     }
 
     /// Whether the participant holds `token` at this moment.
@@ -246,8 +252,9 @@ package struct ParticipantTracker: Sendable {
     }
 
     /// Returns the deadline of `token`. If the token has ended, returns a moment in the past.
-    package func deadline(of token: UInt64) -> Instant {
-        held == token ? lifetime.deadline : endedAt ?? lifetime.confirmedAt
+    package func deadline(of token: UInt64, at now: Instant) -> Instant {
+        guard held == token else { return endedAt ?? lifetime.confirmedAt }
+        return lifetime.isCertain(at: now) ? lifetime.deadline : lifetime.endsAt
     }
 
     private mutating func hold(token: UInt64, term: UInt64, slot: Int, _ now: Instant) -> [Change] {
@@ -256,6 +263,7 @@ package struct ParticipantTracker: Sendable {
             // Without a certain lifetime, the grant begins with the next confirmation.
             guard token > spent, lifetime.isCertain(at: now) else { return [] }
             changes += endToken(.handedOver, at: now)
+            guard end == nil else { return changes }
             held = token
             hasBegun = true
             toldPosition = nil
@@ -274,20 +282,32 @@ package struct ParticipantTracker: Sendable {
         spent = max(spent, token)
         held = nil
         if reason != .resigned { exitStatus = nil }
-        endedAt = min(now, lifetime.deadline)
+        endedAt = min(now, lifetime.endsAt)
         isInJeopardy = false
-        return [.ended(reason)]
+        guard isForOneGrant else { return [.ended(reason)] }
+        end = reason
+        return [.ended(reason), .over(reason)]
     }
 
     private mutating func endParticipation(_ reason: LossReason, at now: Instant) -> [Change] {
         guard end == nil else { return [] }
         let ended = endToken(reason, at: now)
+        guard end == nil else { return ended }
         end = reason
         return ended + [.over(reason)]
     }
 
-    private func isPlace(of token: UInt64) -> Bool {
-        if case .holding(token, _, _) = place { true } else { false }
+    /// The reason why a withdrawn participation is over. Nil if its token still counts.
+    private func endOfWithdrawn(at now: Instant) -> LossReason? {
+        let failure: LossReason = .failed(
+            isRightMissing ? LossReason.withdrawal : LossReason.unconfirmed)
+        guard let held, lifetime.isCertain(at: now) else { return failure }
+        switch place {
+        case .holding(held, _, _): return nil
+        case .out(let reason):
+            return isRightMissing && reason != .evicted && reason != .deleted ? failure : reason
+        case .holding, .queued, nil: return isForOneGrant ? .handedOver : failure
+        }
     }
 
     private func isFinal(_ place: Place) -> Bool {

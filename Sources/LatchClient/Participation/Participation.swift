@@ -7,7 +7,7 @@ import LatchAPI
 protocol Participation: AnyObject, Sendable {
     var request: ParticipationRequest { get }
     var calls: Calls { get }
-    var tracker: SharedTracker { get }
+    var tracker: any SharedTracker { get }
     /// The session or the lease that a call of the holder names.
     var owner: ParticipationOwner { get }
     /// The newest facts that a node has reported with the place.
@@ -15,13 +15,14 @@ protocol Participation: AnyObject, Sendable {
 
     /// Takes the place and keeps it, until the participation is over or the task is cancelled.
     /// If the caller does not leave after that, the latch is free after the TTL.
-    /// - Throws: ``LatchError`` or `CancellationError` if it cannot take the place.
+    /// - Throws: ``LatchError`` or `CancellationError` if it cannot take the place. The error may
+    ///   also be in ``report``.
     func run() async throws
 
     /// Takes the place, and keeps it until the caller leaves. Returns when the first grant has
     /// begun, the participation is over, or the task is cancelled. The participant resigns when
     /// its time to wait is over.
-    /// - Throws: ``LatchError`` or `CancellationError` if it cannot take the place.
+    /// - Throws: As ``run()`` does.
     func waitForGrant() async throws
 
     /// Leaves the latch. The participant holds nothing as soon as the call begins. A second call is
@@ -29,12 +30,15 @@ protocol Participation: AnyObject, Sendable {
     /// - Throws: ``LatchError`` if no node confirms it in time.
     func leave(within timeout: Duration) async throws
 
+    /// Takes no more renewals. A grant ends at its present deadline, and the latch passes on later.
+    func abandon()
+
     /// Ends the participation without a message to the servers.
     func endLocally(_ reason: LossReason)
 }
 
 /// The values that a new participation needs.
-struct ParticipationRequest: Sendable {
+package struct ParticipationRequest: Sendable {
     let name: LatchName
     let participant: String
     let ttl: Duration
@@ -44,12 +48,14 @@ struct ParticipationRequest: Sendable {
     /// The text to publish with the first grant. Only an ``Acquisition`` does that.
     var value: String = ""
     /// The end of the time to wait for the latch. Nil: no limit.
-    var waitsUntil: ContinuousClock.Instant?
-    /// Whether the user sees the position in the queue.
-    var needsPosition = true
+    package var waitsUntil: ContinuousClock.Instant?
+    /// Whether the user works under one grant only, and sees no position in the queue.
+    package var isForOneGrant: Bool = false
+    /// Whether a long wait is the normal state, as for a ``Latch``.
+    var isStandby: Bool = false
 
     /// - Throws: ``LatchError`` (`invalidArgument`).
-    init(
+    package init(
         _ name: String, namespace: String, participant: String?, ttl: Duration, slots: Int = 1,
         minimumInterval: Duration = .zero
     ) throws {
@@ -86,15 +92,17 @@ enum ParticipationOwner: Sendable {
     case lease(UInt64)
 }
 
-struct ParticipationReport: Sendable {
+package struct ParticipationReport: Sendable {
     /// The id of the participant in the queue and in the ledger. 0 while it is not known.
     var sessionID: UInt64 = 0
     /// The holder that the participant last waited for. Empty if the node does not name it.
     var holder = ""
-    /// Whether the servers have ended the wait, because its time was over.
-    var isBusy = false
-    /// The error that says that the servers have skipped the participant. Nil if they have not.
-    var skip: LatchError?
+    /// Whether the wait has ended, because its time was over while another participant held.
+    package var isBusy = false
+    /// The error that has ended the participation before any grant, such as a skip.
+    package var failure: LatchError?
+    /// The terms that this participation or an earlier one of the same call may have begun.
+    var unseen: UnseenTerm = UnseenTerm()
 }
 
 extension LatchCluster {
@@ -105,9 +113,23 @@ extension LatchCluster {
 
     /// Prepares a participation under a lease, or with a session if the cluster grants no lease.
     func participate(
-        _ request: ParticipationRequest, listener: @escaping SharedTracker.Listener
+        _ request: ParticipationRequest, after unseen: UnseenTerm,
+        listener: @escaping SharedTracker.Listener
     ) async throws -> any Participation {
-        if let acquisition = try await leases.admit(request, listener: listener) {
+        let log: ParticipantLog = ParticipantLog(request, to: calls.log)
+        let participation: any Participation = try await prepare(request, after: unseen) {
+            log.note($0)
+            listener($0, $1)
+        }
+        log.watch(participation)
+        return participation
+    }
+
+    private func prepare(
+        _ request: ParticipationRequest, after unseen: UnseenTerm,
+        listener: @escaping SharedTracker.Listener
+    ) async throws -> any Participation {
+        if let acquisition = try await leases.admit(request, after: unseen, listener: listener) {
             return acquisition
         }
         // A Join knows neither slots nor an interval.
@@ -126,27 +148,18 @@ extension Participation {
         guard tracker.end != .failed(LossReason.withdrawal) || !tracker.current.hasBegun else {
             return
         }
-        let remaining = tracker.lifetime.deadline - .now
-        // After the deadline the latch becomes free without this call, so an error is harmless.
-        guard remaining > .zero else { return await tryToLeave() }
-        try await leave(within: remaining)
+        let lifetime: Lifetime = tracker.lifetime
+        // At the deadline the latch becomes free without this call, so an error is harmless.
+        guard .now < lifetime.endsAt else { return await tryToLeave() }
+        try await leave(within: lifetime.deadline - .now)
     }
 
     /// Tries once to leave, so that other participants need not wait for the TTL. Works in a
     /// cancelled task too.
     func tryToLeave() async {
-        await Task { try? await self.leave(within: self.calls.settings.attemptTimeout) }.value
-    }
-
-    /// Starts a task that resigns `delay` after the time to wait, unless a grant has begun by then.
-    func limitWait(delay: Duration) -> Task<Void, any Error>? {
-        request.waitsUntil.map { limit in
-            Task {
-                try await Task.sleep(until: limit + delay, clock: .continuous)
-                self.tracker.update { $0.hasBegun ? [] : $0.resign(.resigned, at: $1) }
-                if let end = self.tracker.end { self.endLocally(end) }
-            }
-        }
+        await LibraryThread.releases.start {
+            try? await self.leave(within: self.calls.settings.attemptTimeout)
+        }.value
     }
 }
 
@@ -157,6 +170,7 @@ extension Calls {
         plan.timeout = min(timeout, settings.timeout)
         plan.attemptTimeout = min(plan.attemptTimeout, plan.timeout / 2)
         plan.isOfSession = true
+        plan.lane = .releases
         return plan
     }
 }

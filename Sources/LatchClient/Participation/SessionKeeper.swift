@@ -49,7 +49,7 @@ final class SessionKeeper: Sendable {
             state.lastKey += 1
             state.book.add(state.lastKey, schedule: schedule, confirmedAt: confirmedAt)
             state.sessions[state.lastKey] = session
-            if state.running == nil { state.running = Task { await self.run() } }
+            state.running = state.running ?? LibraryThread.renewals.start { await self.run() }
             return state.lastKey
         }
         alarm.ring()
@@ -138,7 +138,7 @@ final class SessionKeeper: Sendable {
         guard failures >= count else { return }
         let backoff = state.withLock { $0.book.backoff }
         let pause = backoff.pause(afterRound: failures / count, random: .random(in: 0..<1))
-        try? await Task.sleep(for: pause, clock: .continuous)
+        try? await rest(for: pause)
     }
 
     private func takeAll() -> [Renewed] {
@@ -151,7 +151,8 @@ final class SessionKeeper: Sendable {
         }
     }
 
-    private func abandonAll(_ error: LatchError) {
+    /// Ends all sessions without a message to the servers.
+    func abandonAll(_ error: LatchError) {
         for session in takeAll() {
             switch session {
             case .lease(let lease): lease.endLocally(.failed(error.description))
@@ -175,7 +176,7 @@ final class SessionKeeper: Sendable {
             group.addTask {
                 do {
                     let attempt = try await self.calls.attempt(
-                        at: endpoint, timeout: nil, isOfSession: true)
+                        at: endpoint, timeout: nil, isOfSession: true, in: .renewals)
                     try await attempt.latches.keepAlive(options: attempt.options) { writer in
                         for await request in requests { try await writer.write(request) }
                     } onResponse: { response in
@@ -207,9 +208,8 @@ final class SessionKeeper: Sendable {
                 while let beat = state.book.takeDue(at: now) {
                     due.append(request(beat, in: state))
                 }
-                let next = [state.book.nextDue, state.book.stallsAt].compactMap { $0 }.min()
                 let isStalled = state.isWeak || state.book.stallsAt.map { $0 <= now } ?? false
-                return (due, next, state.sessions.isEmpty, isStalled)
+                return (due, state.book.wakeAt, state.sessions.isEmpty, isStalled)
             }
             if isIdle {
                 await finish(requests)
@@ -256,12 +256,12 @@ final class SessionKeeper: Sendable {
         state.withLock { state in
             guard let beat = state.book.takeAnswered(response.sequence) else { return }
             for key in beat.sessions {
-                let answer: Lifetime.Answer
+                let answer: Lifetime.Answer?
                 switch state.sessions[key] {
                 case .lease(let lease):
                     guard let news = leases[lease.id] else {
-                        answer = .jeopardy
-                        deliveries.append { lease.noteOmission() }
+                        answer = nil
+                        deliveries.append { lease.change { $0.noteOmission(at: $1) } }
                         break
                     }
                     guard let known = Lifetime.Answer(news.state, validForMs: news.validForMs)
@@ -280,9 +280,9 @@ final class SessionKeeper: Sendable {
                     }
                 case nil: continue
                 }
-                if answer == .jeopardy {
+                state.book.note(answer, for: key, of: beat, at: .now)
+                if answer == nil || answer == .jeopardy {
                     state.isWeak = true
-                    state.book.retrySoon(key, at: .now)
                 } else {
                     state.wasUseful = true
                 }

@@ -3,36 +3,26 @@ import LatchAPI
 import SwiftProtobuf
 import Synchronization
 
-/// One lease on the servers, with the acquisitions that share it. It passes renewals, losses and
-/// deadlines on to them, releases those that were abandoned, and ends when it was idle for a while.
-///
-/// No acquisition is called under the lock of the lease.
+/// One lease on the servers, with the acquisitions that share it. It drives its ``LeaseRules``: it
+/// has their lock and timer, follows the losses, and sends the releases that are due. It ends when
+/// it was idle for a while.
 final class SharedLease: Sendable {
     typealias Instant = ContinuousClock.Instant
 
     private struct State {
-        /// Never behind the lifetime of any member.
-        var lifetime: Lifetime
-        /// The acquisitions that renewals keep alive, by request id.
+        var rules: LeaseRules
+        /// The acquisitions that have not ended, by request id.
         var members: [UInt64: Acquisition] = [:]
-        /// The acquisitions that still need a Release, with the moment from which it is safe.
-        var abandoned: [UInt64: Instant] = [:]
-        /// The exit statuses that every attempt of a Release reports, by request id.
-        var exitStatuses: [UInt64: UInt8] = [:]
-        var lastRequestID: UInt64 = 0
-        var knownLosses: UInt64 = 0
-        var lastUse: Instant = .now
+        /// The request ids that are due, and whose Release is under way.
+        var releasing: Set<UInt64> = []
+        /// The moment when the timer fires next.
+        var timerAt: Instant?
         /// Whether the lease takes no more members and is no longer renewed.
         var isClosed = false
         var running: Task<Void, Never>?
-
-        /// Whether a revocation takes no latch from anybody who may still use it.
-        var isIdle: Bool { members.isEmpty && abandoned.values.allSatisfy { $0 <= .now } }
     }
 
-    /// The largest number of acquisitions at a time. The end of a lease frees all in one log entry.
-    static let capacity = 50_000
-    /// The largest number of abandoned acquisitions that are released at the same time.
+    /// The largest number of acquisitions that are released in the background at the same time.
     private static let parallelReleases = 32
 
     let id: UInt64
@@ -46,19 +36,19 @@ final class SharedLease: Sendable {
     private let timeAlarm = Alarm()
     private let releaseAlarm = Alarm()
 
-    init(id: UInt64, ttl: Duration, lifetime: Lifetime, pool: LeasePool) {
+    init(id: UInt64, lifetime: Lifetime, pool: LeasePool) {
         self.id = id
         self.pool = pool
         calls = pool.calls
         keeper = pool.keeper
-        schedule = KeepAliveSchedule(ttl: ttl, longestAttempt: calls.settings.attemptTimeout)
-        stream = StreamFollower(calls, patience: calls.settings.streamPatience)
-        state = Mutex(State(lifetime: lifetime))
+        schedule = KeepAliveSchedule(
+            ttl: lifetime.ttl, longestAttempt: calls.settings.attemptTimeout)
+        stream = StreamFollower(calls, patience: calls.settings.streamPatience, on: .renewals)
+        state = Mutex(State(rules: LeaseRules(lifetime: lifetime, at: .now)))
     }
 
-    var lifetime: Lifetime { state.withLock { $0.lifetime } }
+    var lifetime: Lifetime { state.withLock { $0.rules.lifetime } }
     var isClosed: Bool { state.withLock { $0.isClosed } }
-    private var members: [Acquisition] { state.withLock { Array($0.members.values) } }
 
     /// How long the lease is kept without members.
     private var idleTime: Duration { min(max(schedule.ttl * 3, .seconds(1)), .seconds(30)) }
@@ -67,165 +57,157 @@ final class SharedLease: Sendable {
     var renewal: Latchd_V1_LeaseRenewal {
         .with {
             $0.leaseID = id
-            $0.knownLosses = state.withLock { $0.knownLosses }
+            $0.knownLosses = state.withLock { $0.rules.knownLosses }
         }
+    }
+
+    // MARK: The rules
+
+    /// Asks the rules. The clock is read under the lock.
+    func read<Value: Sendable>(_ body: (LeaseRules, Instant) -> Value) -> Value {
+        state.withLock { body($0.rules, .now) }
+    }
+
+    /// Gives the rules an input, and does what follows from it.
+    func change<Value: Sendable>(_ body: (inout LeaseRules, Instant) -> Value) -> Value {
+        drive { body(&$0.rules, $1) }
+    }
+
+    private func drive<Value: Sendable>(_ body: (inout State, Instant) -> Value) -> Value {
+        var told: [(Acquisition, LeaseRules.Notice)] = []
+        let (value, isSooner, hasDue, isEmptied, isOver) = state.withLock { state in
+            let (now, wasEmpty) = (Instant.now, state.rules.members.isEmpty)
+            let value: Value = body(&state, now)
+            told = Self.deliver(&state, at: now)
+            let wakeAt: Instant? = state.rules.wakeAt
+            let isSooner: Bool = wakeAt.map { $0 < state.timerAt ?? $0 } ?? false
+            if isSooner { state.timerAt = wakeAt }
+            return (
+                value, isSooner, state.rules.due.count > state.releasing.count,
+                !wasEmpty && state.rules.members.isEmpty,
+                state.rules.lifetime.isOver && (state.running != nil || !state.isClosed)
+            )
+        }
+        if isOver { close() }
+        for (member, notice) in told { member.react(to: notice) }
+        if isSooner { timeAlarm.ring() }
+        if hasDue { releaseAlarm.ring() }
+        if isEmptied { pool.noteIdle(self) }
+        return value
+    }
+
+    /// Passes the notices on. A member whose request id is used up gets the next one.
+    private static func deliver(
+        _ state: inout State, at now: Instant
+    ) -> [(Acquisition, LeaseRules.Notice)] {
+        var told: [(Acquisition, LeaseRules.Notice)] = []
+        for notice in state.rules.takeNotices() {
+            guard let member = state.members[notice.requestID] else { continue }
+            member.record(notice)
+            told.append((member, notice))
+            guard let last = notice.last else { continue }
+            state.members[notice.requestID] = nil
+            if last.isUsedUp { state.members[member.join(&state.rules, at: now)] = member }
+        }
+        return told
     }
 
     // MARK: Members
 
-    /// Adds a member. Nil if the lease is closed or full, or if a renewal is late: a grant would
-    /// then begin with little time before its deadline.
-    /// - Parameter isNew: Whether the caller has waited for this lease. Another would be no better.
+    /// Adds a member. Nil if the lease is closed, or if its rules admit none.
+    /// - Parameter isNew: Whether the caller has waited for this lease.
     func admit(
-        _ request: ParticipationRequest, isNew: Bool, listener: @escaping SharedTracker.Listener
+        _ request: ParticipationRequest, after unseen: UnseenTerm, isNew: Bool,
+        listener: @escaping SharedTracker.Listener
     ) -> Acquisition? {
-        state.withLock { state in
-            let isLate = state.lifetime.confirmedAt + schedule.period * 5 / 4 < .now
-            guard !state.isClosed, isNew || !isLate,
-                state.members.count + state.abandoned.count < Self.capacity
-            else { return nil }
-            state.lastRequestID += 1
-            let tracker = ParticipantTracker(lifetime: state.lifetime)
-            let member = Acquisition(
-                request, under: self, requestID: state.lastRequestID,
-                tracker: SharedTracker(tracker, listener: listener))
-            state.members[state.lastRequestID] = member
+        drive { state, now in
+            guard !state.isClosed, state.rules.admits(isNew: isNew, at: now) else { return nil }
+            let member: Acquisition = Acquisition(
+                MemberRules(request, after: unseen, lifetime: state.rules.lifetime), under: self,
+                listener: listener)
+            let requestID: UInt64 = member.join(&state.rules, at: now)
+            state.members[requestID] = member
             return member
         }
     }
 
-    /// Gives a member a new request id, because a refusal has used up the old one.
-    func renumber(_ requestID: UInt64) -> UInt64 {
-        state.withLock { state in
-            state.lastRequestID += 1
-            let member = state.members.removeValue(forKey: requestID)
-            state.members[state.lastRequestID] = member
-            return state.lastRequestID
-        }
-    }
-
-    /// Removes an acquisition that the servers no longer have.
-    func forget(_ requestID: UInt64) {
-        let isEmpty = state.withLock { state in
-            state.members[requestID] = nil
-            state.abandoned[requestID] = nil
-            state.exitStatuses[requestID] = nil
-            state.lastUse = .now
-            return state.members.isEmpty && state.abandoned.isEmpty
-        }
-        if isEmpty { pool.noteIdle(self) }
-    }
-
-    /// Passes no more renewals on to a member, and releases it in the background.
-    /// - Parameter isDue: Whether to release at once. Otherwise the lease waits for a whole TTL
-    ///   after the last renewal, which is later than any deadline that the member has seen.
-    func abandon(_ requestID: UInt64, isDue: Bool) {
-        state.withLock { state in
-            guard state.members.removeValue(forKey: requestID) != nil else { return }
-            let expiry = max(state.lifetime.confirmedAt + schedule.ttl, state.lifetime.deadline)
-            state.abandoned[requestID] = isDue ? .now : expiry
-            state.lastUse = .now
-        }
-        releaseAlarm.ring()
-    }
-
-    func note(exitStatus: UInt8, of requestID: UInt64) {
-        state.withLock { $0.exitStatuses[requestID] = exitStatus }
-    }
-
-    /// Repeats in the background a Release that has failed.
-    func releaseSoon(_ requestID: UInt64) {
-        state.withLock { state in
-            state.members[requestID] = nil
-            state.abandoned[requestID] = .now
-        }
-        releaseAlarm.ring()
-    }
-
+    /// Sends the Release of one member, if it is due. After a failure the lease repeats it in the
+    /// background.
+    /// - Parameter choose: Returns the request id. It may give the rules an input before.
     /// - Throws: ``LatchError`` if no node confirms the Release in time.
-    func release(_ requestID: UInt64, within timeout: Duration) async throws {
-        guard !lifetime.isOver else { return }
-        let exitStatus = state.withLock { $0.exitStatuses[requestID] }
-        let message = Latchd_V1_ReleaseRequest.with {
-            $0.leaseID = id
-            $0.requestID = requestID
-            if let exitStatus { $0.exitStatus = UInt32(exitStatus) }
+    func release(
+        within timeout: Duration, _ choose: (inout LeaseRules, Instant) -> UInt64
+    ) async throws {
+        let request: Latchd_V1_ReleaseRequest? = drive { state, now in
+            let requestID: UInt64 = choose(&state.rules, now)
+            guard state.rules.due.contains(requestID) else { return nil }
+            state.releasing.insert(requestID)
+            let exitStatus: UInt8? = state.rules.members[requestID]?.tracker.exitStatus
+            return .with {
+                $0.leaseID = id
+                $0.requestID = requestID
+                if let exitStatus { $0.exitStatus = UInt32(exitStatus) }
+            }
+        }
+        guard let request else { return }
+        var isConfirmed: Bool = false
+        defer {
+            drive { state, now in
+                state.releasing.remove(request.requestID)
+                if isConfirmed { state.rules.released(request.requestID, at: now) }
+            }
         }
         try await calls.perform(calls.planToLeave(within: timeout)) {
             try await self.calls.call(
-                Latchd_V1_LatchService.Method.Release.descriptor, message, in: $0)
+                Latchd_V1_LatchService.Method.Release.descriptor, request, in: $0)
         }
+        isConfirmed = true
     }
 
     // MARK: News from the servers
 
     /// Applies the answer to a beat that was sent at `sentAt`.
     func receive(_ answer: Lifetime.Answer, _ news: Latchd_V1_LeaseState, sentAt: Instant) {
-        // A renewal must not move the deadline of a grant that is lost.
-        applyLosses(of: news)
-        guard answer != .lost else { return noteEnd() }
-        let members = state.withLock { state in
-            state.lifetime.receive(answer, sentAt: sentAt)
-            return Array(state.members.values)
-        }
-        for member in members { member.update { $0.receive(answer, sentAt: sentAt, at: $1) } }
+        change { $0.receive(answer, LeaseRules.News(news), sentAt: sentAt, at: $1) }
         timeAlarm.ring()
-    }
-
-    /// Applies losses. Beats and the WatchLease stream may both report one, which is harmless.
-    private func applyLosses(of news: Latchd_V1_LeaseState) {
-        let known = state.withLock { $0.knownLosses }
-        guard news.lossCount > known else { return }
-        for loss in news.losses { state.withLock { $0.members[loss.requestID] }?.receive(loss) }
-        // The count decides, not `reset`: the other stream may have reported the missing losses.
-        if news.lossCount - known > news.losses.count {
-            for member in members { member.distrustGrants(upTo: news.index) }
-        }
-        // Only now may a beat say that these losses are known.
-        state.withLock { $0.knownLosses = max($0.knownLosses, news.lossCount) }
-    }
-
-    /// Notes that a node has answered a beat without this lease, as a release without leases does.
-    /// After its deadline the lease counts as ended: no node may ever report that end.
-    func noteOmission() {
-        if !lifetime.isCertain(at: .now) { noteEnd() }
     }
 
     /// Notes that the servers have ended the lease.
     func noteEnd() {
-        state.withLock { $0.lifetime.receive(.lost, sentAt: .now) }
-        for member in close() { member.update { $0.receive(.lost, sentAt: $1, at: $1) } }
+        change { $0.finish(at: $1) }
     }
 
     /// Leaves the node at `endpoint`, because it is suspected.
     func leave(_ endpoint: Endpoint) {
         stream.leave(endpoint)
-        for member in members { member.leave(endpoint) }
+        let members: [Acquisition] = state.withLock { Array($0.members.values) }
+        // There may be many, and the next beat must not wait for them.
+        LibraryThread.releases.start { for member in members { member.leave(endpoint) } }
     }
 
     // MARK: The end
 
     /// Ends all members without a message to the servers. They end the lease after its TTL.
     func endLocally(_ reason: LossReason) {
-        for member in close() { member.endLocally(reason) }
+        close()
+        change { $0.giveUp(reason, at: $1) }
     }
 
-    /// Stops all work for the lease. Returns its members.
-    private func close() -> [Acquisition] {
-        let (members, running) = state.withLock { state in
+    /// Stops all work for the lease.
+    private func close() {
+        let running = state.withLock { state in
             state.isClosed = true
-            return (Array(state.members.values), state.running.take())
+            return state.running.take()
         }
         running?.cancel()
         pool.remove(self)
-        return members
     }
 
     /// Revokes the lease if it is idle, and was not used after `moment`. Without an answer it
     /// expires.
     func revokeIfIdle(since moment: Instant, within timeout: Duration) async {
         let isEnding = state.withLock { state in
-            guard !state.isClosed, state.lastUse <= moment, state.isIdle else { return false }
+            guard !state.isClosed, state.rules.isIdle(since: moment) else { return false }
             state.isClosed = true
             return true
         }
@@ -236,7 +218,7 @@ final class SharedLease: Sendable {
         }
         // The node now ends the WatchLease stream, and that closes the lease.
         if response != nil { await state.withLock { $0.running }?.wait(atMost: timeout) }
-        _ = close()
+        close()
     }
 
     // MARK: Running
@@ -244,32 +226,30 @@ final class SharedLease: Sendable {
     /// Keeps the lease alive until it is closed.
     func start() {
         state.withLock { state in
-            state.running = Task {
-                let key = keeper.add(.lease(self))
-                defer { keeper.remove(key) }
+            state.running = LibraryThread.renewals.start {
+                let key = self.keeper.add(.lease(self))
+                defer { self.keeper.remove(key) }
                 await withDiscardingTaskGroup { group in
                     group.addTask { await self.watchTime() }
                     group.addTask { await self.watchLosses() }
-                    group.addTask { await self.releaseAbandoned() }
+                    group.addTask(executorPreference: LibraryThread.releases) {
+                        await self.releaseDue()
+                    }
                 }
             }
         }
     }
 
-    /// Applies jeopardy and the deadline to all members when they come; this needs no network. Also
-    /// ends an idle lease.
+    /// Gives the rules their timer; this needs no network. Also ends an idle lease.
     private func watchTime() async {
-        var appliedAt = lifetime.confirmedAt
         while !Task.isCancelled {
-            let now = Instant.now
-            let lifetime = lifetime
-            let moments = [lifetime.doubtAt, lifetime.deadline]
-            if moments.contains(where: { appliedAt < $0 && $0 <= now }) {
-                for member in members { member.update { $0.advance(to: $1) } }
+            await revokeIfIdle(since: .now - idleTime, within: calls.settings.attemptTimeout)
+            let next: Instant? = drive { state, now in
+                state.rules.advance(to: now)
+                state.timerAt = min(state.rules.wakeAt ?? now + idleTime, now + idleTime)
+                return state.timerAt
             }
-            appliedAt = now
-            await revokeIfIdle(since: now - idleTime, within: calls.settings.attemptTimeout)
-            await timeAlarm.wait(until: (moments + [now + idleTime]).filter { $0 > now }.min())
+            await timeAlarm.wait(until: next)
         }
     }
 
@@ -278,7 +258,7 @@ final class SharedLease: Sendable {
         // Prefer the node of the keep-alives, so that both streams leave a dead node together.
         try? await stream.run(preferring: { keeper.endpoint }) { endpoint in
             let attempt = try await self.calls.attempt(
-                at: endpoint, timeout: nil, isOfSession: true)
+                at: endpoint, timeout: nil, isOfSession: true, in: .renewals)
             let message = Latchd_V1_WatchLeaseRequest.with {
                 $0.leaseID = self.id
                 $0.knownLosses = self.renewal.knownLosses
@@ -287,7 +267,7 @@ final class SharedLease: Sendable {
                 var isOver = false
                 for try await news in $0.messages {
                     self.stream.noteHeard()
-                    self.applyLosses(of: news)
+                    self.change { $0.receive(LeaseRules.News(news), at: $1) }
                     isOver = news.state == .lost
                 }
                 return isOver
@@ -300,19 +280,17 @@ final class SharedLease: Sendable {
         }
     }
 
-    /// Releases each abandoned acquisition when that is safe, and tries again after a failure.
-    private func releaseAbandoned() async {
+    /// Sends each Release that is due and that no caller sends, and tries again after a failure.
+    private func releaseDue() async {
         while !Task.isCancelled {
-            let (abandoned, now) = (state.withLock { $0.abandoned.map { $0 } }, Instant.now)
-            let due = abandoned.filter { $0.value <= now }.map(\.key)
-            var pause: Duration = .milliseconds(20)
+            // The pause lets one round serve many acquisitions.
+            try? await rest(for: .milliseconds(20))
+            let due: Set<UInt64> = state.withLock { $0.rules.due.subtracting($0.releasing) }
             if due.isEmpty {
-                await releaseAlarm.wait(until: abandoned.map(\.value).min())
+                await releaseAlarm.wait()
             } else if await !releaseAll(due.shuffled()) {
-                pause += min(schedule.backoff.maximum, calls.settings.maximumBackoff)
+                try? await rest(for: min(schedule.backoff.maximum, calls.settings.maximumBackoff))
             }
-            // The pause also lets one round serve many acquisitions.
-            try? await Task.sleep(for: pause, clock: .continuous)
         }
     }
 
@@ -323,8 +301,9 @@ final class SharedLease: Sendable {
                 for (count, requestID) in requestIDs.enumerated() {
                     if count >= Self.parallelReleases { try await group.next() }
                     group.addTask {
-                        try await self.release(requestID, within: self.calls.settings.timeout)
-                        self.forget(requestID)
+                        try await self.release(within: self.calls.settings.timeout) { _, _ in
+                            requestID
+                        }
                     }
                 }
                 try await group.waitForAll()

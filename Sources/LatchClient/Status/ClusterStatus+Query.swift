@@ -105,11 +105,13 @@ extension ClusterStatus {
 
 extension Calls {
     /// Asks the node at `endpoint` once for its status.
-    func status(of endpoint: Endpoint) async throws(LatchError) -> NodeStatus {
+    func status(
+        of endpoint: Endpoint, in lane: Lane = .calls
+    ) async throws(LatchError) -> NodeStatus {
         do {
             // Half of the time: the other half is for the members that the answers name.
             let attempt = try uncheckedAttempt(
-                at: endpoint, timeout: min(settings.attemptTimeout, settings.timeout / 2))
+                at: endpoint, timeout: min(settings.attemptTimeout, settings.timeout / 2), in: lane)
             let asked = ContinuousClock.now
             let response = try await attempt.cluster.status(.init(), options: attempt.options)
             var status = NodeStatus(response)

@@ -145,7 +145,7 @@ final class KnownCluster: Sendable {
             if state.asking == nil, isNeeded || state.nextLook <= .now {
                 let doubts = state.doubts
                 state.nextLook = .now + Self.longPause
-                state.asking = Task {
+                state.asking = LibraryThread.renewals.start {
                     let failures = await ask()
                     self.endRound(failures, doubts: doubts)
                     return failures

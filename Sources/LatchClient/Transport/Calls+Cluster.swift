@@ -73,17 +73,18 @@ extension Calls {
         var round = Round(silent: Set(endpoints))
         for endpoint in endpoints {
             round.failures[endpoint] = LatchError(.unreachable, "no answer in time")
-            Task {
+            LibraryThread.renewals.start {
                 do throws(LatchError) {
-                    output.yield(.answer(endpoint, .success(try await status(of: endpoint))))
+                    let status: NodeStatus = try await self.status(of: endpoint, in: .renewals)
+                    output.yield(.answer(endpoint, .success(status)))
                 } catch {
                     output.yield(.answer(endpoint, .failure(error)))
                 }
             }
         }
         func timer(_ time: Duration, _ end: News) -> Task<Void, any Error> {
-            Task {
-                try await Task.sleep(for: time, clock: .continuous)
+            Task(executorPreference: LibraryThread.renewals) {
+                try await rest(for: time)
                 output.yield(end)
             }
         }

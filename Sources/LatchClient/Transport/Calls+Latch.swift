@@ -65,28 +65,36 @@ extension ParticipantTracker.Place {
         case .unspecified, .UNRECOGNIZED: return nil
         }
     }
+}
 
+extension MemberRules.Answer {
     /// Reads a node's answer to `request`. Nil if this version does not understand it.
     init?(_ response: Latchd_V1_AcquireResponse, to request: ParticipationRequest) {
         switch response.state {
         // A participant waits only while all slots are held.
-        case .queued: self = .queued(position: Int(max(response.position, 1)) + request.slots)
+        case .queued:
+            self = .place(.queued(position: Int(max(response.position, 1)) + request.slots))
         case .holding:
-            self = .holding(
-                token: response.fencingToken, term: response.term, slot: Int(response.slot))
-        // The participant itself has set the limit of its wait.
-        case .busy: self = .out(.resigned)
-        case .skipped: self = .out(.failed(response.skip(of: request).message))
-        case .out: self = .out(LossReason(response.cause))
+            self = .place(
+                .holding(
+                    token: response.fencingToken, term: response.term, slot: Int(response.slot)))
+        case .busy: self = .busy
+        case .skipped: self = .skipped(sinceLastTerm: .milliseconds(response.sinceLastTermMs))
+        case .out: self = .place(.out(LossReason(response.cause)))
         case .unspecified, .UNRECOGNIZED: return nil
         }
     }
 }
 
-extension Latchd_V1_AcquireResponse {
-    /// Returns the error for a response with the state SKIPPED.
-    func skip(of request: ParticipationRequest) -> LatchError {
-        .skipped(request, sinceLastTerm: .milliseconds(sinceLastTermMs))
+extension LeaseRules.News {
+    init(_ state: Latchd_V1_LeaseState) {
+        let losses: [LeaseRules.Loss] = state.losses.map {
+            LeaseRules.Loss(
+                requestID: $0.requestID, token: $0.fencingToken,
+                reason: $0.cause == .expired ? nil : LossReason($0.cause),
+                index: $0.index)
+        }
+        self.init(count: state.lossCount, index: state.index, losses: losses)
     }
 }
 

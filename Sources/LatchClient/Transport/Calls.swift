@@ -15,12 +15,14 @@ final class Calls: Sendable {
     let settings: LatchSettings
     let cluster: KnownCluster
     let channels: Channels
+    let log: ClientLog
     private let rotation: Mutex<EndpointRotation>
 
     init(endpoints: [Endpoint], settings: LatchSettings) {
         self.settings = settings
         cluster = KnownCluster(settings.cluster, endpoints: endpoints)
         channels = Channels(settings: settings, cluster: cluster)
+        log = ClientLog(settings)
         let start = Int.random(in: 0..<max(1, endpoints.count))
         rotation = Mutex(EndpointRotation(endpoints, startingAt: start))
     }
@@ -46,20 +48,22 @@ final class Calls: Sendable {
     /// - Parameter isOfSession: Whether the call belongs to an open session. Such a call does not
     ///   wait: the session continues in its own cluster.
     func attempt(
-        at endpoint: Endpoint, timeout: Duration?, isOfSession: Bool = false
+        at endpoint: Endpoint, timeout: Duration?, isOfSession: Bool = false, in lane: Lane = .calls
     ) async throws -> Attempt {
-        let attempt = try uncheckedAttempt(at: endpoint, timeout: timeout)
+        let attempt = try uncheckedAttempt(at: endpoint, timeout: timeout, in: lane)
         if !isOfSession { try await checkCluster(before: endpoint) }
         return attempt
     }
 
     /// Returns an attempt without the check of the cluster. That check needs it for its own
     /// question.
-    func uncheckedAttempt(at endpoint: Endpoint, timeout: Duration?) throws -> Attempt {
+    func uncheckedAttempt(
+        at endpoint: Endpoint, timeout: Duration?, in lane: Lane = .calls
+    ) throws -> Attempt {
         var options = CallOptions.defaults
         options.timeout = timeout
         options.waitForReady = false
-        let channel = try channels.channel(for: endpoint)
+        let channel = try channels.channel(for: endpoint, in: lane)
         return Attempt(
             endpoint: endpoint, connection: channel.client, transport: channel.transport,
             options: options)
@@ -74,8 +78,9 @@ final class Calls: Sendable {
         var backoff: Backoff
         /// The node to ask first in each round.
         var wanted: Endpoint?
-        /// See ``Calls/attempt(at:timeout:isOfSession:)``.
+        /// See ``Calls/attempt(at:timeout:isOfSession:in:)``.
         var isOfSession = false
+        var lane: Lane = .calls
         /// The latch that the call changes without a request id. A node may refuse a repetition
         /// because an earlier attempt succeeded. Nil: the call may be repeated without such a
         /// refusal.
@@ -128,7 +133,8 @@ final class Calls: Sendable {
                 do {
                     let timeout = min(plan.attemptTimeout, remaining)
                     let attempt = try await attempt(
-                        at: endpoint, timeout: timeout, isOfSession: plan.isOfSession)
+                        at: endpoint, timeout: timeout, isOfSession: plan.isOfSession,
+                        in: plan.lane)
                     let result = try await body(attempt)
                     recordOutcome(of: endpoint, failed: false)
                     return result
@@ -148,7 +154,7 @@ final class Calls: Sendable {
             let pause = plan.backoff.pause(afterRound: round, random: .random(in: 0..<1))
             round += 1
             guard clock.now + pause < deadline else { throw summary() }
-            try await Task.sleep(for: pause, clock: clock)
+            try await rest(for: pause)
         }
     }
 }

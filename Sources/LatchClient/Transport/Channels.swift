@@ -1,9 +1,22 @@
 import GRPCCore
+import NIOCore
 import Synchronization
 
 typealias NodeConnection = GRPCClient<NodeTransport>
 
-/// The gRPC clients of all nodes. Each is created when it is first needed.
+/// The kind of a call. Each kind has its own connections and threads, so that no number of calls of
+/// one kind delays another kind.
+enum Lane: CaseIterable, Sendable {
+    /// The calls of the program, with all waiters.
+    case calls
+    /// Renewals, watches of leases, and the question for the cluster. That question goes to every
+    /// node, so renewals usually find an open connection when their node fails.
+    case renewals
+    /// Releases. A few at a time use the connection of the renewals, which is open already.
+    case releases
+}
+
+/// The gRPC clients of all nodes. Each connects when it is first needed.
 final class Channels: Sendable {
     struct Channel {
         let client: NodeConnection
@@ -11,9 +24,13 @@ final class Channels: Sendable {
     }
 
     private struct State {
-        var channels: [Endpoint: Channel] = [:]
+        var channels: [Endpoint: [Lane: Channel]] = [:]
+        var addresses: [Endpoint: KnownAddresses] = [:]
         var isShutDown = false
     }
+
+    /// The number of calls beside the renewals from which a release goes to its own lane.
+    private static let mostBesideRenewals: Int = 32
 
     private let state = Mutex(State())
     private let transportSettings: NodeTransport.Settings
@@ -34,18 +51,38 @@ final class Channels: Sendable {
 
     /// Returns the client for `endpoint` at once. The first call on it makes the connection.
     /// - Throws: ``LatchError`` after ``shutdown()``.
-    func channel(for endpoint: Endpoint) throws(LatchError) -> Channel {
-        try state.withLock { (state) throws(LatchError) in
-            guard !state.isShutDown else { throw LatchError(.shutDown, "the client was shut down") }
-            if let channel = state.channels[endpoint] { return channel }
-            let transport = NodeTransport(endpoint: endpoint, settings: transportSettings)
+    func channel(for endpoint: Endpoint, in lane: Lane) throws(LatchError) -> Channel {
+        if lane == .releases {
+            let open: Channel = try channel(for: endpoint, in: .renewals)
+            if open.transport.load < Self.mostBesideRenewals { return open }
+        }
+        return try state.withLock { (state) throws(LatchError) in
+            guard !state.isShutDown else { throw LatchError.shutDown }
+            if let channel = state.channels[endpoint]?[lane] { return channel }
+            var settings: NodeTransport.Settings = transportSettings
+            settings.addresses = state.addresses[endpoint] ?? KnownAddresses()
+            state.addresses[endpoint] = settings.addresses
+            switch lane {
+            case .calls: break
+            case .renewals: settings.loops = LibraryThread.renewals.loop
+            case .releases: settings.loops = LibraryThread.releases.loop
+            }
+            let transport = NodeTransport(endpoint: endpoint, settings: settings)
             let client = GRPCClient(
                 transport: transport,
                 interceptors: [ClusterNaming(endpoint: endpoint, cluster: cluster)])
             let channel = Channel(client: client, transport: transport)
-            state.channels[endpoint] = channel
+            state.channels[endpoint, default: [:]][lane] = channel
             return channel
         }
+    }
+
+    /// The failure of the last attempt to connect, if `endpoint` has never had a connection.
+    func failureFromTheStart(of endpoint: Endpoint) -> NotConnected? {
+        let lanes: [Lane: Channel] = state.withLock { $0.channels[endpoint] ?? [:] }
+        let transports: [NodeTransport] = Lane.allCases.compactMap { lanes[$0]?.transport }
+        return transports.contains(where: \.wasConnected)
+            ? nil : transports.compactMap(\.lastFailure).first
     }
 
     /// Closes all connections, cuts off their calls, and waits until the connections are closed.
@@ -53,7 +90,7 @@ final class Channels: Sendable {
         let channels = state.withLock { state in
             state.isShutDown = true
             defer { state.channels = [:] }
-            return Array(state.channels.values)
+            return state.channels.values.flatMap(\.values)
         }
         for channel in channels { await channel.transport.close() }
     }

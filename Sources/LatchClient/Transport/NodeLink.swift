@@ -76,11 +76,15 @@ final class NodeLink: Sendable {
     /// node's first frame.
     static func connect(to endpoint: Endpoint, _ settings: NodeTransport.Settings) -> Attempt {
         let timeout = TimeAmount.milliseconds(milliseconds(settings.connectTimeout))
-        let loop = MultiThreadedEventLoopGroup.singleton.next()
+        let loop = settings.loops.next()
         let made = loop.makePromise(of: NodeLink.self)
-        read(settings.certificate, for: loop)
+        let resolver: RememberingResolver = RememberingResolver(
+            resolver: NameResolver(on: loop, names: settings.names), known: settings.addresses)
+        let credentials: EventLoopFuture<Credentials?> =
+            settings.certificate?.newest(on: loop).map { $0 } ?? loop.makeSucceededFuture(nil)
+        credentials
             .flatMap { credentials in
-                ClientBootstrap(group: loop)
+                let bootstrap: ClientBootstrap = ClientBootstrap(group: loop)
                     .connectTimeout(timeout)
                     .channelOption(.tcpOption(.tcp_nodelay), value: 1)
                     .channelInitializer { channel in
@@ -88,7 +92,7 @@ final class NodeLink: Sendable {
                             try configure(channel, to: endpoint, credentials, made)
                         }
                     }
-                    .connect(to: endpoint, resolver: NameResolver(on: loop, names: settings.names))
+                return resolver.connect(bootstrap, to: endpoint)
             }
             .whenFailure { made.fail(NotConnected($0)) }
         // A paused process accepts connections but sends nothing.
@@ -98,14 +102,6 @@ final class NodeLink: Sendable {
         made.futureResult.whenComplete { _ in deadline.cancel() }
         return Attempt(
             link: made.futureResult.flatMapErrorThrowing { throw NotConnected($0) }, made: made)
-    }
-
-    /// Reads the certificate on another thread, because a file may block.
-    private static func read(
-        _ certificate: OwnCertificate?, for loop: any EventLoop
-    ) -> EventLoopFuture<Credentials?> {
-        guard let certificate else { return loop.makeSucceededFuture(nil) }
-        return NIOThreadPool.singleton.runIfActive(eventLoop: loop) { try certificate.newest() }
     }
 
     private static func configure(
@@ -135,7 +131,7 @@ final class NodeLink: Sendable {
 
     var isOpen: Bool { channel.isActive }
 
-    var hasOpenCalls: Bool { state.withLock { $0.openCalls > 0 } }
+    var openCalls: Int { state.withLock { $0.openCalls } }
 
     /// Counts a new call. Returns false if no call can begin here.
     func callBegan() -> Bool {
@@ -249,7 +245,7 @@ private final class LinkKeeper: ChannelInboundHandler {
             initialDelay: Self.interval, delay: Self.interval
         ) { _ in
             let (keeper, context) = bound.value
-            guard keeper.link.hasOpenCalls, keeper.deadline == nil else { return }
+            guard keeper.link.openCalls > 0, keeper.deadline == nil else { return }
             let ping = HTTP2Frame(
                 streamID: .rootStream, payload: .ping(HTTP2PingData(withInteger: 1), ack: false))
             context.writeAndFlush(keeper.wrapOutboundOut(ping), promise: nil)

@@ -23,6 +23,9 @@ package final class NodeTransport: ClientTransport {
         package var names = HostNames.system
         /// Nil: plaintext.
         package var certificate: OwnCertificate?
+        /// The threads of the connections.
+        var loops: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton
+        var addresses: KnownAddresses = KnownAddresses()
 
         package init() {}
     }
@@ -51,12 +54,11 @@ package final class NodeTransport: ClientTransport {
     private let state = Mutex(State())
     /// Succeeds when the last connection is closed after ``beginGracefulShutdown()``.
     private let end: EventLoopPromise<Void>
-    private static let group = MultiThreadedEventLoopGroup.singleton
 
     package init(endpoint: Endpoint, settings: Settings = Settings()) {
         self.endpoint = endpoint
         self.settings = settings
-        end = Self.group.next().makePromise()
+        end = settings.loops.next().makePromise()
     }
 
     deinit {
@@ -74,11 +76,20 @@ package final class NodeTransport: ClientTransport {
 
     package func config(forMethod descriptor: MethodDescriptor) -> MethodConfig? { nil }
 
-    /// The failure of the last attempt, if there has never been a connection.
-    var failureFromTheStart: NotConnected? {
+    var wasConnected: Bool { state.withLock { $0.wasConnected } }
+
+    /// The failure of the last attempt to connect, unless another attempt has begun.
+    var lastFailure: NotConnected? {
+        state.withLock { if case .idle(_, let failure) = $0.phase { failure } else { nil } }
+    }
+
+    /// The number of calls that are open or wait for a connection.
+    var load: Int {
         state.withLock { state in
-            guard !state.wasConnected, case .idle(_, let failure) = state.phase else { return nil }
-            return failure
+            let load: Int = state.others.reduce(state.waiting.count) { $0 + $1.openCalls }
+            return if case .connected(let link) = state.phase { load + link.openCalls } else {
+                load
+            }
         }
     }
 
@@ -183,7 +194,7 @@ package final class NodeTransport: ClientTransport {
     /// - Throws: ``NotConnected``, `CancellationError`, or an `RPCError` after a shutdown.
     private func link(within timeout: Duration? = nil) async throws -> NodeLink {
         if let link = try state.withLock({ try beginCall(&$0) }) { return link }
-        let turn = Self.group.next().makePromise(of: NodeLink.self)
+        let turn = settings.loops.next().makePromise(of: NodeLink.self)
         state.withLock { state in
             do {
                 // The attempt to connect may have ended in the meantime.

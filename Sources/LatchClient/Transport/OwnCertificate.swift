@@ -1,3 +1,5 @@
+import Dispatch
+import NIOCore
 import Sockets
 import Synchronization
 
@@ -5,6 +7,8 @@ import Synchronization
 package final class OwnCertificate: Sendable {
     private let directory: String
     private let known = Mutex<LiveCredentials?>(nil)
+    private let last: LastKnown<Credentials> = LastKnown()
+    private let queue: DispatchQueue = DispatchQueue(label: "latchd.certificate")
 
     /// - Parameter directory: The directory with `ca.crt`, `tls.crt` and `tls.key`.
     package init(directory: String) { self.directory = directory }
@@ -12,9 +16,15 @@ package final class OwnCertificate: Sendable {
     /// Whether the files could be used at some time.
     var wasRead: Bool { known.withLock { $0 != nil } }
 
+    /// Reads the certificate on a thread of its own, because a file may block.
+    func newest(on loop: any EventLoop) -> EventLoopFuture<Credentials> {
+        let fresh: EventLoopPromise<Credentials> = loop.makePromise()
+        queue.async { fresh.completeWith(Result { try self.read() }) }
+        return last.newest(of: fresh.futureResult)
+    }
+
     /// Returns the newest certificate that can be used. Files that are half copied change nothing.
-    /// This blocks: call it on no event loop.
-    func newest() throws(TLSFailure) -> Credentials {
+    private func read() throws(TLSFailure) -> Credentials {
         if let live = known.withLock({ $0 }) {
             _ = live.refresh()
             return live.current
@@ -38,8 +48,7 @@ extension Calls {
         var attempts: [LatchError.Attempt] = []
         var cause: LatchError.Attempt?
         for endpoint in endpoints {
-            guard let failure = try? channels.channel(for: endpoint).transport.failureFromTheStart
-            else { return nil }
+            guard let failure = channels.failureFromTheStart(of: endpoint) else { return nil }
             attempts.append(LatchError.Attempt(endpoint: endpoint, reason: failure.description))
             if failure.isAboutCertificates { cause = cause ?? attempts.last }
         }

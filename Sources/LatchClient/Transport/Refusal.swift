@@ -99,11 +99,11 @@ package enum RefusalReason: Hashable, Sendable {
 }
 
 /// The refusal of one call by a node.
-struct Refusal: Error, Sendable {
+package struct Refusal: Error, Sendable {
     let reason: RefusalReason
     let message: String
 
-    init(_ reason: RefusalReason, _ message: String) {
+    package init(_ reason: RefusalReason, _ message: String) {
         self.reason = reason
         // Older nodes send names as they are. Only a denial has a second line, with a command.
         self.message = reason == .denied ? message : printableLine(message)

@@ -13,9 +13,12 @@ final class StreamFollower: Sendable {
     private let calls: Calls
     /// The time limit for each message after the first one. Nil: the reader has its own limits.
     private let patience: Duration?
+    /// The thread that reads and watches the stream. Nil: the cooperative pool.
+    private let thread: LibraryThread?
     private let state = Mutex(State())
 
-    init(_ calls: Calls, patience: Duration?) {
+    init(_ calls: Calls, patience: Duration?, on thread: LibraryThread? = nil) {
+        self.thread = thread
         self.calls = calls
         self.patience = patience
     }
@@ -66,7 +69,7 @@ final class StreamFollower: Sendable {
             failed = endpoint
             guard failures > 1 else { continue }
             let pause = backoff.pause(afterRound: failures - 2, random: .random(in: 0..<1))
-            try? await Task.sleep(for: pause, clock: .continuous)
+            try? await rest(for: pause)
         }
     }
 
@@ -82,14 +85,14 @@ final class StreamFollower: Sendable {
             }
             return try await read(endpoint)
         }
-        let reading = Task { try await read(endpoint) }
+        let reading = Task(executorPreference: thread) { try await read(endpoint) }
         let firstLimit = ContinuousClock.now + calls.settings.attemptTimeout
         state.withLock {
             $0 = State(endpoint: endpoint, reading: reading, quietUntil: firstLimit)
         }
-        let watchdog = Task {
-            while case let limit = state.withLock({ $0.quietUntil }), limit > .now {
-                try await Task.sleep(until: limit, clock: .continuous)
+        let watchdog = Task(executorPreference: thread) {
+            while case let limit = self.state.withLock({ $0.quietUntil }), limit > .now {
+                try await rest(until: limit)
             }
             reading.cancel()
         }

@@ -45,6 +45,7 @@ final class LatchBench: Sendable {
 
     static func main() async throws {
         let words: [String] = CommandLine.arguments
+        if words.dropFirst() == ["play"] { return try HistoryPlayer.run() }
         if words.dropFirst() == ["scenario"] { return try await ScenarioRunner().run() }
         if words.dropFirst() == ["holder"] { return try await HolderWorker().run() }
         guard words.count == 6, let tasks = Int(words[2]), let names = Names(rawValue: words[3]),

@@ -179,7 +179,7 @@ extension Grant {
 }
 
 extension LossReason {
-    fileprivate var word: String {
+    var word: String {
         switch self {
         case .deadlinePassed: "deadline"
         case .evicted: "evicted"
@@ -193,7 +193,7 @@ extension LossReason {
 }
 
 extension LatchError {
-    fileprivate var word: String {
+    var word: String {
         switch code {
         case .waitedTooLong: "busy"
         case .denied: "denied"

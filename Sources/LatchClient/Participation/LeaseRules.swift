@@ -1,0 +1,302 @@
+import HeapModule
+
+/// The rules of one lease and its members. Pure: time is an argument. ``SharedLease`` drives it,
+/// and the cores for Python and Go play the same histories (Tests/Tools/Clients/histories).
+///
+/// Each input applies the passing of time first, so that a late answer undoes no loss. Only a
+/// renewal, missing losses, jeopardy and the deadline visit all members.
+package struct LeaseRules: Sendable {
+    package typealias Instant = ContinuousClock.Instant
+
+    /// One Acquire. Its answers and its failure come with this value.
+    package struct Ask: Sendable {
+        let requestID: UInt64
+        /// The last withdrawal before its sending. It cannot confirm a grant after a later one.
+        let withdrawal: UInt64
+        /// False if the member is over or abandoned. The driver then sends nothing.
+        let isWanted: Bool
+    }
+
+    /// A grant that an operator has ended.
+    package struct Loss: Sendable {
+        let requestID: UInt64
+        let token: UInt64
+        let reason: LossReason?
+        let index: UInt64
+
+        /// - Parameter reason: Nil if the right to the latch was withdrawn.
+        package init(requestID: UInt64, token: UInt64, reason: LossReason?, index: UInt64) {
+            (self.requestID, self.token) = (requestID, token)
+            (self.reason, self.index) = (reason, index)
+        }
+    }
+
+    /// The losses that a renewal or the WatchLease stream reports.
+    package struct News: Sendable {
+        /// The number of all losses of the lease.
+        let count: UInt64
+        let index: UInt64
+        /// The newest losses, oldest first.
+        let losses: [Loss]
+
+        package init(count: UInt64, index: UInt64, losses: [Loss]) {
+            (self.count, self.index, self.losses) = (count, index, losses)
+        }
+    }
+
+    /// A change of one member, for the driver.
+    package struct Notice: Sendable {
+        package let requestID: UInt64
+        let changes: [ParticipantTracker.Change]
+        /// A new withdrawal. The driver repeats the Acquire until a node confirms the grant.
+        let withdrawal: UInt64?
+        /// The last state of a member that has just ended. No further notice follows.
+        package let last: MemberRules?
+    }
+
+    private struct Alarm: Comparable {
+        let moment: Instant
+        let requestID: UInt64
+
+        static func < (left: Alarm, right: Alarm) -> Bool { left.moment < right.moment }
+    }
+
+    /// The largest number of members at a time. The end of a lease frees all in one log entry.
+    static let capacity: Int = 50_000
+
+    /// Never behind the lifetime of any member.
+    package private(set) var lifetime: Lifetime
+    /// All participants that the servers may have, by request id.
+    package private(set) var members: [UInt64: MemberRules] = [:]
+    /// The members that need a Release now. They stay here until a node confirms it.
+    package private(set) var due: Set<UInt64> = []
+    package private(set) var knownLosses: UInt64 = 0
+    private var lastRequestID: UInt64 = 0
+    private var lastUse: Instant
+    /// All members have seen the moments of the lease up to this one.
+    private var appliedAt: Instant
+    /// It also has alarms that no longer count.
+    private var alarms: Heap<Alarm> = []
+    private var notices: [Notice] = []
+
+    package init(lifetime: Lifetime, at now: Instant) {
+        self.lifetime = lifetime
+        (lastUse, appliedAt) = (now, now)
+    }
+
+    // MARK: Questions
+
+    /// Whether the lease takes a new member. It takes none while a renewal is late: a grant would
+    /// then begin with little time before its deadline.
+    /// - Parameter isNew: Whether the caller has waited for this lease. Another would be no better.
+    package func admits(isNew: Bool = false, at now: Instant) -> Bool {
+        !lifetime.isOver && members.count < Self.capacity
+            && (isNew || now < lifetime.confirmedAt + lifetime.ttl * 5 / 12)
+    }
+
+    /// Whether a revocation takes no latch from running work, and no member ended after `moment`.
+    func isIdle(since moment: Instant) -> Bool { members.count == due.count && lastUse <= moment }
+
+    /// The moment when ``advance(to:)`` must be called at the latest.
+    package var wakeAt: Instant? {
+        guard let alarm = alarms.min?.moment else { return nextMoment }
+        return min(alarm, nextMoment ?? alarm)
+    }
+
+    /// Returns the changes since the last call, oldest first.
+    package mutating func takeNotices() -> [Notice] {
+        defer { notices = [] }
+        return notices
+    }
+
+    private var nextMoment: Instant? {
+        let (doubtAt, endsAt) = (min(lifetime.doubtAt, lifetime.endsAt), lifetime.endsAt)
+        return doubtAt > appliedAt ? doubtAt : endsAt > appliedAt ? endsAt : nil
+    }
+
+    /// The end of the lease if nobody renews it. It is later than any deadline of a member.
+    private var expiry: Instant { lifetime.confirmedAt + lifetime.ttl }
+
+    // MARK: Time
+
+    /// Applies the passing of time.
+    package mutating func advance(to now: Instant) {
+        if let nextMoment, nextMoment <= now {
+            appliedAt = now
+            changeAll(at: now) { _ in [] }
+        }
+        while let alarm = alarms.min, alarm.moment <= now {
+            alarms.removeMin()
+            change(alarm.requestID, at: now) { _ in [] }
+        }
+    }
+
+    // MARK: The program
+
+    /// Adds a member, and returns its request id.
+    package mutating func join(
+        _ request: ParticipationRequest, after unseen: UnseenTerm, at now: Instant
+    ) -> UInt64 {
+        advance(to: now)
+        lastRequestID += 1
+        members[lastRequestID] = MemberRules(request, after: unseen, lifetime: lifetime)
+        if lifetime.isOver { change(lastRequestID, at: now) { _ in [] } }
+        return lastRequestID
+    }
+
+    /// Notes that the work has ended, or that the program waits no longer.
+    package mutating func release(_ requestID: UInt64, at now: Instant) {
+        update(requestID, at: now) { $0.leave(at: now) }
+    }
+
+    /// Passes no more renewals on to a member whose work may still run.
+    mutating func abandon(_ requestID: UInt64, at now: Instant) {
+        update(requestID, at: now) { [expiry] member in
+            member.abandon(until: expiry)
+            return []
+        }
+    }
+
+    /// Ends all members. Their work may still run, so no grant is released at once.
+    mutating func giveUp(_ reason: LossReason, at now: Instant) {
+        advance(to: now)
+        changeAll(at: now) { $0.tracker.resign(reason, at: now) }
+    }
+
+    /// Changes one member. Does nothing if the lease no longer has it.
+    mutating func update(
+        _ requestID: UInt64, at now: Instant, _ body: (inout MemberRules) -> MemberRules.Changes
+    ) {
+        advance(to: now)
+        change(requestID, at: now, body)
+    }
+
+    // MARK: Acquire and Release
+
+    /// Notes that an Acquire is about to be sent.
+    package mutating func ask(_ requestID: UInt64, at now: Instant) -> Ask {
+        advance(to: now)
+        let isWanted: Bool = members[requestID]?.ask(at: now) ?? false
+        return Ask(
+            requestID: requestID, withdrawal: members[requestID]?.tracker.withdrawalIndex ?? 0,
+            isWanted: isWanted)
+    }
+
+    /// Applies an answer to an Acquire.
+    /// - Parameters:
+    ///   - sessionID: The id of the participant in the queue, or 0.
+    ///   - holder: The holder that the answer names.
+    package mutating func receive(
+        _ answer: MemberRules.Answer, index: UInt64, to ask: Ask, sessionID: UInt64 = 0,
+        holder: String? = nil, at now: Instant
+    ) {
+        update(ask.requestID, at: now) { [lifetime] member in
+            if sessionID != 0 { member.report.sessionID = sessionID }
+            if let holder { member.report.holder = holder }
+            return member.receive(answer, index: index, to: ask, lifetime: lifetime, at: now)
+        }
+    }
+
+    /// Notes that an Acquire has failed.
+    package mutating func fail(_ ask: Ask, with error: any Error, at now: Instant) {
+        if case .fail(let refusal) = CallVerdict(error), refusal.code == .sessionLost {
+            return finish(at: now)
+        }
+        update(ask.requestID, at: now) { $0.fail(with: error, at: now) }
+    }
+
+    /// Notes that a node has confirmed a Release.
+    package mutating func released(_ requestID: UInt64, at now: Instant) {
+        update(requestID, at: now) { member in
+            member.forget()
+            return []
+        }
+    }
+
+    // MARK: Renewals and losses
+
+    /// Applies the answer to a beat that was sent at `sentAt`.
+    package mutating func receive(
+        _ answer: Lifetime.Answer, _ news: News, sentAt: Instant, at now: Instant
+    ) {
+        // A renewal must not move the deadline of a grant that is lost.
+        receive(news, at: now)
+        guard answer != .lost else { return finish(at: now) }
+        lifetime.receive(answer, sentAt: sentAt)
+        appliedAt = now
+        changeAll(at: now) {
+            guard $0.release == nil, !$0.isAbandoned else { return [] }
+            return $0.tracker.receive(answer, sentAt: sentAt, at: now)
+        }
+    }
+
+    /// Applies each loss once, although beats and the WatchLease stream both report it.
+    package mutating func receive(_ news: News, at now: Instant) {
+        advance(to: now)
+        guard news.count > knownLosses else { return }
+        let unknown: Int = Int(clamping: news.count - knownLosses)
+        knownLosses = news.count
+        for loss in news.losses.suffix(unknown) {
+            change(loss.requestID, at: now) { $0.receive(loss, at: now) }
+        }
+        // The count decides, not `reset`: the other stream may have reported the missing losses.
+        guard unknown > news.losses.count else { return }
+        changeAll(at: now) { $0.tracker.distrustGrants(upTo: news.index, at: now) }
+    }
+
+    /// Notes that a node has answered a beat without this lease, as a release without leases does.
+    /// After its deadline the lease counts as ended: no node may ever report that end.
+    package mutating func noteOmission(at now: Instant) {
+        advance(to: now)
+        if now >= lifetime.deadline { finish(at: now) }
+    }
+
+    /// Notes that the lease is over. No Release may name it any more, because another cluster may
+    /// have given its id away.
+    package mutating func finish(at now: Instant) {
+        advance(to: now)
+        lifetime.receive(.lost, sentAt: now)
+        changeAll(at: now) { member in
+            member.forget()
+            return member.tracker.receive(.lost, sentAt: now, at: now)
+        }
+    }
+
+    // MARK: Changing members
+
+    private mutating func changeAll(
+        at now: Instant, _ body: (inout MemberRules) -> MemberRules.Changes
+    ) {
+        for requestID in Array(members.keys) { change(requestID, at: now, body) }
+    }
+
+    private mutating func change(
+        _ requestID: UInt64, at now: Instant, _ body: (inout MemberRules) -> MemberRules.Changes
+    ) {
+        guard let before = members[requestID] else { return }
+        var member: MemberRules = before
+        let changes: MemberRules.Changes = body(&member) + member.settle(at: now, expiry: expiry)
+        members[requestID] = member.release == .needless ? nil : member
+        if member.release != before.release {
+            lastUse = now
+            if member.release == .due { due.insert(requestID) } else { due.remove(requestID) }
+        }
+        if let moment = member.alarm, moment != before.alarm { setAlarm(moment, for: requestID) }
+        guard before.release == nil else { return }
+        let (old, new) = (before.tracker, member.tracker)
+        let isDoubted: Bool = new.end == nil && new.withdrawalIndex > old.withdrawalIndex
+        let hasEnded: Bool = member.release != nil
+        guard !changes.isEmpty || isDoubted || hasEnded || new.awaitsGrant != old.awaitsGrant
+        else { return }
+        notices.append(
+            Notice(
+                requestID: requestID, changes: changes,
+                withdrawal: isDoubted ? new.withdrawalIndex : nil, last: hasEnded ? member : nil))
+    }
+
+    private mutating func setAlarm(_ moment: Instant, for requestID: UInt64) {
+        alarms.insert(Alarm(moment: moment, requestID: requestID))
+        guard alarms.count > 2 * members.count + 64 else { return }
+        alarms = Heap(alarms.unordered.filter { members[$0.requestID]?.alarm == $0.moment })
+    }
+}

@@ -1,0 +1,74 @@
+import Logging
+import Synchronization
+
+/// Logs the losses of one participant, and each long wait without a time limit.
+final class ParticipantLog: Sendable {
+    private struct State {
+        weak var participation: (any Participation)?
+        var token: UInt64 = 0
+        var wait: UInt64?
+    }
+
+    /// The grants under which the current task works.
+    @TaskLocal private static var held: [(name: LatchName, grant: Grant)] = []
+
+    private let request: ParticipationRequest
+    private let log: ClientLog
+    /// A grant of the same latch, under which the caller works.
+    private let outer: Grant?
+    private let state: Mutex<State> = Mutex(State())
+
+    init(_ request: ParticipationRequest, to log: ClientLog) {
+        self.request = request
+        self.log = log
+        outer = Self.held.last { $0.name == request.name }?.grant
+    }
+
+    /// Runs the program's work, so that the log can tell if it waits for its own latch.
+    static func work<Value>(
+        under grant: Grant, of name: LatchName, _ body: @Sendable (Grant) async throws -> Value
+    ) async throws -> Value {
+        try await $held.withValue(held + [(name, grant)]) { try await body(grant) }
+    }
+
+    func watch(_ participation: any Participation) {
+        state.withLock { state in
+            state.participation = participation
+            beginWait(&state)
+        }
+    }
+
+    func note(_ change: ParticipantTracker.Change) {
+        state.withLock { state in
+            switch change {
+            case .queued: beginWait(&state)
+            case .began(let token, _, _):
+                state.token = token
+                state.wait.take().map(log.endWait)
+            case .ended(let reason):
+                guard reason != .resigned else { return }
+                log.say(
+                    .warning, "the grant with token \(state.token) is lost: \(reason)", of: request)
+            case .over: state.wait.take().map(log.endWait)
+            case .jeopardy, .confirmed: break
+            }
+        }
+    }
+
+    private func beginWait(_ state: inout State) {
+        guard state.wait == nil, request.waitsUntil == nil else { return }
+        state.wait = log.beginWait(of: request) { self.waitText }
+    }
+
+    private var waitText: String? {
+        guard let participation = state.withLock({ $0.participation }),
+            participation.tracker.end == nil
+        else { return nil }
+        if outer?.isValid == true {
+            return "still waiting for itself: the call was made under a grant of the same latch"
+        }
+        let holder: String = participation.report.holder
+        return holder.isEmpty || !participation.tracker.current.awaitsGrant
+            ? "still waiting for the cluster" : "still waiting; \(quoted(holder)) held it last"
+    }
+}

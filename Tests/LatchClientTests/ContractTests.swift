@@ -1,0 +1,151 @@
+import GRPCEdge
+import LatchAPI
+import Logging
+import Synchronization
+import Testing
+
+@testable import LatchClient
+
+/// No renewal comes during a test with this TTL.
+private let long = Duration.seconds(3_600)
+
+@Suite("The library tells its program the truth", .serialized, .timeLimit(.minutes(2)))
+struct ContractTests {
+    @Test("a body that ignores its loss returns its result, and the loss is logged")
+    func silentLoss() async throws {
+        try await RecordedLog.with { leases, log, client in
+            try await client.withLatch("quiet", ttl: long) { _ in }
+            let result = try await client.withLatch("a", ttl: long) { _ in
+                leases.lose(2, token: 20, .evicted)
+                try await leases.tellWatches()
+                try? await Task.sleep(for: long)
+                return 7
+            }
+            try await log.expect("lost")
+            #expect(result == 7)
+            #expect(
+                log.lines == [
+                    #"warning: latch "a": the grant with token 20 is lost: \#(LossReason.evicted)"#
+                ])
+        }
+    }
+
+    @Test("the loss of a session's grant is logged too")
+    func sessionLoss() async throws {
+        try await RecordedLog.with { leases, log, client in
+            leases.change { $0.grantRefusal = (.unimplemented, nil) }
+            let hold = try await client.hold("a", ttl: long)
+            await client.shutdown()
+            #expect(hold.grant == nil)
+            try await log.expect("token 5 is lost: the client was shut down")
+        }
+    }
+
+    @Test("a shutdown cancels running work, and takes no latch from it")
+    func shutdown() async throws {
+        try await RecordedLog.with { leases, _, client in
+            let error = await #expect(throws: LatchError.self) {
+                try await client.withLatch("a", ttl: long) { grant in
+                    await client.shutdown()
+                    #expect(!grant.isValid)
+                    try await Task.sleep(for: long)
+                }
+            }
+            #expect(error?.code == .grantLost)
+            #expect(leases.seen.released == [] && leases.seen.revoked == [])
+        }
+    }
+
+    @Test("a dropped hold gets a warning with its origin, and one that was left gets none")
+    func dropped() async throws {
+        try await RecordedLog.with { _, log, client in
+            try await client.hold("left", ttl: long).leave()
+            _ = try await client.hold("a", ttl: long)
+            try await log.expect(#"latch "a": the hold from \#(#fileID):\#(#line - 1) was dropped"#)
+            // A reference to the method has no origin.
+            let hold = client.hold(_:namespace:participant:ttl:)
+            _ = try await hold("b", "default", nil, long)
+            try await log.expect(#"latch "b": the hold was dropped"#)
+            #expect(log.lines.count == 2)
+        }
+    }
+
+    @Test("a long wait is logged with its cause, unless it has a limit")
+    func waits() async throws {
+        try await RecordedLog.with(
+            { $0 == 3 ? .holding(token: 30) : .queued(position: 1, index: 5) },
+            silentWait: .milliseconds(300)
+        ) { leases, log, client in
+            let limited = Task { try await client.withLatch("b", ttl: long, wait: long) { _ in } }
+            try await eventually("it waits") { leases.seen.acquires.count == 1 }
+            let hold = try await client.hold("a", ttl: long)
+            try await log.expect(#"latch "a": still waiting"#)
+            let nested = Task {
+                try await client.withLatch("c", ttl: long) { _ in
+                    try await client.withLatch("c", ttl: long) { _ in }
+                }
+            }
+            try await log.expect(#"latch "c": still waiting for itself"#)
+            #expect(!log.lines.contains { $0.contains(#"latch "b""#) })
+            try await hold.leave()
+            for task in [limited, nested] {
+                task.cancel()
+                _ = await task.result
+            }
+        }
+    }
+
+    @Test("a Latch logs a denial, and tries again")
+    func denied() async throws {
+        try await RecordedLog.with {
+            $0 == 1 ? .refused(.permissionDenied, reason: "denied") : .holding(token: 10)
+        } _: { _, log, client in
+            let latch = try Latch("a", on: client)
+            let running = Task { try await latch.run() }
+            try await eventually("it holds") { latch.grant != nil }
+            try await log.expect("joining again in")
+            running.cancel()
+            try await running.value
+        }
+    }
+
+    @Test(
+        "a term that a lost attempt may have begun is no skip",
+        arguments: [
+            ScriptedLeases.Answer.out, .refused(.failedPrecondition, reason: "unknown-session"),
+        ],
+        [false, true])
+    func unseenTerm(end: ScriptedLeases.Answer, isHold: Bool) async throws {
+        for (age, code) in [(UInt64(0), LatchError.Code.outcomeUnknown), (3_000_000, .refused)] {
+            try await RecordedLog.with { number in
+                number == 1
+                    ? .refused(.unavailable, reason: nil)
+                    : number == 2 ? end : .skipped(sinceMilliseconds: age)
+            } _: { _, _, client in
+                let error = await #expect(throws: LatchError.self) {
+                    if isHold {
+                        _ = try await client.hold("a", ttl: long, minimumInterval: long)
+                    } else {
+                        try await client.withLatch("a", ttl: long, minimumInterval: long) { _ in }
+                    }
+                }
+                #expect(error?.code == code && (error?.reason == .skipped) == (age > 0))
+            }
+        }
+    }
+
+    @Test("a wait that ends in an outage does not look like a busy latch")
+    func outage() async throws {
+        try await RecordedLog.with {
+            $0 == 1 ? .queued(position: 1, index: 5) : .refused(.unavailable, reason: "no-leader")
+        } _: { leases, _, client in
+            let waiter = Task {
+                try await client.withLatch("a", ttl: long, wait: .seconds(2)) { _ in }
+            }
+            try await eventually("it waits") { !leases.seen.openAcquires.isEmpty }
+            leases.answerOpen(.refused(.unavailable, reason: "no-leader"))
+            let error = await #expect(throws: LatchError.self) { try await waiter.value }
+            #expect(error?.code == .unreachable)
+        }
+    }
+}
