@@ -56,6 +56,69 @@ struct ContractTests {
         }
     }
 
+    @Test("a shutdown takes waiters out of their queues, also beside a holder")
+    func shutdownOfWaiters() async throws {
+        try await ScriptedLeases.with {
+            $0 == 1 ? .holding(token: 10) : .queued(position: 1, index: 5)
+        } _: { leases, node, _ in
+            var settings = RecordedLog().settings
+            settings.shutdownTime = settings.timeout
+            let client = try LatchCluster(endpoints: [node.endpoint], settings: settings)
+            var holds: [LatchHold] = []
+            for ttl in [long, long, long * 2] { holds.append(try await client.hold("a", ttl: ttl)) }
+            await client.shutdown()
+            #expect(Set(leases.seen.released).subtracting([1]) == [2] && leases.seen.revoked == [2])
+            #expect(holds.allSatisfy { $0.state == .lost(.failed("the client was shut down")) })
+        }
+    }
+
+    @Test("a try whose leases all end does not look like a busy latch")
+    func lostLeases() async throws {
+        try await RecordedLog.with { _ in
+            .refused(.failedPrecondition, reason: "unknown-session")
+        } _: { _, _, client in
+            let error = await #expect(throws: LatchError.self) {
+                try await client.withLatch("a", ttl: long, wait: .zero) { _ in }
+            }
+            #expect(error?.code == .unreachable)
+        }
+    }
+
+    @Test("an evicted waiter of withLatch stays out for the pause of an eviction")
+    func evictedWaiter() async throws {
+        try await RecordedLog.with {
+            $0 == 1 ? .queued(position: 1, index: 5) : .holding(token: 20)
+        } _: { leases, _, client in
+            let waiter = Task {
+                try await client.withLatch("a", ttl: long) { _ in ContinuousClock.now }
+            }
+            try await eventually("it waits") { !leases.seen.openAcquires.isEmpty }
+            let evictedAt = ContinuousClock.now
+            leases.lose(1, token: 10, .evicted)
+            try await leases.tellWatches()
+            #expect(try await waiter.value >= evictedAt + .milliseconds(2_500))
+        }
+    }
+
+    @Test("an observer and a release that reach no node are logged")
+    func outageIsLogged() async throws {
+        try await ScriptedLeases.with { _, node, _ in
+            let log = RecordedLog()
+            var settings = log.settings
+            settings.silentWait = .milliseconds(300)
+            let client = try LatchCluster(endpoints: [node.endpoint], settings: settings)
+            let hold = try await client.hold("a", ttl: long)
+            var observations = try client.observe("b").makeAsyncIterator()
+            _ = try await observations.next()
+            await node.stop()
+            try? await hold.leave(within: .milliseconds(10))
+            try await log.expect(#"latch "a": still waiting for a node to release it"#)
+            try await log.expect(#"latch "b": still waiting for a node to observe it"#)
+            #expect(try await observations.next()?.interruption != nil)
+            await client.shutdown()
+        }
+    }
+
     @Test("a dropped hold gets a warning with its origin, and one that was left gets none")
     func dropped() async throws {
         try await RecordedLog.with { _, log, client in

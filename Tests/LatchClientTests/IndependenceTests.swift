@@ -109,6 +109,15 @@ struct IndependenceTests {
         }
     }
 
+    @Test("a source that fails gives its last value, if it has one")
+    func failedSource() async throws {
+        let (known, loop) = (LastKnown<Int>(), MultiThreadedEventLoopGroup.singleton.next())
+        let failed: EventLoopFuture<Int> = loop.makeFailedFuture(Missed(what: "an answer"))
+        await #expect(throws: Missed.self) { try await known.newest(of: failed).get() }
+        #expect(try await known.newest(of: loop.makeSucceededFuture(7)).get() == 7)
+        #expect(try await known.newest(of: failed).get() == 7)
+    }
+
     /// Each case has a process of its own, because it stops all other tasks.
     @Test("renewals, releases and losses go on while the program has all shared threads")
     func starvation() async {

@@ -117,7 +117,7 @@ struct LeaseRulesTests {
 
     @Test(
         "a skip is an unknown outcome if an earlier attempt may have begun the term",
-        arguments: [(490, LatchError.Code.outcomeUnknown), (491, .refused)])
+        arguments: [(491, LatchError.Code.outcomeUnknown), (492, .refused)])
     func unseenTerm(age: Int, code: LatchError.Code) throws {
         var story = Story()
         var unseen = UnseenTerm()
@@ -137,8 +137,9 @@ struct LeaseRulesTests {
         var story = Story()
         let member = try story.join(at: 10, until: 500, interval: .seconds(60))
         try story.ask(member, .place(.queued(position: 2)), index: 4, at: 10)
-        story.rules.advance(to: at(600))
-        #expect(story.rules.members[member]?.report.failure?.code == .unreachable)
+        #expect(story.changes(until: 2_499) == [])
+        story.rules.advance(to: at(2_500))
+        #expect(story.rules.members[member]?.report.failure?.code == .outcomeUnknown)
     }
 
     @Test("the limit of a wait outlasts the alarms of many waits that have ended")

@@ -2,11 +2,21 @@ import Dispatch
 import Logging
 import Synchronization
 
+/// The participant or the observer that a message is about.
+protocol LogSubject: Sendable {
+    var name: LatchName { get }
+    var participant: String { get }
+    /// Whether a long wait is its normal state.
+    var isStandby: Bool { get }
+}
+
+extension ParticipationRequest: LogSubject {}
+
 /// The log of a client. A handler may block, so the messages wait in a bounded queue with a thread
 /// of its own. No method calls the handler, so all are safe under a lock.
 final class ClientLog: Sendable {
     private struct Wait {
-        let request: ParticipationRequest
+        let subject: any LogSubject
         let text: @Sendable () -> String?
         let dueAt: ContinuousClock.Instant
     }
@@ -32,24 +42,24 @@ final class ClientLog: Sendable {
         self.settings = settings
     }
 
-    /// Logs a message about a participant.
-    func say(_ level: Logger.Level, _ text: String, of request: ParticipationRequest) {
+    /// Logs a message about `subject`.
+    func say(_ level: Logger.Level, _ text: String, of subject: any LogSubject) {
         guard settings.isLogged else { return }
         let hasRoom: Bool = state.withLock { state in
             let hasRoom: Bool = state.pending < Self.capacity
             if hasRoom { state.pending += 1 } else { state.dropped += 1 }
             return hasRoom
         }
-        if hasRoom { queue.async { self.write(level, text, of: request) } }
+        if hasRoom { queue.async { self.write(level, text, of: subject) } }
     }
 
-    private func write(_ level: Logger.Level, _ text: String, of request: ParticipationRequest) {
+    private func write(_ level: Logger.Level, _ text: String, of subject: any LogSubject) {
         let logger: Logger = settings.logger ?? Logger(label: "latchd")
         logger.log(
-            level: level, "latch \(quoted(request.name.name)): \(text)",
+            level: level, "latch \(quoted(subject.name.name)): \(text)",
             metadata: [
-                "namespace": .string(printableLine(request.name.namespace)),
-                "participant": .string(printableLine(request.participant)),
+                "namespace": .string(printableLine(subject.name.namespace)),
+                "participant": .string(printableLine(subject.participant)),
             ])
         let dropped: Int = state.withLock { state in
             state.pending -= 1
@@ -73,10 +83,10 @@ final class ClientLog: Sendable {
     /// Logs `text` after ``LatchSettings/silentWait``, unless the wait has ended by then.
     /// - Returns: The number for ``endWait(_:)``.
     func beginWait(
-        of request: ParticipationRequest, _ text: @escaping @Sendable () -> String?
+        of subject: any LogSubject, _ text: @escaping @Sendable () -> String?
     ) -> UInt64 {
         guard settings.isLogged else { return 0 }
-        let wait: Wait = Wait(request: request, text: text, dueAt: .now + settings.silentWait)
+        let wait: Wait = Wait(subject: subject, text: text, dueAt: .now + settings.silentWait)
         return state.withLock { state in
             state.lastWait += 1
             state.waits[state.lastWait] = wait
@@ -97,10 +107,10 @@ final class ClientLog: Sendable {
             for (number, wait) in self.state.withLock({ $0.waits }) where wait.dueAt <= now {
                 self.endWait(number)
                 guard let text = wait.text() else { continue }
-                let name: LatchName = wait.request.name
+                let name: LatchName = wait.subject.name
                 guard self.state.withLock({ $0.told[name]?.text != text }) else { continue }
                 self.state.withLock { $0.told[name] = (text, now) }
-                self.say(wait.request.isStandby ? .info : .warning, text, of: wait.request)
+                self.say(wait.subject.isStandby ? .info : .warning, text, of: wait.subject)
             }
             self.state.withLock { state in
                 state.told = state.told.filter { now - $0.value.at < .seconds(60) }

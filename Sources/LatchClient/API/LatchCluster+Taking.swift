@@ -77,18 +77,22 @@ extension LatchCluster {
         var schedule = RejoinSchedule(policy: .default)
         var isRepeated = false
         while true {
-            if let result = try await SingleGrant.run(request, on: self, unseen: &unseen, body) {
-                return result
+            let reason: LossReason
+            switch try await SingleGrant.run(request, on: self, after: unseen, body) {
+            case .done(let result): return result
+            case .lost(let loss, let terms): (reason, unseen) = (loss, terms)
             }
             // Even a try is repeated once, because it may have met a lease that was over.
             if isRepeated, let limit = request.waitsUntil, limit <= .now {
-                throw request.minimumInterval > .zero
-                    ? LatchError.unseenTerm(request) : .waitedTooLong(for: request.name)
+                if request.minimumInterval > .zero { throw LatchError.unseenTerm(request) }
+                if reason == .evicted { throw LatchError.waitedTooLong(for: request.name) }
+                throw LatchError(.unreachable, "the place in \(quoted(name)) was lost: \(reason)")
             }
             isRepeated = true
             // The place was lost before the grant. Join again, at the end of the queue.
-            let pause = schedule.pause(after: .sessionEnded, random: .random(in: 0..<1))
-            try await Task.sleep(for: pause ?? .zero, clock: .continuous)
+            let pause = schedule.pause(after: reason, random: .random(in: 0..<1))
+            let end: ContinuousClock.Instant = .now + (pause ?? .zero)
+            try await Task.sleep(until: min(end, request.waitsUntil ?? end), clock: .continuous)
         }
     }
 

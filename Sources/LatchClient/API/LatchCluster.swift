@@ -68,10 +68,10 @@ public final class LatchCluster: Sendable {
     public var endpoints: [Endpoint] { calls.endpoints }
 
     /// Ends all grants and observations, and closes all connections. Leave the latches first: the
-    /// work under a latch may still run, so that latch stays held until its TTL has passed. A lease
-    /// without latches is revoked, if a node answers within a quarter of a second.
+    /// work under a latch may still run, so that latch stays held until its TTL has passed. Waiters
+    /// leave their queues, if a node answers within a quarter of a second.
     public func shutdown() async {
-        await leases.revokeIdle()
+        await leases.shutDown()
         await calls.channels.shutdown()
         keeper.abandonAll(.shutDown)
         await calls.log.flush()

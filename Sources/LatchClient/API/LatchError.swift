@@ -113,12 +113,12 @@ public struct LatchError: Error, Sendable, CustomStringConvertible {
         return error
     }
 
-    /// The error in place of a skip that the call itself may have caused.
+    /// The error of a call that may have used up the minimum interval without doing its work.
     static func unseenTerm(_ request: ParticipationRequest) -> LatchError {
         LatchError(
             .outcomeUnknown,
             """
-            an earlier attempt of this call may have begun the last term of \
+            this call may have begun, without an answer, the last term of \
             \(quoted(request.name.name)), so its minimum interval runs although no work was done
             """)
     }

@@ -10,15 +10,21 @@ final class SingleGrant: Sendable {
         var hasWorkEnded: Bool = false
     }
 
+    /// The end of one attempt.
+    enum Outcome<Value: Sendable> {
+        case done(Value)
+        /// The place in the queue or the grant was lost before the body could begin.
+        case lost(LossReason, UnseenTerm)
+    }
+
     private let state = Mutex(State())
 
     /// Takes part in the latch, runs `body` under the grant, and leaves.
     /// - Parameter unseen: The terms that earlier attempts of this call may have begun.
-    /// - Returns: Nil if the place in the queue or the grant was lost before `body` could begin.
     static func run<Value: Sendable>(
-        _ request: ParticipationRequest, on cluster: LatchCluster, unseen: inout UnseenTerm,
+        _ request: ParticipationRequest, on cluster: LatchCluster, after unseen: UnseenTerm,
         _ body: @escaping @Sendable (Grant) async throws -> Value
-    ) async throws -> Value? {
+    ) async throws -> Outcome<Value> {
         let single = SingleGrant()
         let participation = try await cluster.participate(request, after: unseen) { change, _ in
             single.note(change)
@@ -32,13 +38,12 @@ final class SingleGrant: Sendable {
             throw error
         }
         if let grant, let value = try await single.work(under: grant, in: participation, body) {
-            return value
+            return .done(value)
         }
         if grant == nil { await participation.tryToLeave() }
-        unseen = participation.report.unseen
         let reason: LossReason = participation.tracker.end ?? .removed
         cluster.calls.log.say(.info, "joining again: \(reason)", of: request)
-        return nil
+        return .lost(reason, participation.report.unseen)
     }
 
     private func note(_ change: ParticipantTracker.Change) {

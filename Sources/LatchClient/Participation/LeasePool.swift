@@ -16,6 +16,7 @@ final class LeasePool: Sendable {
         /// The pool asks for no lease before this moment, because the cluster has refused one.
         var refusedUntil: ContinuousClock.Instant = .now
         var denial: LatchError?
+        var isShutDown: Bool = false
     }
 
     /// The time after which a cluster without leases is asked again: its upgrade may be finished.
@@ -44,6 +45,7 @@ final class LeasePool: Sendable {
     ) async throws -> Acquisition? {
         let start = ContinuousClock.now
         while true {
+            if state.withLock({ $0.isShutDown }) { throw LatchError.shutDown }
             let known = state.withLock { $0.leases[request.ttl] ?? [] }
             for lease in known {
                 if let member = lease.admit(
@@ -156,13 +158,25 @@ final class LeasePool: Sendable {
         }
     }
 
-    /// Revokes the idle leases, if a node answers soon. Works in a cancelled task too.
-    func revokeIdle() async {
+    /// Ends all participations of the client. Takes those without a grant out of their queues, if a
+    /// node answers soon. Works in a cancelled task too.
+    func shutDown() async {
         let limit: Duration = calls.settings.shutdownTime
-        let revocations = state.withLock { Array($0.leases.values.joined()) }.map { lease in
-            LibraryThread.releases.start { await lease.revokeIfIdle(since: .now, within: limit) }
+        let reason: LossReason = .failed(LatchError.shutDown.description)
+        let leases: [SharedLease] = state.withLock { state in
+            state.isShutDown = true
+            return Array(state.leases.values.joined())
         }
-        for revocation in revocations { await revocation.value }
+        var ends: [Task<Void, Never>] = leases.map { lease in
+            LibraryThread.releases.start { await lease.shutDown(reason, within: limit) }
+        }
+        ends += keeper.joinedSessions.map { session in
+            LibraryThread.releases.start {
+                session.endLocally(reason)
+                if !session.tracker.current.hasBegun { try? await session.leave(within: limit) }
+            }
+        }
+        for end in ends { await end.value }
         await keeper.waitIfEnding(atMost: limit)
     }
 }

@@ -21,7 +21,9 @@ package struct MemberRules: Sendable {
     }
 
     /// The servers end a wait themselves. The client does it this much later, if they are silent.
-    static let waitDelay: Duration = .milliseconds(100)
+    /// With an interval only they know whether a term has begun, so they get more time.
+    private var waitDelay: Duration { hasInterval ? .seconds(2) : .milliseconds(100) }
+    private var hasInterval: Bool { request.minimumInterval > .zero }
 
     let request: ParticipationRequest
     package var tracker: ParticipantTracker
@@ -90,7 +92,7 @@ package struct MemberRules: Sendable {
             (report.failure, place) = (failure, .out(.failed(failure.message)))
         }
         if case .out = place { release = .needless }
-        if !isPlaced { waitEnd = request.waitsUntil.map { max($0, now) + Self.waitDelay } }
+        if !isPlaced { waitEnd = request.waitsUntil.map { max($0, now) + waitDelay } }
         isPlaced = true
         guard release != nil || index >= tracker.placeIndex else { return [] }
         isCutOff = false
@@ -154,12 +156,11 @@ package struct MemberRules: Sendable {
         if tracker.end == nil, !tracker.hasBegun, let waitEnd, waitEnd <= now {
             // An outage must not look like a busy latch. With an interval, the missing answer may
             // be a grant that has used it up.
-            report.isBusy =
-                !isCutOff && !tracker.lifetime.isInDoubt(at: now)
-                && request.minimumInterval == .zero
+            report.isBusy = !isCutOff && !tracker.lifetime.isInDoubt(at: now) && !hasInterval
             changes +=
                 report.isBusy
-                ? tracker.resign(.resigned, at: now) : end(with: .cutOff(request), at: now)
+                ? tracker.resign(.resigned, at: now)
+                : end(with: hasInterval ? .unseenTerm(request) : .cutOff(request), at: now)
         }
         if release == nil, let end = tracker.end {
             let mayWork: Bool = tracker.hasBegun && end != .handedOver
@@ -183,8 +184,8 @@ package struct UnseenTerm: Sendable {
         earliest = earliest ?? now
     }
 
-    /// Whether a term of this age may be that of an attempt. Log time is never faster than a clock.
+    /// Whether a term of this age may be that of an attempt. The leader's clock may be faster.
     func mayHaveBegun(_ age: Duration, before now: ContinuousClock.Instant) -> Bool {
-        earliest.map { age <= now - $0 } ?? false
+        earliest.map { age <= (now - $0) * 1.001 + .milliseconds(1) } ?? false
     }
 }

@@ -4,14 +4,18 @@ import SwiftProtobuf
 import Synchronization
 
 /// Observes one latch without an end. If a node fails, it goes to another one.
-final class Observer: Sendable {
+final class Observer: LogSubject {
     private struct State {
         var place: ObserverPlace
         var newest: LatchObservation?
+        /// The wait in the log, while no node answers.
+        var wait: UInt64?
     }
 
     private let calls: Calls
-    private let name: LatchName
+    let name: LatchName
+    let participant: String = ""
+    let isStandby: Bool = false
     /// How often a node sends a sign of life.
     private let heartbeat: Duration
     private let stream: StreamFollower
@@ -37,11 +41,13 @@ final class Observer: Sendable {
     func run() async throws {
         let start = ContinuousClock.now
         var log = AttemptLog()
+        defer { endWait() }
         try await stream.run { endpoint in
             let attempt = try await self.calls.attempt(at: endpoint, timeout: nil)
             try await attempt.latches.observe(self.request, options: attempt.options) { response in
                 for try await message in response.messages {
                     self.stream.noteHeard()
+                    self.endWait()
                     self.receive(message)
                 }
             }
@@ -58,6 +64,12 @@ final class Observer: Sendable {
             log.record(endpoint, code, reason)
             let elapsed = ContinuousClock.now - start
             if let newest = state.withLock({ $0.newest }) {
+                state.withLock { state in
+                    guard state.wait == nil else { return }
+                    state.wait = calls.log.beginWait(of: self) {
+                        "still waiting for a node to observe it"
+                    }
+                }
                 if failures == 1 {
                     buffer.add(newest.interrupted(by: "the stream broke (\(endpoint): \(reason))"))
                 }
@@ -67,6 +79,10 @@ final class Observer: Sendable {
                 throw log.summary(after: elapsed)
             }
         }
+    }
+
+    private func endWait() {
+        state.withLock { $0.wait.take() }.map(calls.log.endWait)
     }
 
     private var request: Latchd_V1_ObserveRequest {

@@ -38,6 +38,12 @@ final class SessionKeeper: Sendable {
     /// The node that receives the beats now. Other streams should prefer it.
     var endpoint: Endpoint? { state.withLock { $0.endpoint } }
 
+    var joinedSessions: [JoinedSession] {
+        state.withLock {
+            $0.sessions.values.compactMap { if case .session(let one) = $0 { one } else { nil } }
+        }
+    }
+
     /// Renews a session until ``remove(_:)`` is called with the returned key.
     func add(_ session: Renewed) -> UInt64 {
         let (schedule, confirmedAt) =

@@ -193,6 +193,15 @@ final class SharedLease: Sendable {
         change { $0.giveUp(reason, at: $1) }
     }
 
+    /// Ends all members, and releases those whose work cannot be running.
+    func shutDown(_ reason: LossReason, within timeout: Duration) async {
+        change { $0.giveUp(reason, at: $1) }
+        await revokeIfIdle(since: .now, within: timeout)
+        guard !isClosed else { return }
+        let due: [UInt64] = read { rules, _ in Array(rules.due) }
+        await LibraryThread.releases.start { _ = await self.releaseAll(due) }.wait(atMost: timeout)
+    }
+
     /// Stops all work for the lease.
     private func close() {
         let running = state.withLock { state in
@@ -282,14 +291,25 @@ final class SharedLease: Sendable {
 
     /// Sends each Release that is due and that no caller sends, and tries again after a failure.
     private func releaseDue() async {
+        var wait: UInt64?
+        defer { wait.map(calls.log.endWait) }
         while !Task.isCancelled {
             // The pause lets one round serve many acquisitions.
             try? await rest(for: .milliseconds(20))
             let due: Set<UInt64> = state.withLock { $0.rules.due.subtracting($0.releasing) }
+            let first: ParticipationRequest? = due.first.flatMap { requestID in
+                read { rules, _ in rules.members[requestID]?.request }
+            }
+            if let first, wait == nil {
+                wait = calls.log.beginWait(of: first) { "still waiting for a node to release it" }
+            }
             if due.isEmpty {
+                wait.take().map(calls.log.endWait)
                 await releaseAlarm.wait()
             } else if await !releaseAll(due.shuffled()) {
                 try? await rest(for: min(schedule.backoff.maximum, calls.settings.maximumBackoff))
+            } else {
+                wait.take().map(calls.log.endWait)
             }
         }
     }
