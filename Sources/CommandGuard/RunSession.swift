@@ -284,12 +284,17 @@ package final class RunSession {
     }
 
     private func start(_ grant: RunGrant) -> [RunCore.Input] {
+        // After a pause the next tick would kill the guard before it can say that it is late.
+        let timing = plan.rules.budget.timing
+        guard BootTime.now < grant.deadline - timing.margin - timing.killGrace else {
+            return [.report(.late), .report(.gone)]
+        }
         let slot = plan.rules.slots > 1 ? ", slot \(grant.slot)" : ""
         plan.say("HOLDING token \(grant.fencingToken), term \(grant.term)\(slot)")
         do {
             plan.inherited.closeOthersOnExec()
             let link = try GuardLink(
-                timing: plan.rules.budget.timing, deadline: grant.deadline,
+                timing: timing, deadline: grant.deadline,
                 terminalGroup: Self.ownTerminalGroup(), jeopardyCommand: plan.jeopardyCommand,
                 command: plan.command, environment: environment(grant),
                 defaultSignals: signals.defaults)
