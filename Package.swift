@@ -332,7 +332,7 @@ let package = Package(
             name: "LatchClientTests",
             dependencies: [
                 "ConsoleOutput", "LatchAPI", "LatchClient", "latchctl", "CommandGuard",
-                "SeededRandom", "GRPCEdge",
+                "SeededRandom", "GRPCEdge", "LocalMachine",
                 arguments, grpcCore, logging, nioCore, nioPosix, protobuf,
             ],
             swiftSettings: strict),

@@ -1,5 +1,6 @@
 import GRPCEdge
 import LatchAPI
+import LocalMachine
 import NIOCore
 import NIOPosix
 import SwiftProtobuf
@@ -35,7 +36,8 @@ final class ScriptedNode: Sendable {
         var sessions = 0
         /// The current or last server, with its address and cluster.
         var server: GRPCServer?
-        var port = 0
+        /// No outgoing connection can take it while the node is stopped.
+        let port = FreePorts.takeOne()
         var cluster = ""
     }
 
@@ -49,7 +51,7 @@ final class ScriptedNode: Sendable {
         self.script = script
     }
 
-    /// Begins to listen as a node of a cluster. Uses the last port again, if there was one.
+    /// Begins to listen as a node of a cluster. It always has the same port.
     func start(
         as cluster: String = "test", on group: MultiThreadedEventLoopGroup = .singleton
     ) async throws {
@@ -60,9 +62,9 @@ final class ScriptedNode: Sendable {
             trailers: [("latchd-reason", "other-cluster"), ("latchd-cluster", cluster)])
         let server = GRPCServer(
             methods: methods, settings: settings, group: group, onEvent: { _ in })
-        let port = try await server.start().port ?? 0
+        _ = try await server.start()
         state.withLock { state in
-            (state.server, state.port, state.cluster) = (server, port, cluster)
+            (state.server, state.cluster) = (server, cluster)
         }
     }
 

@@ -9,7 +9,6 @@ import argparse
 import functools
 import os
 import pathlib
-import shlex
 import signal
 import subprocess
 import sys
@@ -65,7 +64,7 @@ def read_catalogue():
 
 
 class Copy:
-    def __init__(self, folder, switched, flags):
+    def __init__(self, folder, switched, programs):
         self.folder = folder
         listed = subprocess.check_output(["git", "ls-files", "-zco", "--exclude-standard"], cwd=ROOT, text=True)
         for name in filter(None, listed.split("\0")):
@@ -76,10 +75,10 @@ class Copy:
                 target.chmod(source.stat().st_mode)
         for target in {pathlib.Path(*pathlib.Path(name).parts[:2]) for name in switched}:
             mutants.write(folder / target / "ActiveMutant.swift", mutants.SWITCH.encode(), set())
-        if subprocess.run([".ci/build", "--build-tests", *flags], cwd=folder, check=False).returncode:
+        if not programs and subprocess.run([".ci/build", "--build-tests"], cwd=folder, check=False).returncode:
             mutants.fail("the mutated sources do not build")
-        self.bin = subprocess.check_output(["swift", "build", "--show-bin-path", *flags], cwd=folder, text=True).strip()
-        self.python = subprocess.check_output([ROOT / TOOLS / "python/hosts"], text=True).strip()
+        self.bin = os.path.abspath(programs or folder / ".build/debug")
+        self.python = subprocess.check_output([folder / TOOLS / "python/hosts"], text=True).strip()
         self.passes_alone = functools.cache(lambda file, command: self.prepare(file) or self.passes(command, 0))
 
     def prepare(self, file):
@@ -123,7 +122,7 @@ def main():
     parser.add_argument("--check", action="store_true", help="only look whether the originals are there")
     parser.add_argument("--only", default="", help="ids, with commas between them")
     parser.add_argument("--folder", type=pathlib.Path, default=ROOT / ".build/client-mutants", help="of the copy")
-    parser.add_argument("--swift", default="", help="more arguments for swift build")
+    parser.add_argument("--bin", help="built programs, to skip the build; Swift's mutants need their switches in them")
     options = parser.parse_args()
     catalogue, switched = read_catalogue()
     if options.check:
@@ -132,7 +131,7 @@ def main():
     if unknown := wanted - {one.id for one in catalogue}:
         mutants.fail(f"there is no mutant {min(unknown)}")
     chosen = [one for one in catalogue if not wanted or one.id in wanted]
-    copy, killed = Copy(options.folder.absolute(), switched, shlex.split(options.swift)), 0
+    copy, killed = Copy(options.folder.absolute(), switched, options.bin), 0
     for mutant in chosen:
         verdict = copy.verdict(mutant)
         killed += verdict.startswith("killed")
