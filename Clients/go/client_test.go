@@ -94,6 +94,17 @@ func TestGrantEndsWithoutTheNetwork(t *testing.T) {
 	}
 }
 
+func TestFirstDeadlineCountsFromTheRequestForTheLease(t *testing.T) {
+	f, client, ctx := start(t)
+	grant, err := client.Acquire(ctx, "a", TTL(time.Hour))
+	must(t, err)
+	f.set(func() {
+		if late := grant.Deadline().Sub(f.askedAt.Add(time.Hour - time.Hour/1000)); late > 0 {
+			t.Errorf("the deadline counts from %v after the request arrived", late)
+		}
+	})
+}
+
 func TestDeadlineCountsFromSending(t *testing.T) {
 	f, client, ctx := start(t)
 	const ttl = 3 * time.Second

@@ -57,6 +57,7 @@ type fake struct {
 	life     uint64
 	ttlMs    uint64
 	ids      uint64
+	askedAt  time.Time
 	isLevel1 bool
 	acquire  func(*pb.AcquireRequest, pb.LatchService_AcquireServer) error
 	release  func(context.Context) error
@@ -151,7 +152,7 @@ func (f *fake) GrantLease(ctx context.Context, r *pb.GrantLeaseRequest) (*pb.Gra
 		return nil, status.Error(codes.Unimplemented, "")
 	}
 	f.ids++
-	f.ttlMs = r.TtlMs
+	f.ttlMs, f.askedAt = r.TtlMs, time.Now()
 	return &pb.GrantLeaseResponse{LeaseId: f.ids, ValidForMs: r.TtlMs}, nil
 }
 

@@ -5,6 +5,8 @@ import LocalMachine
 import NIOCore
 import Testing
 
+@testable import CommandGuard
+
 /// latchctl on the shared cluster, with a folder as its working directory.
 private struct Machine {
     let cluster: TestCluster
@@ -173,6 +175,31 @@ extension FailoverTests {
                 waiter.send(SIGCONT)
                 try await #expect(waiter.exit() == 0, "\(waiter.output)")
                 #expect(machine.text("runs") == "ran\n", "\(waiter.output)")
+            }
+        }
+
+        @Test("a takeover starts nothing if another machine has run the job just before its grant")
+        func overtaken() async throws {
+            try await withMachine { machine in
+                try await machine.expect(0, "\(nightly) overtaken \(job)")
+                var rules = RunRules(budget: RunBudget(ttl: .seconds(60)))
+                rules.minimumInterval = .seconds(3_600)
+                let plan = RunSession.Plan(
+                    name: "overtaken", namespace: "default", participant: "late",
+                    isNameUnique: true, value: "", rules: rules, timeout: .seconds(30), command: [],
+                    jeopardyCommand: [], environment: [:], isQuiet: true, inherited: .current,
+                    explain: { $0.description })
+                let own = OwnRequests(participant: "late", isNameUnique: true, since: .now)
+                let (inputs, feed) = AsyncStream<RunCore.Input>.makeStream()
+                let held = Held()
+                let entrant = Entrant(
+                    plan, rules: rules, replacing: own, cluster: machine.client, held: held
+                ) { feed.yield($0) }
+                let taking = Task { await entrant.takePart() }
+                defer { taking.cancel() }
+                let first = await inputs.first { _ in true }
+                #expect(first == .refused(RunCourse.unusedTerm, isWorthRetrying: false))
+                try await held.take()?.leave()
             }
         }
 

@@ -9,6 +9,18 @@ import Testing
 /// No renewal comes during a test with this TTL.
 private let long = Duration.seconds(3_600)
 
+private final class Steps: Sendable {
+    private let steps = Mutex<[String]>([])
+
+    var all: [String] { steps.withLock { $0 } }
+
+    func add(_ step: String) { steps.withLock { $0.append(step) } }
+
+    func expect(_ step: String) async throws {
+        try await eventually(step) { all.contains(step) }
+    }
+}
+
 @Suite("The library tells its program the truth", .serialized, .timeLimit(.minutes(2)))
 struct ContractTests {
     @Test("a body that ignores its loss returns its result, and the loss is logged")
@@ -38,6 +50,30 @@ struct ContractTests {
             await client.shutdown()
             #expect(hold.grant == nil)
             try await log.expect("token 5 is lost: the client was shut down")
+        }
+    }
+
+    @Test("the work of a new grant waits for the work of the last one")
+    func oneWorkAtATime() async throws {
+        try await RecordedLog.with(silentWait: .milliseconds(50)) { leases, log, client in
+            let steps = Steps()
+            var configuration = Latch.Configuration()
+            configuration.ttl = long
+            let latch = try Latch("a", on: client, configuration: configuration) { grant in
+                steps.add("begin \(grant.fencingToken)")
+                // A task of its own ignores the cancellation.
+                try await Task { try await steps.expect("go") }.value
+                steps.add("end \(grant.fencingToken)")
+            }
+            let running = Task { try await latch.run() }
+            defer { running.cancel() }
+            try await steps.expect("begin 10")
+            leases.lose(1, token: 10, .handedOver)
+            try await leases.tellWatches()
+            try await log.expect("cancelled work")
+            steps.add("go")
+            try await steps.expect("end 20")
+            #expect(steps.all == ["begin 10", "go", "end 10", "begin 20", "end 20"])
         }
     }
 

@@ -368,6 +368,23 @@ class Tasks(Case):
 
         self.play(work)
 
+    def test_a_loss_hides_no_cancellation_by_the_program(self):
+        async def work(client):
+            async def hold():
+                async with client.latch(self.name, participant="a"):
+                    self.evict("a")
+                    try:
+                        await asyncio.Event().wait()
+                    finally:
+                        asyncio.current_task().cancel()
+                        await asyncio.sleep(0)
+
+            task = asyncio.create_task(hold())
+            await asyncio.wait([task])
+            self.assertTrue(task.cancelled())
+
+        self.play(work)
+
     def test_the_result_of_latch_serves_one_block(self):
         async def work(client):
             async def enter():

@@ -162,6 +162,15 @@ class Rules(unittest.TestCase):
         self.assertEqual((self.node.seen["release"], self.node.seen["revoke"]), ([1], []))
         self.assertRaises(latchd.Closed, self.client.latch, "a")
 
+    def test_close_takes_a_waiter_out_and_leaves_the_holder_its_latch(self):
+        grant = self.client.latch("a")
+        self.node.on_acquire = lambda _, context: self.node.stay(context)
+        asked = self.node.seen["acquire"]
+        threading.Thread(target=lambda: (until("the waiter", lambda: asked[1:]), self.client.close())).start()
+        self.assertRaises(latchd.Closed, self.client.latch, "b")
+        self.client.close()
+        self.assertEqual((grant.valid, self.node.seen["release"], self.node.seen["revoke"]), (False, [2], []))
+
     def test_an_idle_lease_is_revoked(self):
         self.client.latch("a", ttl=0.3).release()
         until("the revocation", lambda: self.node.seen["revoke"])
@@ -280,6 +289,13 @@ class Rules(unittest.TestCase):
         with mock.patch("latchd._core._RELEASE_TIME", 0):
             self.client.latch("a", ttl=1).release()
         until("a third try", lambda: len(self.node.seen["release"]) >= 3)
+
+    def test_a_release_passes_calls_that_wait_for_their_turn(self):
+        grant, gate = self.client.latch("a"), self.client._core.nodes.calls
+        while gate.try_enter():
+            pass
+        grant.release()
+        self.assertEqual(self.node.seen["release"], [1])
 
     def test_waiters_leave_streams_for_renewals_and_releases(self):
         """As behind a proxy that allows few streams."""
