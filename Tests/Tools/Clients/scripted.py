@@ -26,6 +26,7 @@ class Node(latch_pb2_grpc.LatchServiceServicer, cluster_pb2_grpc.ClusterServicer
     def __init__(self, name="test", options=()):
         self.name, self.life, self.has_leases, self.members = name, 1, True, []
         self.on_join = lambda: wire.JoinResponse(state=wire.JOIN_STATE_HOLDING, fencing_token=5, index=5)
+        self.role = cluster_pb2.ROLE_UNSPECIFIED
         self.seen = collections.defaultdict(list)
         self.news, self.lease_ids = {}, itertools.count(7)
         self.on_acquire = lambda request, context: [holding(request.request_id)]
@@ -46,7 +47,7 @@ class Node(latch_pb2_grpc.LatchServiceServicer, cluster_pb2_grpc.ClusterServicer
         self.on_status(context)
         identity = {"life": self.life, "disks": {1: 0xA0 + self.life}}
         return cluster_pb2.StatusResponse(
-            cluster=self.name, node={"id": 1, "ready": True}, identity=identity,
+            cluster=self.name, node={"id": 1, "ready": True, "role": self.role}, identity=identity,
             members=[{"client_address": address} for address in self.members])
 
     def GrantLease(self, request, context):

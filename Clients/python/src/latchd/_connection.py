@@ -10,8 +10,6 @@ from collections.abc import Awaitable, Callable
 from typing import Any, Generic, NamedTuple, Self, TypeVar, cast
 from urllib.parse import unquote
 
-import h2.config
-import h2.connection
 import h2.events
 import h2.exceptions
 from google.protobuf.message import DecodeError
@@ -20,6 +18,7 @@ from h2.settings import SettingCodes
 from hyperframe.frame import GoAwayFrame
 
 from ._errors import BROKEN, INTERRUPTED, SILENT, Failure, failure_of
+from ._http2 import Http2
 from ._runtime import Runtime, fulfil
 
 Response = TypeVar("Response")
@@ -33,12 +32,6 @@ _MOST_STREAMS, _FIRST_STREAMS = 250, 100
 _ADDRESS_TIME = 0.5
 # The gRPC status for an HTTP status from a proxy.
 _HTTP_STATUSES = {b"401": 16, b"403": 7, b"404": 12}
-_CONFIGURATION = h2.config.H2Configuration(
-    validate_outbound_headers=False,
-    normalize_outbound_headers=False,
-    validate_inbound_headers=False,
-    normalize_inbound_headers=False,
-)
 
 
 class Method(NamedTuple, Generic[Response]):
@@ -47,12 +40,6 @@ class Method(NamedTuple, Generic[Response]):
     is_stream: bool = False
     #: Whether the call keeps or frees latches. Such calls have connections of their own.
     is_vital: bool = False
-
-
-class _H2(h2.connection.H2Connection):
-    def _receive_goaway_frame(self, frame: Any) -> tuple[list[Any], list[Any]]:
-        """h2 would take no frame after a GOAWAY, but a proxy still finishes the calls that it has begun."""
-        return [], [frame]
 
 
 class Connection(asyncio.Protocol):
@@ -81,7 +68,7 @@ class Connection(asyncio.Protocol):
         self._socket: Any = None
         self._transport: asyncio.Transport | None = None
         self._is_flush_due = self._has_heard = False
-        self._h2 = _H2(_CONFIGURATION)
+        self._h2 = Http2()
         self._h2.initiate_connection()
         self._h2.update_settings({SettingCodes.ENABLE_PUSH: 0, SettingCodes.INITIAL_WINDOW_SIZE: 1 << 20})
         self._h2.increment_flow_control_window(1 << 20)
@@ -136,6 +123,7 @@ class Connection(asyncio.Protocol):
             for event in self._h2.receive_data(data):
                 self._handle(event)
             self._send_bodies()
+            self._flush()
         except (h2.exceptions.H2Error, ValueError) as error:
             self.close(f"the answer is not HTTP/2: {error}")
 
@@ -174,6 +162,7 @@ class Connection(asyncio.Protocol):
         self._h2.send_headers(stream, self._head + tail + metadata)
         self._unsent[stream] = len(request).to_bytes(5, "big") + request
         self._send_bodies()
+        self._flush_soon()
         return stream
 
     def _send_bodies(self) -> None:
@@ -186,6 +175,9 @@ class Connection(asyncio.Protocol):
             self._unsent[stream] = body[size:]
             if size >= len(body):
                 del self._unsent[stream]
+
+    def _flush_soon(self) -> None:
+        """The calls of one turn leave together."""
         if not self._is_flush_due:
             self._is_flush_due = True
             self.runtime.loop.call_soon(self._flush)
@@ -200,6 +192,7 @@ class Connection(asyncio.Protocol):
             self._unsent[call.stream] = b""
             self._end(call, Failure(INTERRUPTED, "no answer yet"))
             self._send_bodies()
+            self._flush_soon()
 
     def _end(self, call: "Call[Any]", failure: Failure) -> None:
         del self.calls[call.stream]

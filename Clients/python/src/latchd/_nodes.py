@@ -35,7 +35,7 @@ class Nodes:
         #: Grows when the client goes over to another log. Older lease ids and indexes mean nothing there.
         self.era = 0
         #: Whether new work may begin without a look at the endpoints.
-        self.is_settled = False
+        self.is_settled = self._has_chosen = False
         self.pool = Pool(runtime, settings.certificate)
         #: The program's calls and its releases take turns, each among themselves.
         self.calls, self.releases = Gate(200), Gate(80)
@@ -197,6 +197,11 @@ class Nodes:
 
     def _judge(self) -> bool:
         self.is_settled = bool(self._answers) and not self._objection()
+        if self.is_settled and not self._has_chosen:
+            # A follower would forward each call. Later only failures move the client.
+            roles = {endpoint: answer.status.node.role for endpoint, answer in self._answers.items()}
+            self.order.sort(key=lambda endpoint: roles.get(endpoint) != cluster_pb2.ROLE_LEADER)
+            self._has_chosen = True
         if self.is_settled and self.order[0] not in self._answers:
             self.order.sort(key=lambda endpoint: endpoint not in self._answers)
         return self.is_settled

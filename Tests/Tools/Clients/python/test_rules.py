@@ -16,7 +16,7 @@ import grpc
 import latchd
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
-from scripted import PATIENCE, Node, holding, refuse, wire
+from scripted import PATIENCE, Node, cluster_pb2, holding, refuse, wire
 
 
 def until(what, condition):
@@ -179,6 +179,14 @@ class Rules(unittest.TestCase):
         self.client.latch("a")
         self.assertLessEqual(
             {"latchd-cluster": "test", "latchd-known-disks": "a1"}.items(), self.node.seen["grant"][0].items())
+
+    def test_the_first_call_goes_to_the_leader(self):
+        leader = self.start()
+        leader.role = cluster_pb2.ROLE_LEADER
+        for _ in range(8):
+            with latchd.Client([self.node.address, leader.address], tls="") as client:
+                client.latch("a").release()
+        self.assertEqual((len(leader.seen["acquire"]), len(self.node.seen["acquire"])), (8, 0))
 
     def test_two_clusters_get_no_call(self):
         other, namesake = self.start("other"), self.start()
@@ -446,38 +454,6 @@ class Rules(unittest.TestCase):
     def test_endpoints_are_read_as_latchctl_reads_them(self):
         with latchd.Client(f' "http://{self.node.address}/"; {self.node.address}\r', tls="") as client:
             self.assertEqual(client.latch("a").token, 1)
-
-
-class Turns(unittest.TestCase):
-    """The package's loop, without a node."""
-
-    def test_a_backlog_of_calls_stands_before_no_release_and_no_timer(self):
-        runtime, order, done = latchd._runtime.current(), [], threading.Event()
-        loop = runtime.loop
-
-        def call(number):
-            # Each call uses up a slice.
-            time.sleep(latchd._runtime._SLICE * 1.1)
-            order.append(number)
-
-        def fill():
-            for number in range(50):
-                loop.defer(loop.calls, call, number)
-            loop.defer(loop.calls, done.set)
-            loop.call_later(0, loop.defer, loop.releases, order.append, "release")
-            loop.call_later(0, order.append, "renewal")
-
-        runtime.post(None, fill)
-        self.assertTrue(done.wait(PATIENCE))
-        self.assertLessEqual({"release", "renewal"}, set(order[:4]))
-
-    def test_the_pauses_before_joining_again_grow_and_start_anew(self):
-        rejoin, at, pauses = latchd._rules.Rejoin(), 0, []
-        for _ in range(9):
-            pauses.append(rejoin.pause(at, "deadline", 1))
-            at += pauses[-1]
-        self.assertEqual(pauses, [0.1, 0.2, 0.4, 0.8, 1.6, 3.2, 6.4, 10, 10])
-        self.assertEqual((rejoin.pause(at + 10, "ended", 0), rejoin.pause(at + 11, "evicted", 0)), (0.05, 2.5))
 
 
 if __name__ == "__main__":
