@@ -195,6 +195,7 @@ extension ChaosClients {
         var wasSkipped = false
         while continues {
             guard var lease = await grantLease(client: client) else { return }
+            var hasHeld = false
             while continues, !lease.isOver {
                 var acquisition = lease.next(
                     latch, wait: random(below: 4) == 0 ? 0 : nil, hasValue: false)
@@ -204,6 +205,13 @@ extension ChaosClients {
                 guard case .holding = answer else { continue }
                 if wasSkipped { recorder.count(.runAfterSkip) }
                 wasSkipped = false
+                // A short run has too few turns to meet a mismatch by chance.
+                if !hasHeld, acquisition.sharing.slots > 1 {
+                    var other = lease.next(latch, wait: 0, hasValue: false)
+                    other.sharing = Sharing(slots: acquisition.sharing.slots == 2 ? 3 : 2)
+                    if case .holding = await takeTurn(other, &lease) { await release(other, lease) }
+                }
+                hasHeld = true
                 if random(below: 12) == 0 { break }
                 await release(acquisition, lease)
                 await pause(times: 3)
