@@ -73,8 +73,13 @@ class Relay:
             gate.clear()
 
     def remember(self):
-        for gate in self.old_gates:
+        """The old connections end, because a later fault would not reach their gates."""
+        gates, self.old_gates = self.old_gates, []
+        for gate in gates:
             gate.set()
+        if gates:
+            self.cut()
+            self.heal()
 
     def heal(self):
         """Data that was held back arrives late."""
