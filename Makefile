@@ -135,4 +135,4 @@ service: package ## Install the package under a real systemd, and try every serv
 	@[ "$$(id -u)" -eq 0 ] || sudo=sudo; $$sudo Tests/Tools/Service/service.sh
 
 clean: ## Remove what was built
-	rm -rf .build .build-f88f290 .build-25dce99e .build-lint
+	rm -rf .build .build-f88f290 .build-25dce99e .build-released .build-lint .build-go
