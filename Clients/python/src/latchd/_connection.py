@@ -26,7 +26,7 @@ Headers = tuple[tuple[bytes, bytes], ...]
 
 # The longest queue with the longest names.
 _LONGEST_MESSAGE = 32 << 20
-# h2 counts the open streams for each new one. Many proxies allow 100.
+# A connection that fails takes all its calls along. Many proxies allow 100.
 _MOST_STREAMS, _FIRST_STREAMS = 250, 100
 # The time for one of a name's addresses, unless it is the last.
 _ADDRESS_TIME = 0.5
@@ -159,7 +159,7 @@ class Connection(asyncio.Protocol):
         self.is_retired |= stream > 1 << 30
         self.calls[stream] = call
         tail = (b":path", call.method.path), (b"content-type", b"application/grpc"), (b"te", b"trailers")
-        self._h2.send_headers(stream, self._head + tail + metadata)
+        self._h2.begin_request(stream, self._head + tail + metadata)
         self._unsent[stream] = len(request).to_bytes(5, "big") + request
         self._send_bodies()
         self._flush_soon()
@@ -180,7 +180,7 @@ class Connection(asyncio.Protocol):
         """The calls of one turn leave together."""
         if not self._is_flush_due:
             self._is_flush_due = True
-            self.runtime.loop.call_soon(self._flush)
+            self.runtime.loop.defer(self.runtime.loop.writes, self._flush)
 
     def _flush(self) -> None:
         self._is_flush_due = False

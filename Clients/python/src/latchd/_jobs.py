@@ -3,13 +3,12 @@
 import asyncio
 import collections
 import copy
-import functools
 from collections.abc import Callable
 from typing import Any, Generic, TypeVar
 
 from ._errors import Closed, Refused, Unavailable
 from ._hosts import Bell
-from ._runtime import Lane, Loop, Runtime, call_in, fulfil, has_result, now
+from ._runtime import Lane, Loop, Runtime, has_result, now
 
 T = TypeVar("T")
 
@@ -82,7 +81,7 @@ class Job(Generic[T]):
         if isinstance(self._waiter, Bell):
             self._waiter.ring()
         elif self._waiter:
-            call_in(self._waiter.get_loop(), functools.partial(fulfil, self._waiter))
+            self._runtime.loop.wake(self._waiter)
 
     def abort(self) -> None:
         """The caller does not want the result, even if it has come."""

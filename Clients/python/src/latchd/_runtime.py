@@ -49,9 +49,9 @@ class Loop(asyncio.SelectorEventLoop):
     """Runs the lanes in slices. Renewals and deadlines are in no lane, so they wait for one turn at most."""
 
     def __init__(self) -> None:
-        self.answers, self.releases, self.calls = Lane(), Lane(), Lane()
-        self._lanes = {id(lane.context): lane for lane in (self.answers, self.releases, self.calls)}
-        self._is_due = False
+        self.answers, self.releases, self.calls, self.writes = lanes = Lane(), Lane(), Lane(), Lane()
+        self._lanes = {id(lane.context): lane for lane in lanes}
+        self._woken: dict[asyncio.AbstractEventLoop, list[asyncio.Future[None]]] = {}
         # A forked child would share an epoll descriptor, but poll has none.
         selector: Any = selectors.SelectSelector
         if hasattr(select, "poll"):
@@ -69,29 +69,44 @@ class Loop(asyncio.SelectorEventLoop):
         lane = self._lanes.get(id(context))
         if not lane:
             return super().call_soon(callback, *arguments, context=context)
-        self.defer(lane, callback, *arguments)
+        lane.backlog.append((callback, arguments))
         # Tasks and futures never use the handle.
         return self._dummy
 
     def defer(self, lane: Lane, callback: Callable[..., object], *arguments: object) -> None:
         lane.backlog.append((callback, arguments))
-        if not self._is_due:
-            self._is_due = True
-            super().call_soon(self._work)
 
-    def _work(self) -> None:
+    def wake(self, waiter: asyncio.Future[None]) -> None:
+        """Fulfils a future of a caller's loop. Those of one turn wake that loop once."""
+        if not self._woken:
+            self.defer(self.writes, self._wake_all)
+        self._woken.setdefault(waiter.get_loop(), []).append(waiter)
+
+    def _wake_all(self) -> None:
+        woken, self._woken = self._woken, {}
+        for loop, waiters in woken.items():
+            call_in(loop, functools.partial(fulfil, *waiters))
+
+    def _run_once(self) -> None:
+        """The lanes follow the sockets and timers within one turn, because each turn costs a system call."""
+        super()._run_once()  # type: ignore[misc]
+        for lane in self._lanes.values():
+            if lane.backlog:
+                self._work(lane)
+        if any(lane.backlog for lane in self._lanes.values()):
+            # The next turn must not wait.
+            super().call_soon(bool)
+
+    def _work(self, lane: Lane) -> None:
+        end = now() + _SLICE
         try:
-            for lane in self._lanes.values():
-                end = now() + _SLICE
-                while lane.backlog:
-                    callback, arguments = lane.backlog.popleft()
-                    lane.context.run(callback, *arguments)
-                    if now() > end:
-                        break
-        finally:
-            self._is_due = any(lane.backlog for lane in self._lanes.values())
-            if self._is_due:
-                super().call_soon(self._work)
+            while lane.backlog:
+                callback, arguments = lane.backlog.popleft()
+                lane.context.run(callback, *arguments)
+                if now() > end:
+                    break
+        except Exception as error:  # noqa: BLE001 (as asyncio does for its own callbacks)
+            self.call_exception_handler({"message": "a callback has failed", "exception": error})
 
 
 class Tenant(Protocol):
@@ -194,9 +209,10 @@ def has_result(task: asyncio.Future[Any]) -> bool:
     return not task.cancelled() and not task.exception()
 
 
-def fulfil(future: asyncio.Future[None]) -> None:
-    if not future.done():
-        future.set_result(None)
+def fulfil(*futures: asyncio.Future[None]) -> None:
+    for future in futures:
+        if not future.done():
+            future.set_result(None)
 
 
 def call_in(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> None:
