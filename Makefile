@@ -42,9 +42,9 @@ test: setup ## Build and run all tests, up to real processes
 	@.ci/setup clients
 	@.ci/test $(TEST_FLAGS)
 
-verify: setup lint ## The gate: linters, no warnings, all tests, 10,000 seeds; edits nothing
+verify: setup lint ## The gate: linters, no warnings, long tests, 10,000 seeds; edits nothing
 	@.ci/setup clients
-	@.ci/test --seeds 10000 $(STRICT)
+	@LATCH_LONG=1 .ci/test --seeds 10000 $(STRICT)
 
 lint: ## Run the linters only: Swift, Python, Go and shell
 	@.ci/setup lint
