@@ -43,7 +43,7 @@ func (p *plan) isUrgent() bool { return p.gate == nil || p.lane != programLane }
 
 // newPlan is for a call of the program.
 func (c *Client) newPlan() plan {
-	retry := rules.Retry{Timeout: c.timeout, Patience: rules.Patience}
+	retry := rules.Retry{Timeout: c.timeout, Patience: c.patience}
 	return plan{Retry: retry, lane: programLane, gate: c.asking, isNew: true}
 }
 

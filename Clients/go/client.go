@@ -52,6 +52,9 @@ type Client struct {
 	asking, releasing, confirming, cleaning gate
 	// longWait is the time after which a wait is logged.
 	longWait time.Duration
+	// The default TTL, the time for one node, and the time for Close. Only tests change them.
+	ttl, patience, closeTime time.Duration
+
 	log      journal
 	hadLease atomic.Bool
 	closing  sync.Once
@@ -107,6 +110,9 @@ func New(config Config) (*Client, error) {
 		confirming:  make(gate, gateWidth),
 		cleaning:    make(gate, gateWidth/2),
 		longWait:    10 * time.Second,
+		ttl:         10 * time.Second,
+		patience:    rules.Patience,
+		closeTime:   time.Second,
 		held:        map[seat]*place{},
 		leases:      map[*lease]struct{}{},
 		pools:       map[time.Duration]*pool{},
@@ -146,7 +152,7 @@ func (c *Client) Close() error {
 		}
 		c.mu.Unlock()
 
-		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), c.closeTime)
 		defer cancel()
 		var all sync.WaitGroup
 		for _, farewell := range farewells {

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	"example.com/latchd/internal/rules"
 	pb "example.com/latchd/latchdv1"
 )
 
@@ -207,7 +206,7 @@ func (c *Client) askAll(listed bool) (answers, silent int, failed failures) {
 				continue
 			}
 			answers++
-			limit := least(time.Second, c.timeout/4) - time.Since(began)
+			limit := least(c.patience/2, c.timeout/4) - time.Since(began)
 			if vouchesFor(r.identity, waiting) {
 				// A member that runs needs at most twice the time of the fastest one, and a little more.
 				limit = least(limit, time.Since(began)+100*time.Millisecond)
@@ -250,7 +249,7 @@ func (c *Client) ask(n *node) (*identity, *Error) {
 	if err != nil {
 		return nil, err.(*Error)
 	}
-	ctx, cancel := context.WithTimeout(c.ctx, least(rules.Patience, c.timeout))
+	ctx, cancel := context.WithTimeout(c.ctx, least(c.patience, c.timeout))
 	defer cancel()
 	var trailer metadata.MD
 	asked := now()
@@ -266,6 +265,7 @@ func (c *Client) ask(n *node) (*identity, *Error) {
 		k.demote(n)
 		return nil, conn.judge(err, trailer)
 	}
+	conn.roundTrip = now() - asked
 	answer := newIdentity(status, asked, now())
 	k.name = either(k.name, status.Cluster)
 	if status.Cluster != k.name {

@@ -1,17 +1,19 @@
 package latchd
 
 import (
+	"context"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 	grpcbackoff "google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
-	"example.com/latchd/internal/rules"
+	pb "example.com/latchd/latchdv1"
 )
 
 // A lane is a kind of calls with connections of its own.
@@ -49,31 +51,96 @@ type connection struct {
 	*grpc.ClientConn
 	lane    lane
 	streams int
+	// probedAt is the sending of the probe that has no answer yet, or zero.
+	probedAt instant
+	// roundTrip is the time of the last Status. It keeps a slow network from counting as silent.
+	roundTrip time.Duration
+	isRetired bool
 	// handshake is the trouble with certificates in the last handshake.
 	handshake atomic.Pointer[string]
 }
 
+func (c *connection) isSilent() bool { return c.probedAt != 0 && now()-c.probedAt > 2*c.roundTrip }
+
 // connect reserves a stream until node.free, so that no call waits for one. It needs c.mu, and does
 // not wait for the network.
 func (c *Client) connect(n *node, lane lane) (*connection, error) {
-	if len(n.roomy[lane]) == 0 {
+	if roomy := n.roomy[lane]; len(roomy) == 0 || roomy[len(roomy)-1].isSilent() {
 		if err := c.dial(n, lane); err != nil {
 			return nil, err
 		}
 	}
-	last := len(n.roomy[lane]) - 1
-	conn := n.roomy[lane][last]
-	if conn.streams++; conn.streams == streamsPerConnection {
-		n.roomy[lane] = n.roomy[lane][:last]
-	}
+	conn := n.roomy[lane][len(n.roomy[lane])-1]
+	n.reserve(conn)
 	return conn, nil
 }
 
-func (n *node) free(conn *connection) {
-	if _, isOpen := n.connections[conn]; isOpen && conn.streams == streamsPerConnection {
+func (n *node) reserve(conn *connection) {
+	if conn.streams++; conn.streams == streamsPerConnection {
+		n.withdraw(conn)
+	}
+}
+
+// withdraw offers a connection to no further call.
+func (n *node) withdraw(conn *connection) {
+	var others []*connection
+	for _, other := range n.roomy[conn.lane] {
+		if other != conn {
+			others = append(others, other)
+		}
+	}
+	n.roomy[conn.lane] = others
+}
+
+// offer makes an open connection the first choice.
+func (n *node) offer(conn *connection) {
+	if _, isOpen := n.connections[conn]; isOpen && !conn.isRetired {
+		n.withdraw(conn)
 		n.roomy[conn.lane] = append(n.roomy[conn.lane], conn)
 	}
-	conn.streams--
+}
+
+func (n *node) free(conn *connection) {
+	if conn.streams == streamsPerConnection {
+		n.offer(conn)
+	}
+	if conn.streams--; conn.streams == 0 && conn.isRetired {
+		delete(n.connections, conn)
+		go conn.Close()
+	}
+}
+
+// probeAll probes the connections of the renewals to all nodes. A firewall that has forgotten one
+// has often forgotten all, and a TTL has no time to try them one after the other.
+func (c *Client) probeAll() {
+	c.mu.lock(true)
+	defer c.mu.Unlock()
+	for _, n := range c.cluster.nodes {
+		for _, conn := range n.roomy[ownLane] {
+			if conn.probedAt == 0 && conn.GetState() == connectivity.Ready {
+				n.reserve(conn)
+				conn.probedAt = now()
+				go c.probe(n, conn)
+			}
+		}
+	}
+}
+
+// probe retires a connection that stays silent. Its open calls may still get their answers.
+func (c *Client) probe(n *node, conn *connection) {
+	ctx, cancel := context.WithCancel(c.ctx)
+	defer cancel()
+	defer time.AfterFunc(streamPatience, cancel).Stop()
+	// A refusal is an answer too, and gRPC replaces a broken connection itself.
+	_, _ = pb.NewClusterClient(conn).Status(ctx, &pb.StatusRequest{})
+	c.mu.lock(true)
+	defer c.mu.Unlock()
+	if conn.isRetired = ctx.Err() != nil; conn.isRetired {
+		n.withdraw(conn)
+	}
+	conn.roundTrip, conn.probedAt = now()-conn.probedAt, 0
+	n.offer(conn)
+	n.free(conn)
 }
 
 func (c *Client) dial(n *node, lane lane) (err error) {
@@ -89,7 +156,7 @@ func (c *Client) dial(n *node, lane lane) (err error) {
 			Backoff: grpcbackoff.Config{
 				BaseDelay: 50 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: time.Second,
 			},
-			MinConnectTimeout: 2 * rules.Patience,
+			MinConnectTimeout: 2 * c.patience,
 		}),
 		// Pings replace a connection whose packets vanish.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 20 * time.Second, Timeout: 10 * time.Second}),

@@ -247,14 +247,14 @@ func (l *lease) farewell() (calls []func(context.Context)) {
 	}
 	for _, m := range unused {
 		p := m.Owner.(*place)
-		calls = append(calls, func(ctx context.Context) { _ = p.sendRelease(ctx, time.Second) })
+		calls = append(calls, func(ctx context.Context) { _ = p.sendRelease(ctx, l.c.closeTime) })
 	}
 	return calls
 }
 
 // revoke tries for a second. Without an answer the lease expires.
 func (l *lease) revoke(ctx context.Context) {
-	_ = l.c.call(ctx, l.newPlan(l.c.releasing, time.Second), l.sendEnd)
+	_ = l.c.call(ctx, l.newPlan(l.c.releasing, l.c.closeTime), l.sendEnd)
 }
 
 func (l *lease) sendEnd(a *attempt) (err error) {
@@ -268,6 +268,6 @@ func (l *lease) sendEnd(a *attempt) (err error) {
 
 // newPlan is for a release or a confirmation. It has time for at least two nodes.
 func (l *lease) newPlan(through gate, timeout time.Duration) plan {
-	retry := rules.Retry{Timeout: timeout, Patience: least(rules.Patience, timeout/2)}
+	retry := rules.Retry{Timeout: timeout, Patience: least(l.c.patience, timeout/2)}
 	return plan{Retry: retry, gate: through, lease: l}
 }

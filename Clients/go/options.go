@@ -66,7 +66,7 @@ const longestTTL = 24 * time.Hour
 func (c *Client) newRequest(name string, options []Option) (*request, error) {
 	r := &request{
 		latch:       &pb.LatchName{Namespace: "default", Name: name},
-		participant: c.participant, ttl: 10 * time.Second, slots: 1,
+		participant: c.participant, ttl: c.ttl, slots: 1,
 	}
 	for _, option := range options {
 		option(r)

@@ -67,9 +67,11 @@ func (l *lease) sendBeats(a *attempt, patience time.Duration) error {
 				l.renew(l.ctx)
 			}
 		})
+		probe := time.AfterFunc(patience/2, l.c.probeAll)
 		// If this fails, receive has the reason.
 		_ = stream.Send(request)
 		response, err := receive[pb.KeepAliveResponse](a, stream)
+		probe.Stop()
 		isLate := !successor.Stop()
 		result, validForMs := rules.Failed, uint64(0)
 		l.stepFirst(func(at instant) {

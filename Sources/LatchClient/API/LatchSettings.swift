@@ -46,6 +46,9 @@ public struct LatchSettings: Sendable {
     /// The longest delay of a shutdown by a cluster that does not answer.
     package var shutdownTime: Duration = .milliseconds(250)
 
+    /// The longest time between two renewals. Only tests shorten it.
+    var longestPeriod: Duration = KeepAliveSchedule.longest
+
     /// Looks up the names of nodes. Only tests replace it.
     package var names = HostNames.system
 
@@ -53,4 +56,8 @@ public struct LatchSettings: Sendable {
     public init() {}
 
     var backoff: Backoff { Backoff(initial: initialBackoff, maximum: maximumBackoff) }
+
+    func schedule(for ttl: Duration) -> KeepAliveSchedule {
+        KeepAliveSchedule(ttl: ttl, longestAttempt: attemptTimeout, longestPeriod: longestPeriod)
+    }
 }

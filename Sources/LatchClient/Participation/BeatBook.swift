@@ -23,7 +23,9 @@ package struct BeatBook: Sendable {
     }
 
     private var entries: [UInt64: Entry] = [:]
-    private var outstanding: [(beat: Beat, stallsAt: Instant)] = []
+    private var outstanding: [(beat: Beat, probesAt: Instant?, stallsAt: Instant)] = []
+    /// The unanswered beats of earlier streams, by sequence. Their answers still count.
+    private var late: [UInt64: Beat] = [:]
     private var lastSequence: UInt64 = 0
 
     /// Creates a schedule without sessions.
@@ -51,11 +53,26 @@ package struct BeatBook: Sendable {
         entries[key] = nil
     }
 
+    /// Removes all sessions. No sequence comes again, because an earlier stream may still answer.
+    mutating func removeAll() {
+        (entries, outstanding, late) = ([:], [], [:])
+    }
+
     /// The moment when the next session is due.
     package var nextDue: Instant? { entries.values.map(\.dueAt).min() }
 
     /// The moment when the stream counts as stalled, unless an answer comes before.
     package var stallsAt: Instant? { outstanding.first?.stallsAt }
+
+    /// The moment when an answer is slow: half of its time is over.
+    var probesAt: Instant? { outstanding.first?.probesAt }
+
+    /// Returns true once for a slow answer. The caller then probes the connections.
+    mutating func takeProbe(at now: Instant) -> Bool {
+        guard let probesAt, probesAt <= now else { return false }
+        outstanding[0].probesAt = nil
+        return true
+    }
 
     /// The moment when the next beat is sent at the latest, on this stream or on the next one.
     package var wakeAt: Instant? { [nextDue, stallsAt].compactMap { $0 }.min() }
@@ -76,28 +93,43 @@ package struct BeatBook: Sendable {
         for (key, entry) in due { entries[key]?.dueAt = now + entry.schedule.period }
         lastSequence += 1
         let beat = Beat(sequence: lastSequence, sentAt: now, sessions: due.map(\.key))
-        let patience = due.map(\.value.schedule.attemptTimeout).min() ?? Self.shortestPatience
-        outstanding.append((beat, now + max(patience, Self.shortestPatience)))
+        let patience = max(
+            due.map(\.value.schedule.attemptTimeout).min() ?? .zero, Self.shortestPatience)
+        outstanding.append((beat, now + patience / 2, now + patience))
         return beat
     }
 
-    /// Returns the beat that the answer `sequence` belongs to. Nil if no beat waits for it. Answers
-    /// come in order, so earlier beats no longer wait either.
+    /// Returns the beat that the answer `sequence` belongs to. Nil if no beat waits for it. A stream
+    /// answers in order, so earlier beats no longer wait either.
     package mutating func takeAnswered(_ sequence: UInt64) -> Beat? {
         guard let place = outstanding.firstIndex(where: { $0.beat.sequence == sequence }) else {
-            return nil
+            return late.removeValue(forKey: sequence)
         }
         let beat = outstanding[place].beat
         outstanding.removeSubrange(...place)
         return beat
     }
 
-    /// Ends the stream. Sessions without an answer are due at once.
-    package mutating func streamEnded(at now: Instant) {
-        for (beat, _) in outstanding {
-            for key in beat.sessions { entries[key]?.dueAt = now }
+    /// Leaves the stream. Sessions without an answer are due at once.
+    /// - Returns: The unanswered beats, which count until ``forget(_:)``, and the longest TTL of
+    ///   their sessions.
+    @discardableResult
+    package mutating func streamEnded(at now: Instant) -> (beats: [Beat], ttl: Duration) {
+        defer { outstanding = [] }
+        var ttl: Duration = .zero
+        for (beat, _, _) in outstanding {
+            late[beat.sequence] = beat
+            for key in beat.sessions {
+                entries[key]?.dueAt = now
+                ttl = max(ttl, entries[key]?.schedule.ttl ?? .zero)
+            }
         }
-        outstanding = []
+        return (outstanding.map(\.beat), ttl)
+    }
+
+    /// Drops beats whose stream is closed.
+    mutating func forget(_ beats: [Beat]) {
+        for beat in beats { late[beat.sequence] = nil }
     }
 
     /// Notes the answer for one session of `beat`. The session is due again soon, unless a node has

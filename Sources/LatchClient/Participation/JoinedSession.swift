@@ -47,8 +47,7 @@ final class JoinedSession: Participation {
         self.request = request
         self.calls = calls
         self.keeper = keeper
-        schedule = KeepAliveSchedule(
-            ttl: request.ttl, longestAttempt: calls.settings.attemptTimeout)
+        schedule = calls.settings.schedule(for: request.ttl)
         stream = StreamFollower(calls, patience: calls.settings.streamPatience, on: .releases)
         let progress = Alarm()
         self.progress = progress

@@ -14,11 +14,12 @@ package struct KeepAliveSchedule: Hashable, Sendable {
     package static let shortest: Duration = .milliseconds(10)
     package static let longest: Duration = .seconds(86_400)
 
-    /// - Parameter longestAttempt: The upper bound for `attemptTimeout`.
-    package init(ttl: Duration, longestAttempt: Duration) {
+    /// `longestAttempt` and `longestPeriod` are the upper bounds for `attemptTimeout` and `period`.
+    package init(ttl: Duration, longestAttempt: Duration, longestPeriod: Duration = longest) {
         self.ttl = ttl
-        period = ttl / 3
+        let pace: Duration = min(ttl, longestPeriod * 3)
+        period = pace / 3
         attemptTimeout = min(Lifetime.certainLife(of: ttl) / 5, longestAttempt)
-        backoff = Backoff(initial: ttl / 100, maximum: ttl / 10)
+        backoff = Backoff(initial: pace / 100, maximum: pace / 10)
     }
 }

@@ -4,7 +4,7 @@ import SwiftProtobuf
 import Synchronization
 
 /// Renews all leases and sessions of a client over one stream to one node. If the node fails, it
-/// goes to another one.
+/// goes to another one. A late answer of the first node still counts.
 final class SessionKeeper: Sendable {
     /// A lease or a session. The keeper treats both alike, and calls both sessions.
     enum Renewed: Sendable {
@@ -18,12 +18,14 @@ final class SessionKeeper: Sendable {
         var lastKey: UInt64 = 0
         var running: Task<Void, Never>?
         var endpoint: Endpoint?
+        /// The number of the current stream.
+        var stream: UInt64 = 0
+        /// Nil while the current stream is open.
+        var end: End?
         /// Whether an answer on the current stream said that the cluster could not decide.
         var isWeak = false
-        /// Whether an answer on the current stream was a decision.
+        /// Whether an answer was a decision since the current stream began.
         var wasUseful = false
-        /// Whether the current stream has had its last beat.
-        var isEnding = false
     }
 
     private let calls: Calls
@@ -108,14 +110,13 @@ final class SessionKeeper: Sendable {
                     state.endpoint = nil
                     return nil
                 }
-                (state.isWeak, state.wasUseful, state.isEnding) = (false, false, false)
+                (state.isWeak, state.wasUseful, state.end) = (false, false, nil)
                 state.endpoint = calls.order()[0]
                 return state.endpoint
             }
             guard let endpoint else { return }
             let end = await sendBeats(at: endpoint)
             let (sessions, wasUseful) = state.withLock { state in
-                state.book.streamEnded(at: .now)
                 // The streams that leave this node must not prefer it again.
                 state.endpoint = nil
                 return (Array(state.sessions.values), state.wasUseful)
@@ -151,7 +152,7 @@ final class SessionKeeper: Sendable {
         state.withLock { state in
             defer {
                 state.sessions = [:]
-                state.book = BeatBook()
+                state.book.removeAll()
             }
             return Array(state.sessions.values)
         }
@@ -175,31 +176,48 @@ final class SessionKeeper: Sendable {
         case hopeless(LatchError)
     }
 
-    /// Sends beats over one stream until that ends.
+    /// Sends beats over one stream until that is of no use. The stream then stays half-closed for
+    /// its late answers, which prove a life from the sending of their beats.
     private func sendBeats(at endpoint: Endpoint) async -> End {
         let (requests, feed) = AsyncStream<Latchd_V1_KeepAliveRequest>.makeStream()
-        return await withTaskGroup(of: End.self) { group in
-            group.addTask {
-                do {
-                    let attempt = try await self.calls.attempt(
-                        at: endpoint, timeout: nil, isOfSession: true, in: .renewals)
-                    try await attempt.latches.keepAlive(options: attempt.options) { writer in
-                        for await request in requests { try await writer.write(request) }
-                    } onResponse: { response in
-                        for try await message in response.messages { self.receive(message) }
-                    }
-                } catch let error as LatchError where error.code == .shutDown {
-                    return .hopeless(error)
-                } catch {
-                    // Another node may do better, whatever the error is.
-                }
-                return self.state.withLock { $0.isEnding } ? .idle : .failed
-            }
-            group.addTask { await self.feed(feed) }
-            let end = await group.next() ?? .idle
-            group.cancelAll()
-            return end
+        let stream: UInt64 = state.withLock { $0.stream }
+        let call: Task<Void, Never> = LibraryThread.renewals.start {
+            let end: End = await self.call(endpoint, with: requests, as: stream)
+            self.state.withLock { if $0.stream == stream { $0.end = end } }
+            self.alarm.ring()
         }
+        let end: End = await self.feed(feed)
+        feed.finish()
+        let late: (beats: [BeatBook.Beat], ttl: Duration) = state.withLock { state in
+            state.stream += 1
+            return state.book.streamEnded(at: .now)
+        }
+        LibraryThread.renewals.start {
+            await call.wait(atMost: min(late.ttl, self.calls.settings.streamPatience))
+            call.cancel()
+            self.state.withLock { $0.book.forget(late.beats) }
+        }
+        return end
+    }
+
+    private func call(
+        _ endpoint: Endpoint, with requests: AsyncStream<Latchd_V1_KeepAliveRequest>,
+        as stream: UInt64
+    ) async -> End {
+        do {
+            let attempt = try await calls.attempt(
+                at: endpoint, timeout: nil, isOfSession: true, in: .renewals)
+            try await attempt.latches.keepAlive(options: attempt.options) { writer in
+                for await request in requests { try await writer.write(request) }
+            } onResponse: { response in
+                for try await message in response.messages { self.receive(message, on: stream) }
+            }
+        } catch let error as LatchError where error.code == .shutDown {
+            return .hopeless(error)
+        } catch {
+            // Another node may do better, whatever the error is.
+        }
+        return .failed
     }
 
     /// Sends each beat when it is due. Returns when there are no sessions, or when the stream is of
@@ -207,15 +225,18 @@ final class SessionKeeper: Sendable {
     private func feed(
         _ requests: AsyncStream<Latchd_V1_KeepAliveRequest>.Continuation
     ) async -> End {
-        while !Task.isCancelled {
+        while true {
+            if let end = state.withLock({ $0.end }) { return end }
             let now = ContinuousClock.now
-            let (due, next, isIdle, isStalled) = state.withLock { state in
+            let (due, next, isIdle, isSlow, isStalled) = state.withLock { state in
                 var due: [Latchd_V1_KeepAliveRequest] = []
                 while let beat = state.book.takeDue(at: now) {
                     due.append(request(beat, in: state))
                 }
+                let isSlow: Bool = state.book.takeProbe(at: now)
                 let isStalled = state.isWeak || state.book.stallsAt.map { $0 <= now } ?? false
-                return (due, state.book.wakeAt, state.sessions.isEmpty, isStalled)
+                let next = [state.book.wakeAt, state.book.probesAt].compactMap { $0 }.min()
+                return (due, next, state.sessions.isEmpty, isSlow, isStalled)
             }
             if isIdle {
                 await finish(requests)
@@ -223,19 +244,19 @@ final class SessionKeeper: Sendable {
             }
             calls.refreshKnowledge()
             if let error = calls.cluster.wrongListError { return .hopeless(error) }
+            if isSlow { calls.channels.probeRenewals() }
             if isStalled { return .failed }
             for request in due { requests.yield(request) }
             await alarm.wait(until: next)
         }
-        return .failed
     }
 
     /// Ends the requests, and lets the node end the stream. A new session does not wait for that.
     private func finish(_ requests: AsyncStream<Latchd_V1_KeepAliveRequest>.Continuation) async {
-        state.withLock { ($0.isEnding, $0.endpoint) = (true, nil) }
+        state.withLock { $0.endpoint = nil }
         requests.finish()
         let limit = ContinuousClock.now + DirectCall.grace
-        while !Task.isCancelled, .now < limit, state.withLock({ $0.sessions.isEmpty }) {
+        while .now < limit, state.withLock({ $0.sessions.isEmpty && $0.end == nil }) {
             await alarm.wait(until: limit)
         }
     }
@@ -254,7 +275,7 @@ final class SessionKeeper: Sendable {
     }
 
     /// Passes the answers on to the leases and sessions.
-    private func receive(_ response: Latchd_V1_KeepAliveResponse) {
+    private func receive(_ response: Latchd_V1_KeepAliveResponse, on stream: UInt64) {
         // The answer also contains those that were removed since the request.
         let lives = Dictionary(response.sessions.map { ($0.sessionID, $0) }) { $1 }
         let leases = Dictionary(response.leases.map { ($0.leaseID, $0) }) { $1 }
@@ -288,7 +309,7 @@ final class SessionKeeper: Sendable {
                 }
                 state.book.note(answer, for: key, of: beat, at: .now)
                 if answer == nil || answer == .jeopardy {
-                    state.isWeak = true
+                    if stream == state.stream { state.isWeak = true }
                 } else {
                     state.wasUseful = true
                 }

@@ -41,8 +41,7 @@ final class SharedLease: Sendable {
         self.pool = pool
         calls = pool.calls
         keeper = pool.keeper
-        schedule = KeepAliveSchedule(
-            ttl: lifetime.ttl, longestAttempt: calls.settings.attemptTimeout)
+        schedule = calls.settings.schedule(for: lifetime.ttl)
         stream = StreamFollower(calls, patience: calls.settings.streamPatience, on: .renewals)
         state = Mutex(State(rules: LeaseRules(lifetime: lifetime, at: .now)))
     }

@@ -77,6 +77,13 @@ final class Channels: Sendable {
         }
     }
 
+    /// Probes the connections of the renewals to all nodes. A firewall that has forgotten one has
+    /// often forgotten all, and a TTL has no time to try them one after the other.
+    func probeRenewals() {
+        let channels: [Channel] = state.withLock { $0.channels.values.compactMap { $0[.renewals] } }
+        for channel in channels { channel.transport.probe() }
+    }
+
     /// The failure of the last attempt to connect, if `endpoint` has never had a connection.
     func failureFromTheStart(of endpoint: Endpoint) -> NotConnected? {
         let lanes: [Lane: Channel] = state.withLock { $0.channels[endpoint] ?? [:] }

@@ -42,6 +42,12 @@ final class NodeLink: Sendable {
         var callsLeft = 1 << 29
         /// Whether the node or the client wants no more calls on this connection.
         var isRetired = false
+        /// The sending of the probe that has no answer yet. The attempt to connect is the first.
+        var probedAt: ContinuousClock.Instant? = .now
+        /// The time that the last probe took. It keeps a slow network from counting as silent.
+        var roundTrip: Duration = .zero
+
+        var isSilent: Bool { probedAt.map { .now - $0 > roundTrip * 2 } ?? false }
     }
 
     let channel: any Channel
@@ -137,7 +143,9 @@ final class NodeLink: Sendable {
     func callBegan() -> Bool {
         guard channel.isActive else { return false }
         return state.withLock { state in
-            guard !state.isRetired, state.openCalls < Self.maximumCalls else { return false }
+            guard !state.isRetired, !state.isSilent, state.openCalls < Self.maximumCalls else {
+                return false
+            }
             state.openCalls += 1
             state.callsLeft -= 1
             state.isRetired = state.callsLeft == 0
@@ -160,6 +168,28 @@ final class NodeLink: Sendable {
             return state.openCalls == 0
         }
         if isDone { close() }
+    }
+
+    /// Sends a ping. The connection takes no new call while the answer is overdue.
+    func probe() {
+        let isNew: Bool = state.withLock { state in
+            defer { state.probedAt = state.probedAt ?? .now }
+            return state.probedAt == nil
+        }
+        if isNew { ping() }
+    }
+
+    fileprivate var isSilent: Bool { state.withLock { $0.isSilent } }
+
+    fileprivate func ping() {
+        let ping: HTTP2Frame.FramePayload = .ping(HTTP2PingData(withInteger: 1), ack: false)
+        channel.writeAndFlush(HTTP2Frame(streamID: .rootStream, payload: ping), promise: nil)
+    }
+
+    fileprivate func noteAnswer() {
+        state.withLock { state in
+            if let probedAt = state.probedAt.take() { state.roundTrip = .now - probedAt }
+        }
     }
 
     func close() { channel.close(promise: nil) }
@@ -202,9 +232,8 @@ final class NodeLink: Sendable {
 /// Reports when the connection is ready, and closes it when the node no longer answers.
 private final class LinkKeeper: ChannelInboundHandler {
     typealias InboundIn = HTTP2Frame
-    typealias OutboundOut = HTTP2Frame
 
-    /// The time between two pings. They are sent only while calls are open.
+    /// The time between two pings. They are sent only while calls are open or a probe is overdue.
     private static let interval = TimeAmount.seconds(10)
     private static let patience = TimeAmount.seconds(3)
 
@@ -229,9 +258,11 @@ private final class LinkKeeper: ChannelInboundHandler {
             // This first frame shows that the node speaks HTTP/2. Only now is the connection ready.
             guard pings == nil else { return }
             startPings(context)
+            link.noteAnswer()
             ready.succeed(link)
         case .goAway: link.retire()
         case .ping(_, ack: true):
+            link.noteAnswer()
             deadline?.cancel()
             deadline = nil
         default:  // default: open set (frame types)
@@ -245,10 +276,10 @@ private final class LinkKeeper: ChannelInboundHandler {
             initialDelay: Self.interval, delay: Self.interval
         ) { _ in
             let (keeper, context) = bound.value
-            guard keeper.link.openCalls > 0, keeper.deadline == nil else { return }
-            let ping = HTTP2Frame(
-                streamID: .rootStream, payload: .ping(HTTP2PingData(withInteger: 1), ack: false))
-            context.writeAndFlush(keeper.wrapOutboundOut(ping), promise: nil)
+            guard keeper.link.openCalls > 0 || keeper.link.isSilent, keeper.deadline == nil else {
+                return
+            }
+            keeper.link.ping()
             let channel = context.channel
             keeper.deadline = context.eventLoop.scheduleTask(in: Self.patience) {
                 channel.close(promise: nil)

@@ -40,7 +40,7 @@ package final class NodeTransport: ClientTransport {
 
     private struct State {
         var phase = Phase.idle(restsUntil: .now, lastFailure: nil)
-        /// Further connections. Each was full at some time.
+        /// Further connections. Each was full or silent at some time.
         var others: [NodeLink] = []
         /// The number of failed attempts to connect since the last success.
         var failures = 0
@@ -90,6 +90,16 @@ package final class NodeTransport: ClientTransport {
             return if case .connected(let link) = state.phase { load + link.openCalls } else {
                 load
             }
+        }
+    }
+
+    /// Probes all connections, so that the next call passes over the silent ones. Closes the spare
+    /// ones that earlier probes have left.
+    func probe() {
+        let (phase, others) = state.withLock { ($0.phase, $0.others) }
+        if case .connected(let link) = phase { link.probe() }
+        for link in others {
+            if link.openCalls == 0 { link.retire() } else { link.probe() }
         }
     }
 

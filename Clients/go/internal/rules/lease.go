@@ -26,7 +26,9 @@ const (
 
 // A Lease keeps its members alive in the cluster. The driver only reads its fields.
 type Lease struct {
-	TTL    time.Duration
+	TTL time.Duration
+	// Period is the time between two renewals. Only tests change it.
+	Period time.Duration
 	IsOver bool
 	// KnownLosses counts the losses that were applied.
 	KnownLosses uint64
@@ -61,7 +63,7 @@ func NewLease(now Instant, ttl time.Duration, sent Instant, valid time.Duration)
 
 // NewSession stands in for a lease at cluster version 1, where only the client ends a wait.
 func NewSession(now Instant, ttl time.Duration, sent Instant, valid time.Duration) *Lease {
-	l := &Lease{TTL: ttl, deadline: -Never, confirmed: -Never, beatSent: -Never, lastUse: now}
+	l := &Lease{TTL: ttl, Period: ttl / 3, deadline: -Never, confirmed: -Never, beatSent: -Never, lastUse: now}
 	l.members = map[uint64]*Member{}
 	l.confirm(sent, valid)
 	l.Advance(now)
@@ -99,9 +101,9 @@ func (l *Lease) Pause() time.Duration { return Least(l.TTL/10, time.Second) }
 // RenewAt returns when the next renewal is due: every third of the TTL, so that two may be lost.
 func (l *Lease) RenewAt() Instant {
 	if l.beatSent > l.confirmed {
-		return Most(l.confirmed+l.TTL/3, l.beatLimit)
+		return Most(l.confirmed+l.Period, l.beatLimit)
 	}
-	return l.confirmed + l.TTL/3
+	return l.confirmed + l.Period
 }
 
 // WakeAt returns when time alone may change a member next, or Never.
