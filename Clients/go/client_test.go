@@ -81,10 +81,9 @@ func TestEndpointsAsPeopleTypeThem(t *testing.T) {
 
 func TestGrantEndsWithoutTheNetwork(t *testing.T) {
 	f, client, ctx := start(t)
-	f.onBeat(func(*pb.KeepAliveResponse) bool { return false })
-	grant, err := client.Acquire(ctx, "a", TTL(4*time.Second))
-	must(t, err)
+	grant := take(ctx, t, client, "a", TTL(4*time.Second))
 	deadline, done := grant.Deadline(), grant.Context().Done()
+	f.onBeat(func(*pb.KeepAliveResponse) bool { return false })
 	next(t, grant.Jeopardy())
 	next(t, done)
 	expect(t, grant.Err(), ErrLost, LostDeadline)
@@ -96,8 +95,7 @@ func TestGrantEndsWithoutTheNetwork(t *testing.T) {
 
 func TestFirstDeadlineCountsFromTheRequestForTheLease(t *testing.T) {
 	f, client, ctx := start(t)
-	grant, err := client.Acquire(ctx, "a", TTL(time.Hour))
-	must(t, err)
+	grant := take(ctx, t, client, "a")
 	f.set(func() {
 		if late := grant.Deadline().Sub(f.askedAt.Add(time.Hour - time.Hour/1000)); late > 0 {
 			t.Errorf("the deadline counts from %v after the request arrived", late)
@@ -105,48 +103,39 @@ func TestFirstDeadlineCountsFromTheRequestForTheLease(t *testing.T) {
 	})
 }
 
-func TestDeadlineCountsFromSending(t *testing.T) {
-	f, client, ctx := start(t)
-	const ttl = 3 * time.Second
-	arrived := make(chan time.Time, 100)
-	f.onBeat(func(*pb.KeepAliveResponse) bool {
-		arrived <- time.Now()
-		time.Sleep(100 * time.Millisecond)
-		return true
-	})
-	grant, err := client.Acquire(ctx, "a", TTL(ttl))
-	must(t, err)
-	before, firstBeat := grant.Deadline(), next(t, arrived)
-	next(t, arrived)
-	if after := grant.Deadline(); after.Sub(before) < ttl/4 || after.After(firstBeat.Add(ttl)) {
-		t.Errorf("the deadline moved by %v, to %v after the beat arrived", after.Sub(before), after.Sub(firstBeat))
-	}
-}
-
-func TestLateAnswerToARenewalStillCounts(t *testing.T) {
+func TestDeadlineCountsFromSendingAlsoForALateAnswer(t *testing.T) {
 	f, client, ctx := start(t)
 	var count atomic.Int32
-	second := make(chan struct{})
+	arrived, second := make(chan instant, 1), make(chan struct{})
+	// The first renewal is answered after the client has sent it again, and no other one is.
 	f.onBeat(func(*pb.KeepAliveResponse) bool {
 		number := count.Add(1)
 		if number == 1 {
+			arrived <- now()
 			<-second
 		} else if number == 2 {
 			close(second)
 		}
 		return number == 1
 	})
-	grant, err := client.Acquire(ctx, "a", TTL(5*time.Second))
-	must(t, err)
-	var before instant
-	grant.handle.look(func(m *rules.Member) { before = m.Deadline() })
+	grant := take(ctx, t, client, "a")
+	before := deadlineOf(grant)
+	hurry(client)
 	until(t, client, func() bool { return grant.handle.member.Deadline() > before })
+	if late := deadlineOf(grant) - next(t, arrived) - (time.Hour - time.Hour/1000); late > 0 {
+		t.Errorf("the deadline counts from %v after the renewal arrived", late)
+	}
+}
+
+// deadlineOf is exact, and stays after the end of the grant.
+func deadlineOf(grant *Grant) (deadline instant) {
+	grant.handle.look(func(m *rules.Member) { deadline = m.Deadline() })
+	return deadline
 }
 
 func TestTimerIsNeverLaterThanTheRulesDemand(t *testing.T) {
 	_, client, ctx := start(t)
-	grant, err := client.Acquire(ctx, "a", TTL(time.Hour))
-	must(t, err)
+	grant := take(ctx, t, client, "a")
 	l := grant.handle.lease
 	client.mu.Lock()
 	defer client.mu.Unlock()
@@ -163,8 +152,7 @@ func TestTimerIsNeverLaterThanTheRulesDemand(t *testing.T) {
 // The clock goes on in a sleep of the machine, while timers and renewals stand still.
 func TestContextReadsTheClockAfterASleep(t *testing.T) {
 	_, client, ctx := start(t)
-	grant, err := client.Acquire(ctx, "a", TTL(2*time.Second))
-	must(t, err)
+	grant := take(ctx, t, client, "a", TTL(2*time.Second))
 	// A nested participant makes the cancellations of one client meet.
 	inner, err := client.Acquire(grant.Context(), "b", TTL(2*time.Second))
 	must(t, err)
@@ -199,18 +187,17 @@ func TestWallAidedClock(t *testing.T) {
 
 func TestBeatEndsALostGrantAndKeepsTheOthers(t *testing.T) {
 	f, client, ctx := start(t)
-	lost, err := client.Acquire(ctx, "a", TTL(3*time.Second))
-	must(t, err)
-	kept, err := client.Acquire(ctx, "b", TTL(3*time.Second))
-	must(t, err)
-	before := lost.Deadline()
+	lost := take(ctx, t, client, "a")
+	kept := take(ctx, t, client, "b")
+	before := deadlineOf(lost)
 	f.onBeat(func(r *pb.KeepAliveResponse) bool {
 		r.Leases[0].LossCount, r.Leases[0].Losses = 1, loss(1, 1, pb.Cause_CAUSE_EVICTED).Losses
 		return true
 	})
+	hurry(client)
 	expectLoss(t, lost, LostEvicted)
 	must(t, kept.Err())
-	if moved := lost.Deadline().Sub(before); moved > 500*time.Millisecond {
+	if moved := deadlineOf(lost) - before; moved > 0 {
 		t.Errorf("the renewal moved the deadline of the lost grant by %v", moved)
 	}
 }
@@ -220,12 +207,12 @@ func TestBeatOfASessionShowsTheLoss(t *testing.T) {
 	f.set(func() { f.isLevel1 = true })
 	_, err := client.Acquire(ctx, "a", Slots(2))
 	expect(t, err, ErrRefused, "upgrade-needed")
-	grant, err := client.Acquire(ctx, "a", TTL(3*time.Second))
-	must(t, err)
+	grant := take(ctx, t, client, "a")
 	f.onBeat(func(r *pb.KeepAliveResponse) bool {
 		r.Sessions[0].Index, r.Sessions[0].Cause = 6, pb.Cause_CAUSE_EVICTED
 		return true
 	})
+	hurry(client)
 	expectLoss(t, grant, LostEvicted)
 	next(t, f.revoked)
 }
@@ -253,10 +240,8 @@ func TestHandOverThatOvertakesItsGrant(t *testing.T) {
 
 func TestMissingLossesPutOlderGrantsInDoubt(t *testing.T) {
 	f, client, ctx := start(t)
-	lost, err := client.Acquire(ctx, "a")
-	must(t, err)
-	kept, err := client.Acquire(ctx, "b")
-	must(t, err)
+	lost := take(ctx, t, client, "a")
+	kept := take(ctx, t, client, "b")
 	warning := kept.Jeopardy()
 	f.onAcquire(func(r *pb.AcquireRequest, stream acquireStream) error {
 		response := holding(2)
@@ -360,10 +345,8 @@ func TestElectionWaitsForTheEndOfItsInterval(t *testing.T) {
 
 func TestDeadlineOfAnEndedGrantIsPast(t *testing.T) {
 	f, client, ctx := start(t)
-	evicted, err := client.Acquire(ctx, "a", TTL(time.Hour))
-	must(t, err)
-	released, err := client.Acquire(ctx, "b", TTL(time.Hour))
-	must(t, err)
+	evicted := take(ctx, t, client, "a")
+	released := take(ctx, t, client, "b")
 	f.losses <- loss(1, 1, pb.Cause_CAUSE_EVICTED)
 	next(t, evicted.Context().Done())
 	must(t, released.Release())
@@ -376,10 +359,9 @@ func TestDeadlineOfAnEndedGrantIsPast(t *testing.T) {
 
 func TestCloseFreesOnlyWhatNoWorkCanUse(t *testing.T) {
 	f, client, ctx := start(t)
-	held, err := client.Acquire(ctx, "a", TTL(time.Hour))
-	must(t, err)
-	done, err := client.Acquire(ctx, "b", TTL(time.Minute))
-	must(t, err)
+	client.closeTime = long
+	held := take(ctx, t, client, "a")
+	done := take(ctx, t, client, "b", TTL(2*time.Hour))
 	must(t, done.Release())
 	must(t, done.Release())
 	must(t, client.Close())
@@ -388,7 +370,7 @@ func TestCloseFreesOnlyWhatNoWorkCanUse(t *testing.T) {
 	if next(t, f.revoked) != 2 || len(f.revoked) != 0 || len(f.released) != 1 {
 		t.Error("the latch of a running work was freed")
 	}
-	_, err = client.Acquire(ctx, "a")
+	_, err := client.Acquire(ctx, "a")
 	expect(t, err, ErrClosed, "")
 	_, err = client.Get(ctx, "a")
 	expect(t, err, ErrClosed, "")
@@ -445,7 +427,6 @@ func TestOneClusterOnly(t *testing.T) {
 		{Endpoints: f.address + "," + namesake.address},
 		{Endpoints: f.address, Cluster: "production"},
 	} {
-		config.Timeout = long
 		expect(t, open(t, config).Elect(ctx, "a", nil), ErrMixedClusters, "")
 	}
 	if len(f.acquired)+len(named.acquired)+len(namesake.acquired) > 0 {
@@ -455,8 +436,7 @@ func TestOneClusterOnly(t *testing.T) {
 
 func TestLeaseIDMeansNothingInAnotherLog(t *testing.T) {
 	f, client, ctx := start(t)
-	old, err := client.Acquire(ctx, "a")
-	must(t, err)
+	old := take(ctx, t, client, "a")
 	f.set(func() { f.life = 2 })
 	f.onAcquire(func(r *pb.AcquireRequest, stream acquireStream) error {
 		if r.LeaseId == 1 {
@@ -464,8 +444,7 @@ func TestLeaseIDMeansNothingInAnotherLog(t *testing.T) {
 		}
 		return stream.Send(holding(7))
 	})
-	_, err = client.Acquire(ctx, "b")
-	must(t, err)
+	take(ctx, t, client, "b")
 	expectLoss(t, old, LostEnded)
 	if must(t, old.Release()); len(f.released) > 0 {
 		t.Error("the new log got a Release with an id of the old one")

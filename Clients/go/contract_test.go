@@ -15,7 +15,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 
-	"example.com/latchd/internal/rules"
 	pb "example.com/latchd/latchdv1"
 )
 
@@ -27,14 +26,13 @@ func nextLine() string {
 
 func TestEveryLossIsLoggedBeforeCloseReturns(t *testing.T) {
 	f, client, ctx := start(t)
+	client.closeTime = long
 	lines := logOf(client)
 	place := nextLine()
 	evicted, err := client.TryAcquire(ctx, "a", Namespace("jobs"))
 	must(t, err)
-	released, err := client.Acquire(ctx, "b")
-	must(t, err)
-	kept, err := client.Acquire(ctx, "c")
-	must(t, err)
+	released := take(ctx, t, client, "b")
+	kept := take(ctx, t, client, "c")
 	must(t, released.Release())
 	f.losses <- loss(1, 1, pb.Cause_CAUSE_EVICTED)
 	expectLoss(t, evicted, LostEvicted)
@@ -59,8 +57,7 @@ func TestLogThatBlocksOrPanicsCostsOnlyLines(t *testing.T) {
 		panic("a broken log")
 	}), "", 0))
 	for id := uint64(1); id <= 2; id++ {
-		grant, err := client.Acquire(ctx, "a", TTL(6*time.Second))
-		must(t, err)
+		grant := take(ctx, t, client, "a")
 		f.losses <- loss(id, id, pb.Cause_CAUSE_HANDED_OVER)
 		expectLoss(t, grant, LostHandedOver)
 		next(t, f.released)
@@ -71,7 +68,7 @@ func TestLogThatBlocksOrPanicsCostsOnlyLines(t *testing.T) {
 			}
 		}
 	}
-	f.awaitBeat(t)
+	f.awaitBeat(t, client)
 	close(resume)
 	expectText(t, next(t, lines), "7 lines were dropped")
 	for i := 0; i < roomForWaits; i++ {
@@ -91,7 +88,7 @@ func TestNothingIsReleasedUnderRunningWork(t *testing.T) {
 				done := work.Done()
 				if how == "cancel" {
 					cancel()
-					f.awaitBeat(t)
+					f.awaitBeat(t, client)
 				} else {
 					client.Close()
 				}
@@ -99,7 +96,7 @@ func TestNothingIsReleasedUnderRunningWork(t *testing.T) {
 					t.Error("the latch was freed")
 				}
 				return nil
-			}, TTL(6*time.Second))
+			})
 			if how == "close" {
 				expect(t, err, ErrClosed, "")
 			} else if err != context.Canceled || len(f.released) != 1 {
@@ -111,15 +108,13 @@ func TestNothingIsReleasedUnderRunningWork(t *testing.T) {
 
 func TestReleaseLeavesTheEndOfADeniedTermToTheCluster(t *testing.T) {
 	f, client, ctx := start(t)
-	grant, err := client.Acquire(ctx, "a", TTL(3*time.Second))
-	must(t, err)
+	grant := take(ctx, t, client, "a", TTL(3*time.Second))
 	f.onAcquire(func(_ *pb.AcquireRequest, stream acquireStream) error {
 		return refuse(stream.Context(), codes.PermissionDenied, "denied", "")
 	})
 	f.losses <- loss(1, 1, pb.Cause_CAUSE_EXPIRED)
 	expectLoss(t, grant, LostDenied)
-	var deadline instant
-	grant.handle.look(func(m *rules.Member) { deadline = m.Deadline() })
+	deadline := deadlineOf(grant)
 	must(t, grant.Release())
 	if next(t, f.released); now() < deadline {
 		t.Error("the Release came before the term had passed on")
@@ -130,8 +125,7 @@ func TestReleaseIsRepeatedUntilANodeConfirmsIt(t *testing.T) {
 	f, client, ctx := start(t)
 	client.longWait = 0
 	lines := logOf(client)
-	grant, err := client.Acquire(ctx, "a")
-	must(t, err)
+	grant := take(ctx, t, client, "a")
 	f.set(func() {
 		f.release = func(ctx context.Context) error { return refuse(ctx, codes.NotFound, "", "a proxy") }
 	})
@@ -194,7 +188,7 @@ func TestGrantThatNothingRefersToGetsAWarningAndStaysHeld(t *testing.T) {
 	// The second warning comes after every one that the first collection has caused.
 	_, _ = client.Acquire(ctx, "later")
 	expectText(t, collect(), `"later"`)
-	f.awaitBeat(t)
+	f.awaitBeat(t, client)
 	if must(t, inUse.Err()); len(lines) > 0 || len(f.released) != 1 {
 		t.Errorf("%d more warnings, and %d releases", len(lines), len(f.released))
 	}
@@ -202,8 +196,7 @@ func TestGrantThatNothingRefersToGetsAWarningAndStaysHeld(t *testing.T) {
 
 func TestWaitersAndObserversLeaveStreamsForRenewalsAndReleases(t *testing.T) {
 	f, client, ctx := start(t)
-	grant, err := client.Acquire(ctx, "a")
-	must(t, err)
+	grant := take(ctx, t, client, "a")
 	next(t, f.acquired)
 	f.onAcquire(stayQueued)
 	crowd, leave := context.WithCancel(ctx)
@@ -220,7 +213,6 @@ func TestWaitersAndObserversLeaveStreamsForRenewalsAndReleases(t *testing.T) {
 		next(t, f.acquired)
 		next(t, seen)
 	}
-	f.awaitBeat(t)
 	must(t, grant.Release())
 	client.mu.Lock()
 	for a := range grant.handle.lease.attempts {
@@ -229,6 +221,7 @@ func TestWaitersAndObserversLeaveStreamsForRenewalsAndReleases(t *testing.T) {
 		}
 	}
 	client.mu.Unlock()
+	f.awaitBeat(t, client)
 
 	leave()
 	for left := map[uint64]bool{}; len(left) <= count; {
@@ -244,8 +237,7 @@ func TestManyLeasesLeaveStreamsForRenewalsAndReleases(t *testing.T) {
 	_, client, ctx := start(t)
 	var grants []*Grant
 	for i := time.Duration(0); i < 60; i++ {
-		grant, err := client.Acquire(ctx, "a", TTL(time.Hour+i*time.Second))
-		must(t, err)
+		grant := take(ctx, t, client, "a", TTL(time.Hour+i*time.Second))
 		grants = append(grants, grant)
 	}
 	for _, grant := range grants {
@@ -254,8 +246,7 @@ func TestManyLeasesLeaveStreamsForRenewalsAndReleases(t *testing.T) {
 }
 
 func TestBurstWaitsInTheClientAndNoRenewalBehindIt(t *testing.T) {
-	f, _, ctx := start(t)
-	client := open(t, Config{Endpoints: f.address, Timeout: long})
+	f, client, ctx := start(t)
 	const count = 8 * gateWidth
 	// The node answers none of a burst until a renewal has passed it.
 	acquires, releases := make(chan struct{}), make(chan struct{})
@@ -281,22 +272,24 @@ func TestBurstWaitsInTheClientAndNoRenewalBehindIt(t *testing.T) {
 			results <- err
 		}()
 	}
-	pass := func(through gate, resume chan struct{}) {
+	pass := func(lane lane, through gate, resume chan struct{}) {
 		defer close(resume)
 		until(t, client, func() bool { return len(through) == gateWidth })
-		f.awaitBeat(t)
+		f.awaitBeat(t, client)
 		client.mu.Lock()
 		defer client.mu.Unlock()
 		streams := 0
 		for conn := range client.cluster.nodes[0].connections {
-			streams += conn.streams
+			if conn.lane == lane {
+				streams += conn.streams
+			}
 		}
 		if streams > 2*gateWidth {
 			t.Errorf("%d calls are open", streams)
 		}
 	}
-	pass(client.asking, acquires)
-	pass(client.releasing, releases)
+	pass(programLane, client.asking, acquires)
+	pass(ownLane, client.releasing, releases)
 	for i := 0; i < count; i++ {
 		must(t, next(t, results))
 	}
@@ -304,19 +297,18 @@ func TestBurstWaitsInTheClientAndNoRenewalBehindIt(t *testing.T) {
 
 func TestRenewalsAndLossesPassTheCrowdAtTheMutex(t *testing.T) {
 	f, client, ctx := start(t)
-	grant, err := client.Acquire(ctx, "a", TTL(6*time.Second))
-	must(t, err)
+	take(ctx, t, client, "renewed")
+	grant := take(ctx, t, client, "a", TTL(2*time.Second))
 	client.mu.door.Lock()
 	defer client.mu.door.Unlock()
-	f.awaitBeat(t)
+	f.awaitBeat(t, client)
 	f.onBeat(func(*pb.KeepAliveResponse) bool { return false })
 	expectLoss(t, grant, LostDeadline)
 }
 
 func TestReleasePassesTheCrowdAndAValidGrantNeedsNoMutex(t *testing.T) {
 	_, client, ctx := start(t)
-	grant, err := client.Acquire(ctx, "a", TTL(time.Hour))
-	must(t, err)
+	grant := take(ctx, t, client, "a")
 	must(t, grant.Err())
 	client.mu.Lock()
 	must(t, grant.Err())
@@ -372,8 +364,7 @@ func (c slowContext) Value(key any) any {
 
 func TestContextThatBlocksDelaysNoLoss(t *testing.T) {
 	f, client, ctx := start(t)
-	other, err := client.Acquire(ctx, "a")
-	must(t, err)
+	other := take(ctx, t, client, "a")
 	parent, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	slow := slowContext{parent, new(atomic.Bool)}
@@ -416,7 +407,7 @@ func TestLongWaitIsLoggedWithItsCause(t *testing.T) {
 
 func TestCallsWithoutALimitLogAnOutage(t *testing.T) {
 	f, client, _ := start(t)
-	client.longWait = 0
+	client.longWait, client.timeout = 0, 10*time.Second
 	lines := logOf(client)
 	ctx := context.Background()
 	go client.Observe(ctx, "observed", func(Latch) error {
@@ -435,11 +426,10 @@ func TestCallsWithoutALimitLogAnOutage(t *testing.T) {
 func TestTimesWithoutAUnitAreNamed(t *testing.T) {
 	f, client, ctx := start(t)
 	lines := logOf(client)
-	grant, err := client.Acquire(ctx, "a", MinInterval(3600))
-	must(t, err)
+	grant := take(ctx, t, client, "a", MinInterval(3600))
 	defer grant.Release()
 	expectText(t, next(t, lines), "3.6µs", "3600*time.Second")
-	_, err = open(t, Config{Endpoints: f.address, Timeout: 10}).Get(ctx, "a")
+	_, err := open(t, Config{Endpoints: f.address, Timeout: 10}).Get(ctx, "a")
 	expectText(t, err.Error(), "within 10ns")
 }
 

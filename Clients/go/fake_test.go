@@ -42,7 +42,7 @@ func TestMain(m *testing.M) {
 }
 
 // No test depends on this time.
-const long = 30 * time.Second
+const long = 60 * time.Second
 
 // A fake is a node whose answers a test can replace, to give them an order that is rare in a real
 // cluster. By default it grants everything. It takes 100 streams on a connection, as proxies do.
@@ -96,9 +96,14 @@ func start(t *testing.T) (*fake, *Client, context.Context) {
 	return f, open(t, Config{Endpoints: f.address}), ctx
 }
 
+// open returns a client whose time limits only a hang reaches, and whose default TTL cannot run out.
 func open(t *testing.T, config Config) *Client {
+	if config.Timeout == 0 {
+		config.Timeout = long
+	}
 	client, err := New(config)
 	must(t, err)
+	client.ttl, client.patience = time.Hour, long
 	client.SetLogger(log.New(io.Discard, "", 0))
 	t.Cleanup(func() { client.Close() })
 	return client
@@ -119,6 +124,13 @@ func (f *fake) onBeat(change func(*pb.KeepAliveResponse) bool) { f.set(func() { 
 func refuse(ctx context.Context, code codes.Code, reason, message string) error {
 	_ = grpc.SetTrailer(ctx, metadata.Pairs("latchd-reason", reason, "latchd-message", url.PathEscape(message)))
 	return status.Error(code, "")
+}
+
+func take(ctx context.Context, t *testing.T, client *Client, name string, options ...Option) *Grant {
+	t.Helper()
+	grant, err := client.Acquire(ctx, name, options...)
+	must(t, err)
+	return grant
 }
 
 func holding(token uint64) *pb.AcquireResponse {
@@ -308,8 +320,17 @@ func expectText(t *testing.T, text string, parts ...string) {
 	}
 }
 
+// hurry makes the renewals of all leases come often, whatever their TTL is.
+func hurry(client *Client) {
+	client.mu.lock(true)
+	defer client.mu.Unlock()
+	for l := range client.leases {
+		l.core.Period = 100 * time.Millisecond
+	}
+}
+
 // awaitBeat returns when a renewal has arrived.
-func (f *fake) awaitBeat(t *testing.T) {
+func (f *fake) awaitBeat(t *testing.T, client *Client) {
 	t.Helper()
 	arrived := make(chan struct{})
 	var once sync.Once
@@ -317,5 +338,6 @@ func (f *fake) awaitBeat(t *testing.T) {
 		once.Do(func() { close(arrived) })
 		return true
 	})
+	hurry(client)
 	next(t, arrived)
 }

@@ -44,13 +44,13 @@ struct ClusterStatusTests {
     func silentNameServer() async throws {
         let gate = DispatchSemaphore(value: 0)
         defer { gate.signal() }
-        var settings = LatchSettings()
+        var settings = LatchSettings.patient()
         settings.timeout = .seconds(2)
         settings.names = HostNames { name in
             gate.wait()
             return .failure(.init(name: name, reason: "the test is over"))
         }
-        let node = ScriptedNode { _ in .holding(token: 5) }
+        let node = ScriptedNode()
         try await node.start()
         let cluster = try LatchCluster(
             endpoints: ["gone.example:7401", node.endpoint], settings: settings)
@@ -75,7 +75,7 @@ struct ClusterStatusTests {
                 return channel.eventLoop.makeSucceededVoidFuture()
             }
             .bind(host: "127.0.0.1", port: 0).get()
-        var settings = LatchSettings()
+        var settings = LatchSettings.patient()
         settings.timeout = .seconds(300)
         settings.attemptTimeout = .seconds(300)
         let port = try #require(listener.localAddress?.port)

@@ -6,9 +6,6 @@ import Testing
 
 @testable import LatchClient
 
-/// No renewal comes during a test with this TTL.
-private let long = Duration.seconds(3_600)
-
 private final class Steps: Sendable {
     private let steps = Mutex<[String]>([])
 
@@ -55,7 +52,8 @@ struct ContractTests {
 
     @Test("the work of a new grant waits for the work of the last one")
     func oneWorkAtATime() async throws {
-        try await RecordedLog.with(silentWait: .milliseconds(50)) { leases, log, client in
+        try await RecordedLog.with(settings: .patient { $0.silentWait = .milliseconds(50) }) {
+            leases, log, client in
             let steps = Steps()
             var configuration = Latch.Configuration()
             configuration.ttl = long
@@ -94,12 +92,9 @@ struct ContractTests {
 
     @Test("a shutdown takes waiters out of their queues, also beside a holder")
     func shutdownOfWaiters() async throws {
-        try await ScriptedLeases.with {
+        try await RecordedLog.with(settings: .patient { $0.shutdownTime = long }) {
             $0 == 1 ? .holding(token: 10) : .queued(position: 1, index: 5)
-        } _: { leases, node, _ in
-            var settings = RecordedLog().settings
-            settings.shutdownTime = settings.timeout
-            let client = try LatchCluster(endpoints: [node.endpoint], settings: settings)
+        } _: { leases, _, client in
             var holds: [LatchHold] = []
             for ttl in [long, long, long * 2] { holds.append(try await client.hold("a", ttl: ttl)) }
             await client.shutdown()
@@ -138,11 +133,9 @@ struct ContractTests {
 
     @Test("an observer and a release that reach no node are logged")
     func outageIsLogged() async throws {
-        try await ScriptedLeases.with { _, node, _ in
-            let log = RecordedLog()
-            var settings = log.settings
-            settings.silentWait = .milliseconds(300)
-            let client = try LatchCluster(endpoints: [node.endpoint], settings: settings)
+        let log = RecordedLog()
+        let settings = log.added(to: .patient { $0.silentWait = .milliseconds(300) })
+        try await ScriptedLeases.with(settings: settings) { _, node, client in
             let hold = try await client.hold("a", ttl: long)
             var observations = try client.observe("b").makeAsyncIterator()
             _ = try await observations.next()
@@ -151,7 +144,6 @@ struct ContractTests {
             try await log.expect(#"latch "a": still waiting for a node to release it"#)
             try await log.expect(#"latch "b": still waiting for a node to observe it"#)
             #expect(try await observations.next()?.interruption != nil)
-            await client.shutdown()
         }
     }
 
@@ -171,10 +163,9 @@ struct ContractTests {
 
     @Test("a long wait is logged with its cause, unless it has a limit")
     func waits() async throws {
-        try await RecordedLog.with(
-            { $0 == 3 ? .holding(token: 30) : .queued(position: 1, index: 5) },
-            silentWait: .milliseconds(300)
-        ) { leases, log, client in
+        try await RecordedLog.with(settings: .patient { $0.silentWait = .milliseconds(300) }) {
+            $0 == 3 ? .holding(token: 30) : .queued(position: 1, index: 5)
+        } _: { leases, log, client in
             let limited = Task { try await client.withLatch("b", ttl: long, wait: long) { _ in } }
             try await eventually("it waits") { leases.seen.acquires.count == 1 }
             let hold = try await client.hold("a", ttl: long)
@@ -236,14 +227,11 @@ struct ContractTests {
     @Test("a wait that ends in an outage does not look like a busy latch")
     func outage() async throws {
         try await RecordedLog.with {
-            $0 == 1 ? .queued(position: 1, index: 5) : .refused(.unavailable, reason: "no-leader")
-        } _: { leases, _, client in
-            let waiter = Task {
+            $0 == 1 ? .interrupted : .refused(.unavailable, reason: "no-leader")
+        } _: { _, _, client in
+            let error = await #expect(throws: LatchError.self) {
                 try await client.withLatch("a", ttl: long, wait: .seconds(2)) { _ in }
             }
-            try await eventually("it waits") { !leases.seen.openAcquires.isEmpty }
-            leases.answerOpen(.refused(.unavailable, reason: "no-leader"))
-            let error = await #expect(throws: LatchError.self) { try await waiter.value }
             #expect(error?.code == .unreachable)
         }
     }

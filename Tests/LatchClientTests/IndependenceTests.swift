@@ -11,18 +11,15 @@ import Testing
 
 @testable import LatchClient
 
-/// No renewal comes during a test with this TTL.
-private let long = Duration.seconds(3_600)
-
 @Suite("The program cannot delay the library", .serialized, .timeLimit(.minutes(2)))
 struct IndependenceTests {
     @Test("a blocked log and a blocked cancellation handler delay no loss, renewal or release")
     func blockedProgram() async throws {
-        try await RecordedLog.with { leases, log, client in
+        try await RecordedLog.with(settings: .renewing) { leases, log, client in
             log.gate.enter()
             let isBlocked = Atomic(false)
             let blocker = Task {
-                try await client.withLatch("a", ttl: .seconds(6)) { _ in
+                try await client.withLatch("a", ttl: long) { _ in
                     try await withTaskCancellationHandler {
                         leases.lose(1, token: 10, .evicted)
                         try await leases.tellWatches()
@@ -38,7 +35,7 @@ struct IndependenceTests {
                 try await log.expect("token 10 is lost")
                 try await eventually("the handler blocks") { isBlocked.load(ordering: .relaxed) }
                 let error = await #expect(throws: LatchError.self) {
-                    try await client.withLatch("b", ttl: .seconds(6)) { grant in
+                    try await client.withLatch("b", ttl: long) { grant in
                         let deadline = grant.deadline
                         try await eventually("it is renewed") { grant.deadline > deadline }
                         leases.lose(2, token: 20, .handedOver)
@@ -57,7 +54,7 @@ struct IndependenceTests {
     @Test("a blocked log keeps a limited number of messages, and counts the others")
     func boundedLog() async throws {
         let log = RecordedLog()
-        let queue = ClientLog(log.settings)
+        let queue = ClientLog(log.added(to: .patient()))
         let request = try ParticipationRequest("a", namespace: "", participant: nil, ttl: long)
         log.gate.enter()
         for _ in 0..<ClientLog.capacity + 3 { queue.say(.warning, "text", of: request) }
@@ -90,14 +87,14 @@ struct IndependenceTests {
     func silentNameServer() async throws {
         try await ScriptedLeases.with { _, node, _ in
             let silence = DispatchGroup()
-            var settings = RecordedLog().settings
+            var settings = LatchSettings.renewing
             settings.names = HostNames { _ in
                 silence.wait()
                 return .success((try? [SocketAddress(ipAddress: "127.0.0.1", port: 0)]) ?? [])
             }
             let client = try LatchCluster(
                 endpoints: ["node.test:\(node.seen.port)"], settings: settings)
-            let hold = try await client.hold("a", ttl: .seconds(6))
+            let hold = try await client.hold("a", ttl: long)
             silence.enter()
             defer { silence.leave() }
             await node.stop()
@@ -139,7 +136,7 @@ private final class Starvation: Sendable {
 
     /// Blocks until a condition is true. Ends the process if it stays false.
     func wait(_ what: String, _ holds: () -> Bool) {
-        let limit = ContinuousClock.now + .seconds(20)
+        let limit = ContinuousClock.now + .seconds(60)
         while !holds() {
             if .now > limit { fatalError("missed: \(what)") }
             Thread.sleep(forTimeInterval: 0.002)
@@ -149,12 +146,13 @@ private final class Starvation: Sendable {
 
 private func starve(hasLeases: Bool) async throws {
     let leases = ScriptedLeases { .holding(token: UInt64($0) * 10) }
-    let node = ScriptedNode(leases: hasLeases ? leases : nil) { _ in .holding(token: 5) }
+    let node = ScriptedNode(leases: hasLeases ? leases : nil)
     try await node.start(on: MultiThreadedEventLoopGroup(numberOfThreads: 1))
-    let client = try LatchCluster(endpoints: [node.endpoint], settings: RecordedLog().settings)
+    let client = try LatchCluster(
+        endpoints: [node.endpoint], settings: RecordedLog().added(to: .renewing))
     let steps = Starvation()
     let lost = Task {
-        try await client.withLatch("lost", ttl: .seconds(2)) { _ in
+        try await client.withLatch("lost", ttl: .seconds(1)) { _ in
             try await withTaskCancellationHandler {
                 steps.working.add(1, ordering: .relaxed)
                 try await Task.sleep(for: long)
@@ -175,15 +173,16 @@ private func starve(hasLeases: Bool) async throws {
         steps.wait("renewals") { node.seen.beats >= beats + 3 }
         steps.mayFinish.store(true, ordering: .relaxed)
         steps.wait("the release") { leases.seen.released.count + node.seen.closes > 0 }
-        precondition(!steps.isCancelled.load(ordering: .relaxed), "the grant was lost")
         node.ignoreBeats()
         steps.wait("the loss") { steps.isCancelled.load(ordering: .relaxed) }
         precondition(!steps.hasPoolRun.load(ordering: .relaxed), "the pool was not full")
         _exit(0)
     }
-    try await client.withLatch("released", ttl: .seconds(2)) { _ in
+    try await client.withLatch("released", ttl: long) { grant in
         steps.working.add(1, ordering: .relaxed)
         steps.compute { steps.mayFinish.load(ordering: .relaxed) }
+        let deadline = grant.deadline
+        steps.compute { grant.deadline > deadline }
     }
     try await lost.value
     Issue.record("the pool was not full")

@@ -1,12 +1,8 @@
 import GRPCEdge
 import LatchAPI
-import Synchronization
 import Testing
 
 @testable import LatchClient
-
-/// No renewal comes during a test with this TTL.
-private let long = Duration.seconds(3_600)
 
 @Suite("Acquisitions share a lease", .serialized, .timeLimit(.minutes(2)))
 struct SharedLeaseTests {
@@ -14,11 +10,8 @@ struct SharedLeaseTests {
         "concurrent callers share one lease for each TTL, and each makes one Acquire and one Release"
     )
     func sharing() async throws {
-        try await ScriptedLeases.with { leases, node, _ in
-            // On a busy machine, the revocation is otherwise repeated or given up.
-            var settings = LatchSettings()
-            settings.shutdownTime = settings.timeout
-            let client = try LatchCluster(endpoints: [node.endpoint], settings: settings)
+        try await ScriptedLeases.with(settings: .patient { $0.shutdownTime = long }) {
+            leases, node, client in
             try await withThrowingDiscardingTaskGroup { group in
                 for _ in 0..<8 {
                     group.addTask { try await client.withLatch("a", ttl: long) { _ in } }
@@ -152,17 +145,13 @@ struct SharedLeaseTests {
 
     @Test("an Acquire without an answer is repeated under its request id")
     func silence() async throws {
-        let leases = ScriptedLeases { $0 == 1 ? .silent : .holding(token: 10) }
-        try await ScriptedNode.with(leases: leases) { _ in
-            .holding(token: 5)
-        } _: { node, _ in
-            var settings = LatchSettings()
-            settings.attemptTimeout = .milliseconds(500)
-            let client = try LatchCluster(endpoints: [node.endpoint], settings: settings)
-            #expect(try await client.withLatch("a", ttl: long) { $0.fencingToken } == 10)
-            #expect(leases.seen.acquires.count > 1)
+        try await ScriptedLeases.with(settings: .patient { $0.attemptTimeout = .milliseconds(500) })
+        {
+            $0 == 1 ? .silent : .holding(token: 10)
+        } _: { leases, _, client in
+            let token = try await client.withLatch("a", ttl: long) { $0.fencingToken }
+            #expect(token == 10 && leases.seen.acquires.count > 1)
             #expect(leases.seen.acquires.allSatisfy { $0.requestID == 1 })
-            await client.shutdown()
         }
     }
 
@@ -175,12 +164,16 @@ struct SharedLeaseTests {
     func fallback(code: GRPCStatusCode, reason: String?) async throws {
         try await ScriptedLeases.with { leases, node, client in
             leases.change { $0.grantRefusal = (code, reason) }
-            for _ in 0..<3 { #expect(try await client.withLatch("a") { $0.fencingToken } == 5) }
-            #expect(leases.seen.grantCalls == 1 && node.seen.sessions == 3)
+            let began = ContinuousClock.now
+            for _ in 0..<3 {
+                #expect(try await client.withLatch("a", ttl: long) { $0.fencingToken } == 5)
+            }
+            let pauses = Int((ContinuousClock.now - began) / .seconds(5))
+            #expect((1...1 + pauses).contains(leases.seen.grantCalls) && node.seen.sessions == 3)
             leases.change { $0.grantRefusal = nil }
             try await eventually("the finished upgrade is noticed") {
                 try await Task.sleep(for: .milliseconds(200))
-                return try await client.withLatch("a") { $0.fencingToken } == 10
+                return try await client.withLatch("a", ttl: long) { $0.fencingToken } == 10
             }
         }
     }
@@ -190,7 +183,7 @@ struct SharedLeaseTests {
 struct LeaseLossTests {
     @Test("a loss in a renewal concerns its own grant only, and that deadline does not move")
     func inRenewal() async throws {
-        try await ScriptedLeases.with {
+        try await ScriptedLeases.with(settings: .renewing) {
             $0 <= 2
                 ? .holding(token: UInt64($0) * 10) : .refused(.permissionDenied, reason: "denied")
         } _: { leases, _, client in
@@ -328,10 +321,10 @@ struct LeaseLossTests {
     @Test("without renewals the body is cancelled at the deadline, and the latch is released later")
     func deadline() async throws {
         try await ScriptedLeases.with { leases, _, client in
-            leases.change { $0.undecided = [1] }
             let error = await #expect(throws: LatchError.self) {
                 try await client.withLatch("a", ttl: .seconds(2)) { grant in
-                    try? await Task.sleep(for: .seconds(60))
+                    leases.change { $0.undecided = [1] }
+                    try? await Task.sleep(for: long)
                     #expect(!grant.isValid)
                     // This body goes on, and the lease lives again.
                     leases.change { $0.undecided = [] }
@@ -353,7 +346,7 @@ struct LeaseLossTests {
 struct AbandonedAcquisitionTests {
     @Test("a dropped hold is released after the last deadline of its grant")
     func dropped() async throws {
-        try await ScriptedLeases.with { leases, _, client in
+        try await ScriptedLeases.with(settings: .renewing) { leases, _, client in
             let kept = try await client.hold("kept", ttl: .seconds(6))
             let grant = try #require(try await client.hold("dropped", ttl: .seconds(6)).grant)
             try await eventually("it is released") { leases.seen.released == [2] }
@@ -364,24 +357,12 @@ struct AbandonedAcquisitionTests {
 
     @Test("work that outlasts the patience of a shutdown loses its latch after the deadline")
     func stubbornWork() async throws {
-        try await ScriptedLeases.with { leases, _, client in
-            var configuration = Latch.Configuration()
-            (configuration.ttl, configuration.shutdownPatience) = (.seconds(6), .milliseconds(50))
-            let (mayEnd, endWork) = AsyncStream<Void>.makeStream()
-            defer { endWork.finish() }
-            let isWorking = Atomic(false)
-            let latch = try Latch("a", on: client, configuration: configuration) { _ in
-                isWorking.store(true, ordering: .relaxed)
-                await Task { for await _ in mayEnd {} }.value
+        try await ScriptedLeases.with(settings: .renewing) { leases, _, client in
+            try await client.withStubbornWork(ttl: .seconds(2), patience: .milliseconds(50)) {
+                grant in
+                try await eventually("it is released") { leases.seen.released == [1] }
+                #expect(leases.seen.releases[0].at > grant.deadline && !grant.isValid)
             }
-            let running = Task { try await latch.run() }
-            try await eventually("it works") { isWorking.load(ordering: .relaxed) }
-            let grant = try #require(latch.grant)
-            running.cancel()
-            try await eventually("it is released") { leases.seen.released == [1] }
-            #expect(leases.seen.releases[0].at > grant.deadline && !grant.isValid)
-            endWork.finish()
-            try await running.value
         }
     }
 
@@ -400,18 +381,22 @@ struct AbandonedAcquisitionTests {
 
     @Test("an Acquire whose outcome is unknown is released, and one that was denied is not")
     func unknownOutcome() async throws {
-        try await ScriptedLeases.with {
-            $0 == 1
-                ? .refused(.permissionDenied, reason: "denied")
-                : .refused(.unavailable, reason: "outcome-unknown")
-        } _: { leases, _, client in
-            for code in [LatchError.Code.denied, .outcomeUnknown] {
+        for isDenied in [true, false] {
+            try await ScriptedLeases.with(
+                settings: .patient { $0.timeout = isDenied ? long : .seconds(5) }
+            ) { _ in
+                isDenied
+                    ? .refused(.permissionDenied, reason: "denied")
+                    : .refused(.unavailable, reason: "outcome-unknown")
+            } _: { leases, _, client in
                 let error = await #expect(throws: LatchError.self) {
                     _ = try await client.hold("a", ttl: long)
                 }
-                #expect(error?.code == code)
+                #expect(error?.code == (isDenied ? .denied : .outcomeUnknown))
+                try await eventually("only that is released") {
+                    isDenied == leases.seen.released.isEmpty
+                }
             }
-            #expect(Set(leases.seen.released) == [2])
         }
     }
 

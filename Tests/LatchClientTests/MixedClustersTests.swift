@@ -4,25 +4,15 @@ import Testing
 
 @Suite("Endpoints of more than one cluster")
 struct MixedClustersTests {
-    private static func holding(_: Int) -> ScriptedNode.JoinAnswer { .holding(token: 5) }
-
-    /// Runs `body` with a client and its two nodes, which do not listen yet.
+    /// Runs `body` with a client and its two nodes.
     private func withTwoNodes(
         as clusters: [String],
         _ body: (_ first: ScriptedNode, _ second: ScriptedNode, LatchCluster) async throws -> Void
     ) async throws {
-        let nodes = [ScriptedNode(Self.holding), ScriptedNode(Self.holding)]
-        for (node, cluster) in zip(nodes, clusters) { try await node.start(as: cluster) }
-        let client = try ScriptedNode.client(of: nodes)
-        let result: Result<Void, any Error>
-        do {
-            result = .success(try await body(nodes[0], nodes[1], client))
-        } catch {
-            result = .failure(error)
+        let nodes = [ScriptedNode(), ScriptedNode()]
+        try await ScriptedNode.run(nodes, as: clusters, settings: .renewing) {
+            try await body(nodes[0], nodes[1], $0)
         }
-        await client.shutdown()
-        for node in nodes { await node.stop() }
-        try result.get()
     }
 
     private func expectRefusal(
@@ -64,7 +54,7 @@ struct MixedClustersTests {
     func reachedLater() async throws {
         try await withTwoNodes(as: ["alpha", "beta"]) { alpha, beta, client in
             await beta.stop()
-            let hold = try await client.hold("a", ttl: .seconds(3))
+            let hold = try await client.hold("a", ttl: long)
             #expect(hold.grant?.fencingToken == 5)
             try await beta.start(as: "beta")
             // Another client that reached only that node may hold the latch there.
@@ -83,7 +73,7 @@ struct MixedClustersTests {
     )
     func takenOver() async throws {
         try await withTwoNodes(as: ["alpha", "alpha"]) { first, second, client in
-            let hold = try await client.hold("a", ttl: .seconds(9))
+            let hold = try await client.hold("a", ttl: long)
             try await eventually("beats") { first.seen.beats + second.seen.beats > 0 }
             let (carrier, other) = first.seen.beats > 0 ? (first, second) : (second, first)
             let before = carrier.seen
@@ -113,22 +103,15 @@ struct MixedClustersTests {
 
     @Test("a client that knows the name of its cluster never uses another cluster")
     func named() async throws {
-        let node = ScriptedNode(Self.holding)
-        try await node.start(as: "beta")
-        var settings = LatchSettings()
-        settings.cluster = "alpha"
-        let client = try LatchCluster(endpoints: [node.endpoint], settings: settings)
-        await expectNamed { _ = try await client.hold("a") }
-        #expect(node.seen.sessions == 0)
-        await client.shutdown()
-        await node.stop()
-    }
-
-    private func expectNamed(_ call: () async throws -> Void) async {
-        let error = await #expect(throws: LatchError.self) { try await call() }
-        #expect(error?.code == .mixedClusters)
-        #expect(error?.message.contains("\"alpha\"") == true)
-        #expect(error?.attempts.map(\.reason) == ["belongs to cluster \"beta\""])
+        let node = ScriptedNode()
+        try await ScriptedNode.run(
+            [node], as: ["beta"], settings: .patient { $0.cluster = "alpha" }
+        ) { client in
+            let error = await #expect(throws: LatchError.self) { _ = try await client.hold("a") }
+            #expect(error?.code == .mixedClusters && node.seen.sessions == 0)
+            #expect(error?.message.contains("\"alpha\"") == true)
+            #expect(error?.attempts.map(\.reason) == ["belongs to cluster \"beta\""])
+        }
     }
 
     @Test(

@@ -258,18 +258,29 @@ struct BeatBookTests {
         #expect(book.nextDue == at(2_000))
     }
 
-    @Test("a stream without an answer stalls, and its sessions are due at once")
+    @Test("a silent stream is probed, then stalls, and its late answer counts until it is closed")
     func stall() throws {
         var book = BeatBook()
         book.add(1, schedule: schedule(3_000), confirmedAt: at(0))
         let taken = book.takeDue(at: at(1_000))
         let beat = try #require(taken)
         #expect(book.stallsAt == at(1_000) + Lifetime.certainLife(of: .seconds(3)) / 5)
-        book.streamEnded(at: at(1_700))
+        let probes = [1_299, 1_300, 1_301].map { book.takeProbe(at: at($0)) }
+        #expect(probes == [false, true, false])
+        let left = book.streamEnded(at: at(1_700))
+        #expect(left.beats == [beat] && left.ttl == .seconds(3))
         #expect(book.stallsAt == nil)
         #expect(book.nextDue == at(1_700))
-        let late = book.takeAnswered(beat.sequence)
-        #expect(late == nil)
+        var closed = book
+        closed.forget(left.beats)
+        let next = book.take([1], at: at(1_700))
+        let answers = [next, beat, beat].map { book.takeAnswered($0.sequence) }
+        let tooLate = closed.takeAnswered(beat.sequence)
+        #expect(answers == [next, beat, nil] && tooLate == nil)
+        // The answer to an old beat must not pass for that of a new one.
+        book.removeAll()
+        let later = book.take([], at: at(1_800))
+        #expect(later.sequence > next.sequence)
     }
 
     @Test("more than a thousand sessions take several requests")

@@ -1,6 +1,5 @@
 import GRPCEdge
 import LatchAPI
-import Synchronization
 import Testing
 
 @testable import LatchClient
@@ -20,7 +19,7 @@ struct ParticipationTests {
             default: .holding(token: 5)
             }
         } _: { node, client in
-            let hold = try await client.hold("a")
+            let hold = try await client.hold("a", ttl: long)
             try await eventually("the stream is opened again") { !node.seen.openJoins.isEmpty }
             #expect(node.seen.joins.map(\.requestID) == [1, 1, 1, 1, 1, 1])
             #expect(node.seen.joins.map(\.noWait) == [true, false, false, false, false, false])
@@ -46,7 +45,7 @@ struct ParticipationTests {
             default: .holding(token: 5)
             }
         } _: { node, client in
-            let hold = try await client.hold("a")
+            let hold = try await client.hold("a", ttl: long)
             try await eventually("the stream is open") { !node.seen.openJoins.isEmpty }
             #expect(node.seen.joins.map(\.requestID) == [1, 2, 2, 2, 3, 3, 3])
             try await hold.leave()
@@ -55,11 +54,11 @@ struct ParticipationTests {
 
     @Test("a beat can end a token and begin the next one while the Join stream is silent")
     func beatsTell() async throws {
-        try await ScriptedNode.with { _ in
+        try await ScriptedNode.with(settings: .renewing) { _ in
             .holding(token: 50)
         } _: { node, client in
             var configuration = Latch.Configuration()
-            configuration.ttl = .seconds(3)
+            configuration.ttl = long
             let latch = try Latch("a", on: client, configuration: configuration)
             let running = Task { try await latch.run() }
             try await eventually("it holds") { !node.seen.openJoins.isEmpty && latch.grant != nil }
@@ -99,10 +98,8 @@ struct ParticipationTests {
 
     @Test("a leave that failed can be repeated, and one that succeeded is not")
     func leaveAgain() async throws {
-        try await ScriptedNode.with { _ in
-            .holding(token: 5)
-        } _: { node, client in
-            let hold = try await client.hold("a", ttl: .seconds(30))
+        try await ScriptedNode.with { node, client in
+            let hold = try await client.hold("a", ttl: long)
             let grant = try #require(hold.grant)
             node.refuseCloses(true)
             await #expect(throws: LatchError.self) { try await hold.leave() }
@@ -111,20 +108,16 @@ struct ParticipationTests {
             #expect(!grant.isValid && hold.state == .lost(.resigned))
             node.refuseCloses(false)
             try await hold.leave()
-            // A late attempt that was refused may have closed the session once more.
-            let closes = node.seen.closes
-            #expect(closes > 0)
+            #expect(node.seen.closes == 1)
             try await hold.leave()
-            #expect(node.seen.closes == closes)
+            #expect(node.seen.closes == 1)
         }
     }
 
     @Test("a hold that an eviction ended closes its session when it is left")
     func leaveAfterEviction() async throws {
-        try await ScriptedNode.with { _ in
-            .holding(token: 5)
-        } _: { node, client in
-            let hold = try await client.hold("a", ttl: .seconds(30))
+        try await ScriptedNode.with { node, client in
+            let hold = try await client.hold("a", ttl: long)
             try await eventually("the stream is open") { !node.seen.openJoins.isEmpty }
             node.say {
                 $0.state = .out
@@ -142,16 +135,14 @@ struct ParticipationTests {
 
     @Test("a hold whose deadline passed leaves the queue before its session expires")
     func leaveAfterDeadline() async throws {
-        try await ScriptedNode.with { _ in
-            .holding(token: 5)
-        } _: { node, client in
+        try await ScriptedNode.with { node, client in
             let hold = try await client.hold("a", ttl: .milliseconds(300))
-            await node.stop()
+            try await eventually("it has begun") { hold.participation.tracker.current.hasBegun }
+            node.ignoreBeats()
             try await eventually("it is lost") { hold.state == .lost(.deadlinePassed) }
-            try await node.start()
             #expect(node.seen.closes == 0)
             try await hold.leave()
-            #expect(node.seen.closes == 1)
+            try await eventually("it is closed") { node.seen.closes == 1 }
         }
     }
 }
@@ -160,9 +151,7 @@ struct ParticipationTests {
 struct ObservingTests {
     @Test("the shutdown of the client ends the observations, and is no interruption")
     func shutdown() async throws {
-        try await ScriptedNode.with { _ in
-            .holding(token: 5)
-        } _: { _, client in
+        try await ScriptedNode.with { _, client in
             var observations = try client.observe("a").makeAsyncIterator()
             let first = try await observations.next()
             #expect(first?.latch?.fencingToken == 5)
@@ -175,63 +164,31 @@ struct ObservingTests {
 
 @Suite("The shutdown of a latch whose work does not end at once")
 struct ShutdownPatienceTests {
-    /// Runs a latch whose work ignores cancellation, and shuts it down. `body` gets the grant, and
-    /// a way to end the work.
-    private func withStubbornWork(
-        ttl: Duration, patience: Duration,
-        _ body: (ScriptedNode, Grant, _ endWork: @Sendable () -> Void) async throws -> Void
-    ) async throws {
-        try await ScriptedNode.with { _ in
-            .holding(token: 5)
-        } _: { node, client in
-            var configuration = Latch.Configuration()
-            configuration.ttl = ttl
-            configuration.shutdownPatience = patience
-            let (mayEnd, endWork) = AsyncStream<Void>.makeStream()
-            let isWorking = Atomic(false)
-            let latch = try Latch("a", on: client, configuration: configuration) { _ in
-                isWorking.store(true, ordering: .relaxed)
-                // This separate task is not cancelled.
-                await Task { for await _ in mayEnd {} }.value
-            }
-            let running = Task { try await latch.run() }
-            try await eventually("it works") { isWorking.load(ordering: .relaxed) }
-            let grant = try #require(latch.grant)
-            running.cancel()
-            do {
-                try await body(node, grant) { endWork.finish() }
-            } catch {
-                endWork.finish()
-                throw error
-            }
-            try await running.value
-            #expect(latch.state == .idle)
-            #expect(node.seen.closes == 1)
-        }
-    }
-
     @Test("within its patience the latch stays alive until the work has ended, and is then left")
     func patient() async throws {
-        try await withStubbornWork(ttl: .seconds(6), patience: .seconds(60)) {
-            node, grant, endWork in
-            let beats = node.seen.beats
-            try await eventually("two more beats") { node.seen.beats >= beats + 2 }
-            #expect(grant.isValid)
-            #expect(node.seen.closes == 0)
-            endWork()
+        try await ScriptedNode.with(settings: .renewing) { node, client in
+            let last = try await client.withStubbornWork(ttl: long, patience: long) { grant in
+                let beats = node.seen.beats
+                try await eventually("two more beats") { node.seen.beats >= beats + 2 }
+                #expect(grant.isValid && node.seen.closes == 0)
+            }
+            #expect(last == .idle && node.seen.closes == 1)
         }
     }
 
     @Test("past its patience the latch is no longer renewed, so the grant ends after the TTL")
     func impatient() async throws {
-        try await withStubbornWork(ttl: .seconds(2), patience: .milliseconds(100)) {
-            node, grant, endWork in
-            try await eventually("the deadline passes") { !grant.isValid }
-            let beats = node.seen.beats
-            #expect(node.seen.closes == 0)
-            endWork()
+        try await ScriptedNode.with { node, client in
+            var beats = 0
+            let last = try await client.withStubbornWork(
+                ttl: .seconds(2), patience: .milliseconds(100)
+            ) { grant in
+                try await eventually("the deadline passes") { !grant.isValid }
+                beats = node.seen.beats
+                #expect(node.seen.closes == 0)
+            }
             try await eventually("it is left") { node.seen.closes == 1 }
-            #expect(node.seen.beats == beats)
+            #expect(last == .idle && node.seen.beats == beats)
         }
     }
 }

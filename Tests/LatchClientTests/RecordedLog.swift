@@ -28,10 +28,9 @@ final class RecordedLog: Sendable {
 
     var lines: [String] { messages.withLock { $0 } }
 
-    var settings: LatchSettings {
-        var settings = LatchSettings()
+    func added(to settings: LatchSettings) -> LatchSettings {
+        var settings = settings
         settings.logger = Logger(label: "test") { _ in Handler(owner: self) }
-        settings.maximumBackoff = .milliseconds(200)
         return settings
     }
 
@@ -41,24 +40,16 @@ final class RecordedLog: Sendable {
 
     /// Runs `body` with a node that has leases, and a client of it that has such a log.
     static func with(
+        settings: LatchSettings = .patient(),
         _ script: @escaping @Sendable (Int) -> ScriptedLeases.Answer = {
             .holding(token: UInt64($0) * 10)
         },
-        silentWait: Duration = .seconds(3_600),
         _ body: (ScriptedLeases, RecordedLog, LatchCluster) async throws -> Void
     ) async throws {
-        try await ScriptedLeases.with(script) { leases, node, _ in
-            let log = RecordedLog()
-            var settings = log.settings
-            settings.silentWait = silentWait
-            let client = try LatchCluster(endpoints: [node.endpoint], settings: settings)
-            do {
-                try await body(leases, log, client)
-            } catch {
-                await client.shutdown()
-                throw error
-            }
-            await client.shutdown()
+        let log = RecordedLog()
+        try await ScriptedLeases.with(settings: log.added(to: settings), script) {
+            leases, _, client in
+            try await body(leases, log, client)
         }
     }
 }

@@ -13,6 +13,8 @@ final class ScriptedLeases: Sendable {
         /// Without an index, the token is also the index.
         case holding(token: UInt64, index: UInt64? = nil)
         case queued(position: UInt32, index: UInt64)
+        /// The participant is queued, and then the node loses its leader.
+        case interrupted
         case busy
         case skipped(sinceMilliseconds: UInt64)
         case out
@@ -58,26 +60,13 @@ final class ScriptedLeases: Sendable {
 
     /// Runs `body` with a node that has leases, and a client of it.
     static func with(
+        settings: LatchSettings = .patient(),
         _ script: @escaping @Sendable (Int) -> Answer = { .holding(token: UInt64($0) * 10) },
         _ body: (ScriptedLeases, ScriptedNode, LatchCluster) async throws -> Void
     ) async throws {
         let leases = ScriptedLeases(script)
-        try await ScriptedNode.with(leases: leases) { _ in
-            .holding(token: 5)
-        } _: { node, _ in
-            // All scripted nodes share a few threads, so quick repetitions would delay other tests.
-            var settings = LatchSettings()
-            settings.timeout = .seconds(5)
-            settings.maximumBackoff = .milliseconds(200)
-            let client = try LatchCluster(endpoints: [node.endpoint], settings: settings)
-            do {
-                try await body(leases, node, client)
-            } catch {
-                await client.shutdown()
-                throw error
-            }
-            await client.shutdown()
-        }
+        let node = ScriptedNode(leases: leases)
+        try await ScriptedNode.run([node], settings: settings) { try await body(leases, node, $0) }
     }
 
     var seen: State { state.withLock { $0 } }
@@ -194,6 +183,9 @@ final class ScriptedLeases: Sendable {
         case .queued(let position, let index):
             (response.state, response.sessionID, response.holder) = (.queued, 77, "other")
             (response.position, response.index) = (position, index)
+        case .interrupted:
+            give(.queued(position: 1, index: 5), on: call)
+            return ScriptedNode.refuse(call, .unavailable, "no-leader")
         case .busy: (response.state, response.holder) = (.busy, "other")
         case .skipped(let since): (response.state, response.sinceLastTermMs) = (.skipped, since)
         case .out: response.state = .out
@@ -215,7 +207,7 @@ final class ScriptedLeases: Sendable {
             }
             return state.isReleaseRefused
         }
-        if isRefused { return ScriptedNode.refuse(call, .unavailable, "no-leader") }
+        if isRefused { return ScriptedNode.refuse(call, .invalidArgument, "invalid") }
         if seen.areReleasesUnanswered { return }
         ScriptedNode.send(Latchd_V1_ReleaseResponse(), on: call)
         call.finish()

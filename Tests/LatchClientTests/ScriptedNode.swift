@@ -46,7 +46,10 @@ final class ScriptedNode: Sendable {
     private let leases: ScriptedLeases?
 
     /// - Parameter script: Returns the answer to a Join. Joins count from 1.
-    init(leases: ScriptedLeases? = nil, _ script: @escaping @Sendable (Int) -> JoinAnswer) {
+    init(
+        _ script: @escaping @Sendable (Int) -> JoinAnswer = { _ in .holding(token: 5) },
+        leases: ScriptedLeases? = nil
+    ) {
         self.leases = leases
         self.script = script
     }
@@ -79,29 +82,29 @@ final class ScriptedNode: Sendable {
 
     var endpoint: String { "127.0.0.1:\(seen.port)" }
 
-    /// Runs `body` with a node and a client of it. - Parameter script: Returns the answer to a
-    /// Join. Joins count from 1.
+    /// Runs `body` with a node and a client of it.
     static func with(
-        leases: ScriptedLeases? = nil, _ script: @escaping @Sendable (Int) -> JoinAnswer,
+        settings: LatchSettings = .patient(),
+        _ script: @escaping @Sendable (Int) -> JoinAnswer = { _ in .holding(token: 5) },
         _ body: (ScriptedNode, LatchCluster) async throws -> Void
     ) async throws {
-        let node = ScriptedNode(leases: leases, script)
-        try await node.start()
-        let client = try client(of: [node])
-        let result: Result<Void, any Error>
-        do { result = .success(try await body(node, client)) } catch { result = .failure(error) }
-        await client.shutdown()
-        await node.stop()
-        try result.get()
+        let node = ScriptedNode(script)
+        try await run([node], settings: settings) { try await body(node, $0) }
     }
 
-    /// A client with short pauses.
-    static func client(of nodes: [ScriptedNode]) throws -> LatchCluster {
-        var settings = LatchSettings()
-        settings.timeout = .seconds(2)
-        settings.initialBackoff = .milliseconds(5)
-        settings.maximumBackoff = .milliseconds(20)
-        return try LatchCluster(endpoints: nodes.map(\.endpoint), settings: settings)
+    /// Starts the nodes as those of these clusters, and runs `body` with a client of all.
+    @discardableResult
+    static func run<Value>(
+        _ nodes: [ScriptedNode], as clusters: [String] = ["test", "test"],
+        settings: LatchSettings = .patient(), _ body: (LatchCluster) async throws -> Value
+    ) async throws -> Value {
+        for (node, cluster) in zip(nodes, clusters) { try await node.start(as: cluster) }
+        let client = try LatchCluster(endpoints: nodes.map(\.endpoint), settings: settings)
+        let result: Result<Value, any Error>
+        do { result = .success(try await body(client)) } catch { result = .failure(error) }
+        await client.shutdown()
+        for node in nodes { await node.stop() }
+        return try result.get()
     }
 
     var seen: State { state.withLock { $0 } }
@@ -211,7 +214,7 @@ final class ScriptedNode: Sendable {
             if state.isCloseRefused { state.refusedCloses += 1 } else { state.closes += 1 }
             return state.isCloseRefused
         }
-        if isRefused { return Self.refuse(call, .unavailable, "no-leader") }
+        if isRefused { return Self.refuse(call, .invalidArgument, "invalid") }
         Self.send(Latchd_V1_CloseSessionResponse(), on: call)
         call.finish()
     }
@@ -259,19 +262,4 @@ final class ScriptedNode: Sendable {
             GRPCStatus(code, "as the test wants it"),
             trailers: reason.map { [("latchd-reason", $0)] } ?? [])
     }
-}
-
-/// Waits until a condition is true.
-func eventually(
-    _ what: String, within limit: Duration = .seconds(15), _ holds: () async throws -> Bool
-) async throws {
-    let deadline = ContinuousClock.now + limit
-    while try await !holds() {
-        guard ContinuousClock.now < deadline else { throw Missed(what: what) }
-        try await Task.sleep(for: .milliseconds(2))
-    }
-}
-
-struct Missed: Error {
-    let what: String
 }

@@ -6,9 +6,6 @@ import Testing
 
 @testable import LatchClient
 
-/// No renewal comes during a test with this TTL.
-private let long = Duration.seconds(3_600)
-
 @Suite("Slots, intervals and exit statuses in the library", .serialized, .timeLimit(.minutes(2)))
 struct SlotTests {
     @Test("impossible slots and intervals are refused before any call")
@@ -29,7 +26,9 @@ struct SlotTests {
             }
             #expect(error?.code == .invalidArgument && leases.seen.grantCalls == 0)
             // An interval is rounded up, so that it never becomes none.
-            try await client.withLatch("a", slots: 1_000, minimumInterval: .microseconds(1)) { _ in
+            try await client.withLatch(
+                "a", ttl: long, slots: 1_000, minimumInterval: .microseconds(1)
+            ) { _ in
             }
             #expect(
                 leases.seen.acquires.map { [UInt64($0.slots), $0.minIntervalMs] } == [[1_000, 1]])
@@ -119,9 +118,7 @@ struct SlotTests {
             let late = try await client.hold("a", ttl: long)
             late.grant?.report(exitStatus: 255)
             leases.change { $0.isReleaseRefused = true }
-            await #expect(throws: LatchError.self) {
-                try await late.leave(within: .milliseconds(100))
-            }
+            await #expect(throws: LatchError.self) { try await late.leave() }
             leases.change { $0.isReleaseRefused = false }
             try await eventually("it is repeated") { leases.seen.releases.count == 4 }
             #expect(leases.seen.exitStatuses == [0, nil, nil, 255])

@@ -1,5 +1,6 @@
 import Dispatch
 import Foundation
+import SeededRandom
 import Testing
 
 @testable import LatchClient
@@ -10,7 +11,7 @@ struct TrackerModelTests {
         if let text = ProcessInfo.processInfo.environment["LATCH_SEED"], let seed = UInt64(text) {
             return [seed]
         }
-        return Array(1...24)
+        return Array(1...effort(short: UInt64(4), long: 24))
     }()
 
     @Test("two clients never both believe that they hold, by their own deadlines", arguments: seeds)

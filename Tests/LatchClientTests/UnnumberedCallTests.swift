@@ -15,13 +15,6 @@ struct UnnumberedCallTests {
     private func failure(
         _ ends: [any Error], isNumbered: Bool = false
     ) async throws -> LatchError? {
-        let nodes = (0..<2).map { _ in ScriptedNode { _ in .holding(token: 1) } }
-        for node in nodes { try await node.start() }
-        defer { Task { for node in nodes { await node.stop() } } }
-        var settings = LatchSettings()
-        settings.initialBackoff = .milliseconds(1)
-        // The nodes only tell their cluster.
-        let calls = Calls(endpoints: nodes.compactMap { Endpoint($0.endpoint) }, settings: settings)
         let rest = Mutex(ends)
         let name = try LatchName(checking: "job", namespace: "n")
         let attempt: @Sendable (Calls.Attempt) async throws -> Void = { _ in
@@ -29,17 +22,19 @@ struct UnnumberedCallTests {
             if let end { throw end }
         }
         defer { #expect(rest.withLock { $0.isEmpty }, "not every attempt was made") }
-        do {
-            if isNumbered {
-                try await calls.perform(calls.plan, attempt)
-            } else {
-                try await calls.performUnnumbered(on: name, attempt)
+        // The nodes only tell their cluster.
+        return try await ScriptedNode.run([ScriptedNode(), ScriptedNode()]) {
+            client -> LatchError? in
+            do {
+                if isNumbered {
+                    try await client.calls.perform(client.calls.plan, attempt)
+                } else {
+                    try await client.calls.performUnnumbered(on: name, attempt)
+                }
+                return nil
+            } catch let error as LatchError {
+                return error
             }
-            await calls.channels.shutdown()
-            return nil
-        } catch let error as LatchError {
-            await calls.channels.shutdown()
-            return error
         }
     }
 
@@ -94,8 +89,8 @@ struct UnnumberedCallTests {
 
     @Test("a node without a listener has done nothing")
     func nobodyListens() async throws {
-        // No process listens on port 1 of this machine.
-        let endpoint = try #require(Endpoint("127.0.0.1:1"))
+        // This node is never started.
+        let endpoint = try #require(Endpoint(ScriptedNode().endpoint))
         let calls = Calls(endpoints: [endpoint], settings: LatchSettings())
         let attempt = try calls.uncheckedAttempt(at: endpoint, timeout: nil)
         let error = await #expect(throws: (any Error).self) {

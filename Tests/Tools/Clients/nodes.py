@@ -6,13 +6,14 @@ import sys
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.append(os.path.join(HERE, "..", "Python"))
-from cluster import Cluster, expect, get, until
+from cluster import CALM_RAFT, Cluster, expect, get, until
 from free_ports import free_ports
 
-__all__ = ["PATIENCE", "RELEASED_BACKUP", "Nodes", "expect", "free_ports", "get", "until"]
+__all__ = ["IS_LONG", "PATIENCE", "RELEASED_BACKUP", "Nodes", "SteadyNodes", "expect", "free_ports", "get", "until"]
 
 # Debug builds on a busy machine are slow. No step depends on this time.
-PATIENCE = 40
+PATIENCE = 60
+IS_LONG = "LATCH_LONG" in os.environ
 RELEASED_BACKUP = os.path.join(HERE, "..", "..", "Support", "Fixtures", "f88f290", "backup.latch")
 
 
@@ -22,6 +23,7 @@ class Nodes(Cluster):
     # The released backup belongs to a cluster of this name.
     name = "test"
     patience = PATIENCE
+    settings = CALM_RAFT
 
     def __init__(self, programs, is_secure=True):
         super().__init__(programs)
@@ -69,3 +71,9 @@ class Nodes(Cluster):
 
         self.wait()
         until("three voters", PATIENCE, lambda: voters() == len(self.ids))
+
+
+class SteadyNodes(Nodes):
+    """For tests without a fault of a node. The short form has a single node, which never loses the lead."""
+
+    ids, settings = (Nodes.ids, CALM_RAFT) if IS_LONG else ((1,), "")

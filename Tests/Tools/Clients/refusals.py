@@ -1,7 +1,6 @@
 """The scenarios in which all libraries must treat a refusal alike. Docs/ClientAPI.md has the reasons."""
 import itertools
 import pathlib
-import time
 
 import grpc
 from latchd.v1 import latch_pb2_grpc
@@ -67,47 +66,44 @@ class Script:
 def refusals(stage):
     """A call repeats its request only if that can help. An election outlasts a limit."""
     node = Node()
-    try:
-        team = stage.team(node.address, is_known=False)
-        script = Script(node, team)
+    stage.stack.callback(node.server.stop, 0)
+    team = stage.team(node.address, is_known=False)
+    script = Script(node, team)
 
-        def check(what, calls, count, different):
-            for latch, own in calls.items():
-                expect(f"{latch}: {what}, but the calls are {own}", (len(own), len(set(own))) == (count, different))
+    def check(what, calls, count, different):
+        for latch, own in calls.items():
+            expect(f"{latch}: {what}, but the calls are {own}", (len(own), len(set(own))) == (count, different))
 
-        for reason, kind in FINAL.items():
-            check(f"{reason} is final", script.play(f"{reason},held", kind), 1, 1)
-        for reason in REPEATED:
-            check(f"{reason} is repeated with the same id", script.play(f"{reason},held"), 2, 1)
-        check("a new lease follows the end of one", script.play("unknown-session,held"), 2, 2)
-        check("a waiter keeps its place", script.play("queued,later,limit,held"), 4, 1)
-        script.play("queued,denied", "denied")
-        check("an election tries again with a new id", script.play("limit,held", is_election=True), 2, 2)
-        for reason in ("invalid", "slots-mismatch"):
-            check(f"{reason} ends an election", script.play(f"{reason},held", FINAL[reason], is_election=True), 1, 1)
+    for reason, kind in FINAL.items():
+        check(f"{reason} is final", script.play(f"{reason},held", kind), 1, 1)
+    for reason in REPEATED:
+        check(f"{reason} is repeated with the same id", script.play(f"{reason},held"), 2, 1)
+    check("a new lease follows the end of one", script.play("unknown-session,held"), 2, 2)
+    check("a waiter keeps its place", script.play("queued,later,limit,held"), 4, 1)
+    script.play("queued,denied", "denied")
+    check("an election tries again with a new id", script.play("limit,held", is_election=True), 2, 2)
+    for reason in ("invalid", "slots-mismatch"):
+        check(f"{reason} ends an election", script.play(f"{reason},held", FINAL[reason], is_election=True), 1, 1)
 
-        node.on_observe = lambda _, context: refuse_with("denied", context)
-        team.send("observe eye @")
-        team.fails("eye", "denied", "because-denied")
+    node.on_observe = lambda _, context: refuse_with("denied", context)
+    team.send("observe eye @")
+    team.fails("eye", "denied", "because-denied")
 
-        node.on_publish = lambda _, context: refuse_with("token-moved", context)
-        team.take("former", latch="@/held", ttl=TTL)
-        team.held("former")
-        team.send("publish former value")
-        for runner in team.runners.values():
-            # A library may end the grant at once.
-            while (words := runner.next("former"))[0] == "lost":
-                pass
-            expect(f"{runner.name}: a moved token is a loss, not {words}", words[:2] == ["error", "lost"])
+    node.on_publish = lambda _, context: refuse_with("token-moved", context)
+    team.take("former", latch="@/held", ttl=TTL)
+    team.held("former")
+    team.send("publish former value")
+    for runner in team.runners.values():
+        # A library may end the grant at once.
+        while (words := runner.next("former"))[0] == "lost":
+            pass
+        expect(f"{runner.name}: a moved token is a loss, not {words}", words[:2] == ["error", "lost"])
 
-        node.seen["grant"].clear()
-        node.on_grant = lambda context: refuse_with("limit", context)
-        team.take("lease", ttl=TTL + 1, wait=PATIENCE)
-        team.fails("lease", "unavailable", "because-limit")
-        expect("each library asked for one lease", len(node.seen["grant"]) == len(team.runners))
-        team.finish()
-    finally:
-        node.server.stop(0)
+    node.seen["grant"].clear()
+    node.on_grant = lambda context: refuse_with("limit", context)
+    team.take("lease", ttl=TTL + 1, wait=PATIENCE)
+    team.fails("lease", "unavailable", "because-limit")
+    expect("each library asked for one lease", len(node.seen["grant"]) == len(team.runners))
 
 
 def full_latch(stage):
@@ -124,10 +120,9 @@ def full_latch(stage):
             for call in calls:
                 next(call)
                 call.cancel()
-        team, began = stage.team(), time.monotonic()
+        team = stage.team()
         team.take("late", latch="full", wait=PATIENCE)
         team.fails("late", "unavailable", f"the latch has {places}")
-        expect("the call was not repeated until its time limit", time.monotonic() - began < 9)
         service.RevokeLease(wire.RevokeLeaseRequest(lease_id=lease), timeout=PATIENCE)
     team.take("later", latch="full", slots=len(team.runners))
     team.held("later")

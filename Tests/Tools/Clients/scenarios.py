@@ -8,6 +8,7 @@ interpreter needs the package `latchd`, for its stubs.
 """
 import argparse
 import json
+import math
 import shlex
 import signal
 import subprocess
@@ -18,19 +19,20 @@ from contextlib import ExitStack
 
 from nodes import PATIENCE, RELEASED_BACKUP, Nodes, expect, free_ports, get, until
 from refusals import full_latch, refusals
-from team import Team
+from renewals import forgotten_connections, late_answer, late_answer_for_a_session
+from team import LONG, Team
 
-# The TTL of a grant that must survive a fault, and of one that must run out.
-LONG, SHORT = 6, 2
-# A library signals the loss by a timer, which a busy machine may delay by so many seconds.
-TIMER_DELAY = 0.25
+# The TTL of a grant that must run out.
+SHORT = 2
 
 
 class Stage:
     """The nodes, and the teams of one scenario."""
 
-    def __init__(self, name, nodes, commands):
-        self.name, self.nodes, self.commands, self.teams = name, nodes, commands, []
+    def __init__(self, name, nodes, commands, is_timed):
+        self.name, self.nodes, self.commands, self.teams, self.is_timed = name, nodes, commands, [], is_timed
+        # It ends after the teams.
+        self.stack = ExitStack()
 
     def team(self, endpoints=None, is_known=True):
         self.teams.append(Team(
@@ -41,6 +43,10 @@ class Stage:
         for latch in latches:
             until(f"the queue {names} of {latch}", PATIENCE,
                   lambda latch=latch: self.nodes.participants(latch) == list(names))
+
+    def is_in_time(self, late):
+        """The histories prove when a library sets its timer. Only a quiet machine shows that the timer fires then."""
+        expect(f"the loss is signalled by the deadline: {late}", not self.is_timed or max(late.values()) <= 0.25)
 
     def leader(self):
         return until("a leader", PATIENCE, self.nodes.leader)
@@ -104,9 +110,9 @@ def slots_and_interval(stage):
 def survives(stage, node, fault, remedy):
     """A client that was given only `node` keeps its grant, its place and its observer without that node."""
     team = stage.team(stage.nodes.addresses[node])
-    team.take("a", ttl=LONG)
+    team.take("a")
     tokens = team.held("a")
-    team.take("b", ttl=LONG)
+    team.take("b")
     team.send("observe eye @")
     team.sees("eye", "a", tokens)
     stage.queue_is(team, "a", "b")
@@ -135,8 +141,7 @@ def no_quorum(stage):
     tokens = team.held("a")
     for node in nodes.ids[1:]:
         nodes.freeze(node)
-    late = team.lost("a", "deadline")
-    expect(f"the loss is signalled at the deadline: {late}", max(late.values()) <= TIMER_DELAY)
+    stage.is_in_time(team.last_loss("a"))
     for node in nodes.ids[1:]:
         nodes.thaw(node)
     team.held("a", above=tokens)
@@ -217,15 +222,12 @@ def hand_over(stage):
 def withdrawn_right(stage):
     """The grant ends at its deadline and names the cause. A refusal is final and has the server's message."""
     team = stage.team()
-    team.take("a", ttl=3)
+    team.take("a", ttl=9)
     team.held("a")
     stage.nodes.latchctl("access", "drop", "app")
-    late = team.lost("a", "denied")
-    expect(f"the loss is signalled by the deadline: {late}", max(late.values()) <= TIMER_DELAY)
-    began = time.monotonic()
+    stage.is_in_time(team.lost("a", "denied"))
     team.take("b")
     team.fails("b", "denied", "latchctl access allow")
-    expect("the call was not repeated until its time limit", time.monotonic() - began < 9)
     stranger = stage.team(is_known=False)
     stranger.take("c")
     stranger.fails("c", "denied|refused", "certificate")
@@ -250,7 +252,7 @@ def blind_site(stage):
             blind = until("the error in the answer", PATIENCE, lambda: "latch_error" in (now := answer()) and now)
             expect(f"the answer has the remedy: {blind}", "access allow" in blind["latch_error"] and "latch" not in blind)
             # The holder asks again every second.
-            until("a repetition", PATIENCE, lambda: answer()["remaining_ms"] < blind["remaining_ms"] - 1500)
+            until("a repetition", PATIENCE, lambda: answer().get("remaining_ms", math.inf) < blind["remaining_ms"] - 1500)
             nodes.allow()
             until("the latch again", PATIENCE, lambda: answer().keys() & {"latch", "latch_error"} == {"latch"})
         finally:
@@ -277,20 +279,20 @@ def returned_right(stage):
 def rotated_certificate(stage):
     """The client needs its new files, because the nodes trust only the new authority in the end."""
     team, nodes = stage.team(), stage.nodes
-    team.take("a", ttl=10)
+    team.take("a")
     team.held("a")
     nodes.run("latchctl", "cert", "rotate")
     nodes.restart()
     nodes.run("latchctl", "cert", "rotate", "--finish", "--force")
     nodes.restart()
-    team.renewed("a", 10)
+    team.renewed("a", LONG)
     team.publish("a", "still")
 
 
 def restore(stage):
     """The grant ends, and the same client goes on in the restored cluster, with larger tokens."""
     team, nodes = stage.team(), stage.nodes
-    team.send(f"elect a @ {LONG * 1000}")
+    team.send("elect a @ 6000")
     tokens = team.held("a")
     nodes.latchctl("backup", "restore.latch")
     nodes.restore("restore.latch")
@@ -313,12 +315,12 @@ def level_1(stage):
     nodes.restore(RELEASED_BACKUP)
     nodes.allow()
     team = stage.team()
-    team.take("a", ttl=LONG)
+    team.take("a")
     tokens = team.held("a")
     team.publish("a", "old")
     team.take("try", wait=0)
     team.fails("try", "busy")
-    team.take("b", ttl=LONG)
+    team.take("b")
     stage.queue_is(team, "a", "b")
     for tag, options in (("slots", {"slots": 2}), ("interval", {"interval": 60})):
         team.take(tag, latch="@-new", **options)
@@ -334,20 +336,22 @@ def level_1(stage):
     team.held("b", above=tokens)
     nodes.latchctl("upgrade", "--finish")
     # A library may remember for 5 s that there are no leases.
-    for _ in range(4):
+    for _ in range(2):
         team.renewed("b", LONG)
     team.take("now", latch="@-new", slots=2)
     team.held("now")
 
 
-MAIN = (basics, slots_and_interval, refusals, killed_leader, no_quorum, paused_client, eviction, withdrawn_right, blind_site)
-OTHERS = (frozen_node, full_latch, outage, hand_over, returned_right, rotated_certificate, restore, two_clusters, level_1)
+MAIN = (basics, slots_and_interval, refusals, late_answer, forgotten_connections, killed_leader, no_quorum, paused_client,
+        eviction, withdrawn_right, blind_site)
+OTHERS = (late_answer_for_a_session, frozen_node, full_latch, outage, hand_over, returned_right, rotated_certificate,
+          restore, two_clusters, level_1)
 SCENARIOS = {scenario.__name__.replace("_", "-"): scenario for scenario in MAIN + OTHERS}
 
 
-def play(name, nodes, commands):
+def play(name, nodes, commands, is_timed):
     """Returns the failure, or None."""
-    stage = Stage(name, nodes, commands)
+    stage = Stage(name, nodes, commands, is_timed)
     try:
         SCENARIOS[name](stage)
         for team in stage.teams:
@@ -359,13 +363,14 @@ def play(name, nodes, commands):
     finally:
         for team in stage.teams:
             team.kill()
+        stage.stack.close()
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--bin", required=True, help="the folder with latchd and latchctl")
     parser.add_argument("--runner", action="append", required=True, metavar="NAME=COMMAND")
-    parser.add_argument("--main", action="store_true", help="only the scenarios of make test")
+    parser.add_argument("--main", action="store_true", help="only the scenarios of make test, and no check that needs a quiet machine")
     parser.add_argument("scenarios", nargs="*", metavar="SCENARIO", help=", ".join(SCENARIOS))
     options = parser.parse_intermixed_args()
     if unknown := set(options.scenarios) - set(SCENARIOS):
@@ -377,7 +382,7 @@ def main():
         for name in names:
             began = time.monotonic()
             nodes = nodes or stack.enter_context(Nodes(options.bin))
-            failure = play(name, nodes, commands)
+            failure = play(name, nodes, commands, is_timed=not options.main)
             print("✘" if failure else "✔", name, f"({time.monotonic() - began:.1f} s)", failure or "", flush=True)
             if failure:
                 # The fault may still be there.

@@ -8,7 +8,7 @@ import grpc
 from latchd.v1 import cluster_pb2, cluster_pb2_grpc, latch_pb2, latch_pb2_grpc
 
 wire = latch_pb2
-PATIENCE = 20
+PATIENCE = 60
 
 
 def refuse(context, code, reason, message="no"):
@@ -30,8 +30,10 @@ class Node(latch_pb2_grpc.LatchServiceServicer, cluster_pb2_grpc.ClusterServicer
         self.seen = collections.defaultdict(list)
         self.news, self.lease_ids = {}, itertools.count(7)
         self.on_acquire = lambda request, context: [holding(request.request_id)]
-        self.on_release = self.on_beat = self.on_grant = self.on_status = lambda context: None
-        self.server = grpc.server(ThreadPoolExecutor(32), options=options)
+        self.on_release = self.on_grant = self.on_status = lambda context: None
+        # False leaves out the answer.
+        self.on_beat = lambda request: None
+        self.server = grpc.server(ThreadPoolExecutor(64), options=options)
         latch_pb2_grpc.add_LatchServiceServicer_to_server(self, self.server)
         cluster_pb2_grpc.add_ClusterServicer_to_server(self, self.server)
         self.address = f"127.0.0.1:{self.server.add_insecure_port('127.0.0.1:0')}"
@@ -68,10 +70,12 @@ class Node(latch_pb2_grpc.LatchServiceServicer, cluster_pb2_grpc.ClusterServicer
     def KeepAlive(self, requests, context):
         for request in requests:
             self.seen["beat"].append(request)
-            news = self.news
-            self.on_beat(context)
-            state = {"state": wire.SESSION_STATE_ALIVE, "valid_for_ms": self.valid, **news}
-            yield wire.KeepAliveResponse(**{"leases" if request.leases else "sessions": [state]})
+            if self.on_beat(request) is False:
+                continue
+            state = {"state": wire.SESSION_STATE_ALIVE, "valid_for_ms": self.valid, **self.news}
+            yield wire.KeepAliveResponse(
+                sequence=request.sequence, leases=[{"lease_id": one.lease_id, **state} for one in request.leases],
+                sessions=[{"session_id": one.id, **state} for one in request.sessions])
 
     def Acquire(self, request, context):
         self.seen["acquire"].append(request)
@@ -90,11 +94,14 @@ class Node(latch_pb2_grpc.LatchServiceServicer, cluster_pb2_grpc.ClusterServicer
 
     def OpenSession(self, request, context):
         self.valid = request.ttl_ms
-        return wire.OpenSessionResponse(session={"id": 9}, life={"valid_for_ms": self.valid})
+        number = next(self.lease_ids)
+        life = {"session_id": number, "state": wire.SESSION_STATE_ALIVE, "valid_for_ms": self.valid}
+        return wire.OpenSessionResponse(session={"id": number}, life=life)
 
     def Join(self, request, context):
         yield self.on_join()
-        self.stay(context)
+        if not request.no_wait:
+            self.stay(context)
 
     def CloseSession(self, request, context):
         return wire.CloseSessionResponse()

@@ -10,6 +10,9 @@ import time
 
 from nodes import PATIENCE, expect, until
 
+# The TTL of a grant that must not run out.
+LONG = 30
+
 
 class Runner:
     def __init__(self, name, command, environment):
@@ -61,7 +64,7 @@ class Team:
         for latch, runner in self.runners.items():
             runner.send(line.replace("@", latch))
 
-    def take(self, tag, latch="@", ttl=10, wait=None, slots=1, interval=0):
+    def take(self, tag, latch="@", ttl=LONG, wait=None, slots=1, interval=0):
         milliseconds = -1 if wait is None else round(wait * 1000)
         self.send(f"take {tag} {latch} {ttl * 1000} {milliseconds} {slots} {interval * 1000}")
 
@@ -87,6 +90,19 @@ class Team:
         late = {latch: int(words[0]) / 1000 for latch, words in self.expect(tag, "lost", reason).items()}
         self.check(tag, "invalid")
         return late
+
+    def last_loss(self, tag):
+        """As `lost`, for an election without a quorum. A stall of the machine may have ended earlier grants too."""
+        def is_over():
+            self.send(f"check {tag}")
+            return [runner.next(tag, True) for runner in self.runners.values()].count(["invalid"]) == len(self.runners)
+
+        until(f"the end of {tag}", PATIENCE, is_over)
+        for runner in self.runners.values():
+            while (words := runner.next(tag))[0] == "held" or not runner.events(tag).empty():
+                pass
+            runner.events(tag).put(words)
+        return self.lost(tag, "deadline")
 
     def fails(self, tag, kind, text=""):
         for latch, words in self.expect(tag, "error", kind).items():

@@ -25,7 +25,7 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-HARMLESS = {"fork", "burst", "pipe", "handler"}
+HARMLESS = {"fork", "burst", "pipe", "handler", "black_hole"}
 # An operator deletes this latch, so no promise holds for it.
 BAIT = "bait"
 # The holder of this latch has no fault of its own, and half the TTL. Its loss shows an outage.
@@ -156,7 +156,7 @@ class History:
                     yield *[done for done in self.words["done"] if done.job == listed.job], calm, listed
 
     def needless_losses(self):
-        """a burst, a fork or a blocked log alone cost a latch"""
+        """a burst, a fork, a blocked log or forgotten connections alone cost a latch"""
         outages = [lost.time for _, begin, lost in self.harmless_losses() if begin.rest[0] == WITNESS]
         witnesses = [term for term in self.terms if term.begin.rest[0] == WITNESS and term.only("step")]
         for scene, begin, lost in self.harmless_losses():

@@ -36,7 +36,7 @@ def run_round(options, seed):
     scenes, folder = scenes_of(options, random.Random(seed)), f"{options.failures}/holders-{seed}"
     # Handshakes and elections would overload debug nodes on a busy machine.
     nodes = Nodes(options.bin, is_secure=seed % 2 == 1 and not options.short)
-    nodes.settings = "raft: {heartbeat: 100ms, election_timeout: 700ms..1400ms}\n" if options.short else ""
+    nodes.settings = nodes.settings if options.short else ""
     print(f"holders: seed {seed}, {len(scenes)} scenes, {'TLS' if nodes.is_secure else 'plaintext'}", flush=True)
     shutil.rmtree(folder, ignore_errors=True)
     os.makedirs(folder)
@@ -64,7 +64,7 @@ def run_round(options, seed):
         print(f"FAILED: seed {seed}, {len(violations)} violations; the records and logs are in {folder}")
         return False
     if excused := len(list(history.harmless_losses())):
-        print(f"NOT JUDGED: {excused} losses beside a burst, a fork or a blocked log, because the cluster stalled")
+        print(f"NOT JUDGED: {excused} losses beside a burst, a fork or another harmless fault, because the cluster stalled")
     shutil.rmtree(folder)
     return True
 
@@ -83,8 +83,12 @@ def main():
     parser.add_argument("--clients", default=f"{ROOT}/Clients", help="the folder of the packages for Python and Go")
     parser.add_argument("--failures", default=f"{ROOT}/.build", help="the folder for the records of a failed round")
     options = parser.parse_args()
-    options.go = f"{ROOT}/.build-go/holder"
-    subprocess.run([f"{options.clients}/go/debian-go", "build", "-o", options.go, f"{HERE}/worker.go"], check=True)
+    if options.clients == parser.get_default("clients"):
+        options.go = f"{ROOT}/.build-go/runner-holder"
+        subprocess.run([f"{ROOT}/Tests/Tools/Clients/go/build", f"{ROOT}/.build-go/runner"], check=True)
+    else:
+        options.go = f"{ROOT}/.build-go/holder"
+        subprocess.run([f"{options.clients}/go/debian-go", "build", "-o", options.go, f"{HERE}/worker.go"], check=True)
     # Both end the workers and nodes. A handler also keeps latchctl from inheriting an ignored SIGINT.
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.default_int_handler)

@@ -326,7 +326,6 @@ class Round:
         for victim in victims:
             victim.relay.forget()
         yield
-        self.last(1.2)
 
     def without_nodes(self, count, end, resume):
         """Takes nodes away until the others serve again, or until no grant can be left."""

@@ -26,7 +26,7 @@ SAMPLES = [
     (f"0 run-b.2 take; {HELD}; 30 run-b.2 begin x 0 4; 31 run-b.2 lost", []),
     ("1 go-a.1 done; 2 - calm; 13000000000 go-a.1 listed x", ["stuck_latches"]),
     ("1 go-a.1 done; 2 - calm; 3 go-a.1 listed x", []),
-    (f"0 - scene fork burst; {HELD}; {WITNESS}; 9 go-a.1 lost; 10 go-b.2 step 0", ["needless_losses"]),
+    (f"0 - scene fork burst black_hole; {HELD}; {WITNESS}; 9 go-a.1 lost; 10 go-b.2 step 0", ["needless_losses"]),
     (f"0 - scene burst cut; {HELD}; {WITNESS}; 9 go-a.1 lost; 10 go-b.2 step 0", []),
     (f"0 - scene burst; {HELD}; {WITNESS}; 8 go-a.1 cancel; 9 go-a.1 lost; 10 go-b.2 step 0", []),
     (f"0 - scene pipe; {HELD}; {WITNESS}; 9 go-a.1 lost; 10 go-b.2 lost", []),

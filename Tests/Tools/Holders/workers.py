@@ -13,79 +13,12 @@ A worker reads commands on standard input, and appends records to standard outpu
 import contextlib
 import os
 import signal
-import socket
 import subprocess
 import sys
-import threading
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-
-
-def in_thread(target, *arguments):
-    threading.Thread(target=target, args=arguments, daemon=True).start()
-
-
-class Relay:
-    """Stands between one worker and the nodes. Clients behind a relay do not use the nodes' own addresses."""
-
-    def __init__(self, ports):
-        # Data passes while its gate is set.
-        self.requests, self.answers, self.old_gates, self.sockets = threading.Event(), threading.Event(), [], set()
-        self.heal()
-        self.listeners = [socket.create_server(("127.0.0.1", 0), backlog=1024) for _ in ports]
-        self.endpoints = ",".join(f"127.0.0.1:{listener.getsockname()[1]}" for listener in self.listeners)
-        for listener, port in zip(self.listeners, ports):
-            in_thread(self.serve, listener, port)
-
-    def serve(self, listener, port):
-        with listener, contextlib.suppress(OSError):
-            while True:
-                in_thread(self.connect, listener.accept()[0], port)
-
-    def connect(self, near, port):
-        with near, contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port)) as far:
-            self.sockets.add(near)
-            if not self.is_refusing:
-                in_thread(self.copy, far, near, self.answers)
-                self.copy(near, far, self.requests)
-        self.sockets.discard(near)
-
-    def copy(self, source, sink, gate):
-        with contextlib.suppress(OSError):
-            sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            while (data := source.recv(65536)) and gate.wait():
-                sink.sendall(data)
-        gate.wait()
-        with contextlib.suppress(OSError):
-            sink.shutdown(socket.SHUT_RDWR)
-
-    def cut(self, also=()):
-        self.is_refusing = True
-        for one in [*self.sockets.copy(), *also]:
-            with contextlib.suppress(OSError):
-                one.shutdown(socket.SHUT_RDWR)
-
-    def forget(self):
-        self.old_gates = [self.requests, self.answers]
-        self.requests, self.answers = threading.Event(), threading.Event()
-        self.heal()
-        for gate in self.old_gates:
-            gate.clear()
-
-    def remember(self):
-        """The old connections end, because a later fault would not reach their gates."""
-        gates, self.old_gates = self.old_gates, []
-        for gate in gates:
-            gate.set()
-        if gates:
-            self.cut()
-            self.heal()
-
-    def heal(self):
-        """Data that was held back arrives late."""
-        self.is_refusing = False
-        self.requests.set()
-        self.answers.set()
+sys.path.append(os.path.join(HERE, "..", "Clients"))
+from relay import Relay
 
 
 class Worker:
@@ -144,9 +77,7 @@ class Worker:
 
     def close(self):
         self.kill()
-        self.relay.cut(also=self.relay.listeners)
-        self.relay.heal()
-        self.relay.remember()
+        self.relay.close()
         os.close(self.reader)
         os.close(self.stderr)
 

@@ -19,6 +19,8 @@ from free_ports import free_ports
 NODES = (1, 2, 3)
 # It ignores the proxies of the environment.
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+# Raft's times for a test beside other work: a node that waits for a processor causes no election.
+CALM_RAFT = "raft: {heartbeat: 200ms, election_timeout: 2s..3s}\n"
 
 Value = TypeVar("Value")
 
@@ -54,14 +56,14 @@ def expect(what: str, is_so: object) -> None:
 class Servers:
     """The processes of any system. They run inside a `with` block, and their folder is removed at its end."""
 
-    ids = NODES
+    ids: tuple[int, ...] = NODES
 
     def __init__(self) -> None:
         # The running nodes, and other programs that end with them.
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         self.clients: dict[str, subprocess.Popen[bytes]] = {}
-        self.peer = dict(zip(NODES, free_ports(3)))
-        self.client = dict(zip(NODES, free_ports(3)))
+        self.peer = dict(zip(self.ids, free_ports(3)))
+        self.client = dict(zip(self.ids, free_ports(3)))
         self.addresses = {node: f"127.0.0.1:{port}" for node, port in self.client.items()}
         self.folder = ""
 
@@ -105,7 +107,7 @@ class Servers:
         process.kill()
         process.wait()
 
-    def stop(self, node: int, seconds: float = 10) -> tuple[int, list[str]]:
+    def stop(self, node: int, seconds: float = 60) -> tuple[int, list[str]]:
         """Sends SIGTERM. Returns the exit code, and the warnings and errors that the node logged afterwards."""
         before = len(self.output(node))
         self.processes[node].terminate()
@@ -132,16 +134,16 @@ class Latchd(Servers):
     is_secure = False
     has_sites = True
     # The seconds that a start or a command may take.
-    patience: float = 20
+    patience: float = 60
 
     def __init__(self, programs: str) -> None:
         super().__init__()
         self.programs = os.path.abspath(programs)
-        self.site = {node: f"127.0.0.1:{port}" for node, port in zip(NODES, free_ports(3))}
+        self.site = {node: f"127.0.0.1:{port}" for node, port in zip(self.ids, free_ports(3))}
 
     def start_all(self) -> None:
         self.prepare()
-        for node in NODES:
+        for node in self.ids:
             self.start(node, "--bootstrap")
         self.wait()
 
@@ -151,10 +153,10 @@ class Latchd(Servers):
     def prepare(self) -> None:
         """Writes the configurations and the certificates."""
         members = ""
-        for node in NODES:
+        for node in self.ids:
             site = f', status: "{self.site[node]}"' if self.has_sites else ""
             members += f'  - {{id: {node}, peer: "127.0.0.1:{self.peer[node]}", client: "{self.addresses[node]}"{site}}}\n'
-        for node in NODES:
+        for node in self.ids:
             tls = f"tls: node-{node}\n" if self.is_secure else ""
             Path(self.file(node)).write_text(
                 f"cluster: {self.name}\nnode: {node}\ndata: data{node}\n{tls}{self.settings}members:\n{members}")
@@ -173,7 +175,7 @@ class Latchd(Servers):
 
     def wait(self, *nodes: int) -> None:
         """Waits until these nodes are ready. The default is all of them."""
-        until("ready nodes", self.patience, lambda: all(map(self.is_ready, nodes or NODES)))
+        until("ready nodes", self.patience, lambda: all(map(self.is_ready, nodes or self.ids)))
 
     def environment(self) -> dict[str, str]:
         """For a latchctl that may do everything."""
@@ -199,7 +201,7 @@ class Cluster(Latchd):
 
     def leader(self) -> int:
         """The id of the node that knows that it leads. 0 if there is none."""
-        for node in NODES:
+        for node in self.ids:
             status, text = get(self.url(node, "api/node"))
             if status == 200 and json.loads(text).get("role") == "leader":
                 return node
@@ -212,9 +214,9 @@ class Cluster(Latchd):
             self.clients[participant] = subprocess.Popen(
                 [f"{self.programs}/latchctl", "hold", "--ttl", "5s", "--participant", participant, "--", name],
                 stdout=out, stderr=out, env=self.environment())
-        until(f"{participant} in line for {name}", 20, lambda: re.search(r"(?m)^(HOLDING|waiting)", log.read_text()))
+        until(f"{participant} in line for {name}", self.patience, lambda: re.search(r"(?m)^(HOLDING|waiting)", log.read_text()))
 
     def leave(self, participant: str) -> None:
         """Lets the client leave cleanly."""
         self.clients[participant].send_signal(signal.SIGINT)
-        self.clients[participant].wait(timeout=10)
+        self.clients[participant].wait(timeout=self.patience)

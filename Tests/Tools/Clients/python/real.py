@@ -9,15 +9,16 @@ import tempfile
 import unittest
 
 import latchd
+from patient import RENEWED
 
 ROOT = pathlib.Path(__file__).resolve().parents[4]
 sys.path.append(str(ROOT / "Tests" / "Tools" / "Clients"))
-from nodes import PATIENCE, Nodes, free_ports, get, until
+from nodes import IS_LONG, PATIENCE, SteadyNodes, free_ports, get, until
 
 # nodes.py has put its folder on the path.
 OPENER = importlib.import_module("cluster").OPENER
 
-__all__ = ["OPENER", "PATIENCE", "ROOT", "Case", "free_ports", "get", "main", "until"]
+__all__ = ["IS_LONG", "OPENER", "PATIENCE", "RENEWED", "ROOT", "Case", "free_ports", "get", "main", "until"]
 
 
 class Case(unittest.TestCase):
@@ -58,6 +59,8 @@ class Case(unittest.TestCase):
 
 
 def main():
-    with Nodes(sys.argv.pop(1)) as Case.nodes:
+    with SteadyNodes(sys.argv.pop(1)) as Case.nodes:
         os.environ.update(LATCHCTL_ENDPOINTS=Case.nodes.endpoints, LATCHCTL_TLS=Case.nodes.tls)
+        # The programs of the tests may import patient.py too.
+        os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [os.environ.get("PYTHONPATH"), sys.path[0]]))
         unittest.main()

@@ -17,7 +17,7 @@ import time
 from unittest import mock
 
 import latchd
-from real import PATIENCE, Case, main, until
+from real import IS_LONG, PATIENCE, RENEWED, Case, main, until
 
 
 def in_thread(work, *arguments):
@@ -81,7 +81,8 @@ class Grants(Case):
         self.addCleanup(logging.root.setLevel, logging.root.level)
         logging.root.setLevel(logging.DEBUG)
         self.addCleanup(end.set)
-        kept = self.client.latch(self.name + "-kept", ttl=3)
+        self.enterContext(mock.patch("latchd._runtime._LOG_TIME", 0.5))
+        kept = self.client.latch(self.name + "-kept", ttl=RENEWED)
         for _ in range(2):
             with self.client.latch(self.name, participant="a") as grant:
                 self.evict("a")
@@ -108,14 +109,14 @@ class Elections(Case):
         self.assertEqual((grant.valid, self.queue()), (False, ("a",)))
 
     def test_another_thread_takes_no_latch_from_a_step(self):
-        election = self.client.elect(self.name, participant="a", ttl=3)
+        election = self.client.elect(self.name, participant="a", ttl=RENEWED)
         for grant in election:
             in_thread(election.close)
             self.step_keeps_the_latch(grant)
         self.assertEqual(self.queue(), ())
 
     def test_a_signal_handler_takes_no_latch_from_a_step(self):
-        with self.client.elect(self.name, participant="a", ttl=3) as election:
+        with self.client.elect(self.name, participant="a", ttl=RENEWED) as election:
             self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, lambda *_: election.close()))
             for grant in election:
                 signal.raise_signal(signal.SIGUSR1)
@@ -123,7 +124,7 @@ class Elections(Case):
             self.assertEqual(self.queue(), ())
 
     def test_a_signal_handler_takes_no_latch_from_a_block_without_a_loop(self):
-        with self.client.elect(self.name, participant="a", ttl=3) as election:
+        with self.client.elect(self.name, participant="a", ttl=RENEWED) as election:
             grant = next(election)
             election.close()
             self.step_keeps_the_latch(grant)
@@ -137,7 +138,7 @@ class Elections(Case):
 
         began = threading.Event()
         with concurrent.futures.ThreadPoolExecutor(1) as pool:
-            with self.client.elect(self.name, participant="a", ttl=3) as election:
+            with self.client.elect(self.name, participant="a", ttl=RENEWED) as election:
                 leading = pool.submit(lead)
                 self.assertTrue(began.wait(PATIENCE))
             leading.result(PATIENCE)
@@ -429,17 +430,17 @@ class Tasks(Case):
     def test_a_release_overtakes_a_burst(self):
         async def work(client):
             async def item(number):
-                async with client.latch(f"{self.name}-{number}", ttl=60):
+                async with client.latch(f"{self.name}-{number}"):
                     done.append(number)
 
-            done = []
-            async with client.latch(self.name, ttl=60):
-                burst = asyncio.gather(*map(item, range(3000)))
+            done, count = [], 3000 if IS_LONG else 1000
+            async with client.latch(self.name):
+                burst = asyncio.gather(*map(item, range(count)))
                 await asyncio.sleep(0)
-            self.assertLess(len(done), 1500)
+            self.assertLess(len(done), count / 2)
             self.assertEqual(self.queue(), ())
             await burst
-            self.assertEqual(len(done), 3000)
+            self.assertEqual(len(done), count)
 
         self.play(work)
 

@@ -12,15 +12,17 @@ import struct
 import subprocess
 import sys
 import tempfile
+import unittest
 from concurrent.futures import ThreadPoolExecutor
 
-from real import OPENER, PATIENCE, Case, free_ports, get, main, until
+from real import IS_LONG, OPENER, PATIENCE, Case, free_ports, get, main, until
 
+variant = unittest.skipUnless(IS_LONG, "a further variant of a host, for LATCH_LONG")
 # Each host runs `work`. It fails if two are inside at once, or if renewals do not reach the grant.
 APPLICATION = """if True:
-    import os, time, latchd
+    import os, time, latchd, patient
     name, client = os.environ["LATCH"], latchd.Client()
-    lock = client.lock(name, ttl=3, timeout=60)
+    lock = client.lock(name, ttl=patient.RENEWED, timeout=120)
     # As an application that migrates its database while it is loaded, before the host forks.
     with lock:
         pass
@@ -102,15 +104,18 @@ class Host(Case):
 
 
 class Servers(Host):
+    @variant
     def test_gunicorn_with_threads_and_a_preloaded_application(self):
         self.gunicorn("--preload", "--threads=3")
 
+    @variant
     def test_gunicorn_with_gevent(self):
         self.gunicorn("--worker-class=gevent")
 
     def test_gunicorn_with_gevent_that_patches_after_the_import(self):
         self.gunicorn("--worker-class=gevent", "--preload")
 
+    @variant
     def test_uwsgi_with_threads(self):
         self.uwsgi("--threads=2")
 
@@ -120,18 +125,19 @@ class Servers(Host):
     def test_celery_with_processes(self):
         self.celery("prefork")
 
+    @variant
     def test_celery_with_gevent(self):
         self.celery("gevent")
 
 
 class Runtimes(Case):
     def test_gevent_runs_other_greenlets_and_a_busy_one_delays_no_renewal(self):
-        for patch in ("monkey.patch_all()", "monkey.patch_all(thread=False)", "pass"):
+        for patch in ("monkey.patch_all()", "monkey.patch_all(thread=False)", "pass")[:3 if IS_LONG else 1]:
             self.assertEqual(self.python(f"""if True:
                 from gevent import monkey; {patch}
-                import sys, gevent, latchd
+                import sys, gevent, latchd, patient
                 client = latchd.Client()
-                lock = client.lock(sys.argv[1], ttl=3, reentrant=True, participant="a")
+                lock = client.lock(sys.argv[1], ttl=patient.RENEWED, reentrant=True, participant="a")
                 def other():
                     with lock as grant:
                         return grant.token
@@ -151,7 +157,7 @@ class Runtimes(Case):
         self.assertIn("eventlet", self.python("""if True:
             import warnings; warnings.simplefilter("ignore")
             import eventlet; eventlet.monkey_patch()
-            import latchd
+            import latchd, patient
             try:
                 latchd.Client().latch("a")
             except latchd.Refused as error:
@@ -159,7 +165,7 @@ class Runtimes(Case):
 
     def test_uvloop_beside_the_programs_own_grpc(self):
         self.assertEqual(self.python("""if True:
-            import asyncio, os, pathlib, sys, uvloop, latchd
+            import asyncio, os, pathlib, sys, uvloop, latchd, patient
             asyncio.set_event_loop_policy(uvloop.EventLoopPolicy())
             async def main():
                 async with latchd.AsyncClient() as client, client.lock(sys.argv[1]) as grant:
@@ -177,9 +183,9 @@ class Runtimes(Case):
             asyncio.run(main())"""), "[]\nTrue\n")
 
     def test_multiprocessing_in_all_three_ways(self):
-        for method in ("fork", "forkserver", "spawn"):
+        for method in ("fork", "spawn", "forkserver")[:3 if IS_LONG else 2]:
             self.assertEqual(self.python("""
-import multiprocessing, os, sys, latchd
+import multiprocessing, os, sys, latchd, patient
 def work(lock):
     with lock as grant:
         os.mkdir("inside"); os.rmdir("inside")
@@ -191,7 +197,7 @@ if __name__ == "__main__":
 
     def test_children_of_subprocess_live(self):
         self.assertEqual(self.python("""if True:
-            import os, subprocess, sys, latchd
+            import os, subprocess, sys, latchd, patient
             with latchd.Client() as client, client.lock(sys.argv[1]):
                 ways = [{}, {"group": os.getgid()}, {"preexec_fn": os.getpid}] * 30
                 print({subprocess.run(["true"], **way).returncode for way in ways})"""), "{0}\n")

@@ -13,21 +13,21 @@ import tempfile
 import threading
 
 import latchd
-from real import PATIENCE, ROOT, Case, main, until
+from real import PATIENCE, RENEWED, ROOT, Case, main, until
 
 
 class Forks(Case):
     def test_a_child_holds_nothing_takes_its_own_and_exits(self):
         self.assertEqual(self.python("""if True:
-            import os, signal, sys, threading, latchd
+            import os, signal, sys, threading, latchd, patient
             name, client = sys.argv[1], latchd.Client()
-            with client.latch(name, ttl=5) as grant:
+            with client.latch(name) as grant:
                 waiter = threading.Thread(target=lambda: client.latch(name, participant="waiter").release())
                 waiter.start()
                 next(state for state in client.observe(name) if state.waiting)
                 for turn in range(3):
                     if not (child := os.fork()):
-                        signal.alarm(20)
+                        signal.alarm(100)
                         assert not grant.valid and grant.lost.is_set() and grant.remaining == 0
                         with client.latch(name + "-child", timeout=0) as own:
                             assert own.valid
@@ -39,14 +39,14 @@ class Forks(Case):
 
     def test_a_fork_without_hooks_is_noticed(self):
         self.assertEqual(self.python("""if True:
-            import os, signal, sys, latchd
+            import os, signal, sys, latchd, patient
             name, client = sys.argv[1], latchd.Client()
             lock = client.lock(name, reentrant=True)
             with lock as grant:
                 # As a host that repairs the interpreter, but runs no hook of a package.
                 latchd._runtime._in_child.__code__ = (lambda: None).__code__
                 if not (child := os.fork()):
-                    signal.alarm(20)
+                    signal.alarm(100)
                     assert not grant.valid and not lock.acquire(blocking=False)
                     grant.release()
                     client.latch(name + "-child", timeout=0).release()
@@ -56,23 +56,23 @@ class Forks(Case):
 
     def test_a_block_that_ends_in_a_daemon_is_logged(self):
         self.python("""if True:
-            import os, sys, latchd
+            import os, sys, latchd, patient
             with latchd.Client().latch(sys.argv[1]):
                 if os.fork():
                     os._exit(os.wait()[1])""", log="the latch .* was lost .* parent process\n")
 
     def test_closed_descriptors_end_the_grants_and_the_client_goes_on(self):
         self.assertEqual(self.python("""if True:
-            import os, sys, latchd
+            import os, sys, latchd, patient
             client = latchd.Client()
             grant = client.latch(sys.argv[1], ttl=600)
             os.closerange(3, 1000)
-            print(grant.lost.wait(30), client.get(sys.argv[1]).holder.token == grant.token)""",
+            print(grant.lost.wait(100), client.get(sys.argv[1]).holder.token == grant.token)""",
             log="the program has closed .*\n"), "True True\n")
 
     def test_a_fork_runs_nothing_in_the_parent(self):
         self.assertEqual(self.python("""if True:
-            import os, sys, latchd
+            import os, sys, latchd, patient
             with latchd.Client() as client, client.latch(sys.argv[1]):
                 calls = []
                 sys.setprofile(lambda frame, *_: calls.append(frame.f_code.co_filename))
@@ -82,10 +82,10 @@ class Forks(Case):
 
     def test_forks_without_a_pause_cost_no_latch(self):
         self.assertEqual(self.python("""if True:
-            import os, sys, time, latchd
-            with latchd.Client() as client, client.latch(sys.argv[1], ttl=2) as grant:
-                end = time.monotonic() + 2.2
-                while time.monotonic() < end:
+            import os, sys, latchd, patient
+            with latchd.Client() as client, client.latch(sys.argv[1], ttl=patient.RENEWED) as grant:
+                first = grant.deadline
+                while grant.deadline < first + 0.6:
                     os.waitpid(os.fork() or os._exit(0), 0)
                 print(grant.valid)"""), "True\n")
 
@@ -128,7 +128,7 @@ class Threads(Case):
 
     def test_a_finalizer_that_calls_the_client_gets_an_error(self):
         self.assertEqual(self.python("""if True:
-            import queue, sys, latchd
+            import queue, sys, latchd, patient
             client, told = latchd.Client(), queue.SimpleQueue()
             def finalizer():
                 try:
@@ -140,7 +140,7 @@ class Threads(Case):
 
     def test_the_programs_signals_and_random_numbers_stay_its_own(self):
         self.assertEqual(self.python("""if True:
-            import os, random, signal, sys, latchd
+            import os, random, signal, sys, latchd, patient
             state = random.getstate()
             with latchd.Client().lock(sys.argv[1]):
                 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
@@ -161,7 +161,7 @@ class Threads(Case):
         with latchd.Client(tls=folder) as client:
             os.remove(f"{folder}/ca.crt")
             os.mkfifo(f"{folder}/ca.crt")
-            with client.latch(self.name, ttl=3) as grant:
+            with client.latch(self.name, ttl=RENEWED) as grant:
                 first = grant.deadline
                 until("a renewal", PATIENCE, lambda: grant.deadline > first + 0.1)
                 grant.check()
@@ -188,7 +188,7 @@ class Threads(Case):
             import asyncio, os, select, signal, sys, time
             del time.CLOCK_BOOTTIME, time.CLOCK_MONOTONIC, time.clock_gettime, os.register_at_fork, os.fork, os.uname
             del select.poll, signal.pthread_sigmask
-            import latchd
+            import latchd, patient
             with latchd.Client() as client, client.latch(sys.argv[1]) as grant:
                 print(grant.valid)"""), "True\n")
 
@@ -197,7 +197,7 @@ class Threads(Case):
             import sys, time
             slept, clock = 0, time.clock_gettime
             time.clock_gettime = lambda kind: clock(kind) + (slept if kind == time.CLOCK_BOOTTIME else 0)
-            import latchd
+            import latchd, patient
             with latchd.Client() as client, client.latch(sys.argv[1], ttl=600) as grant:
                 lost, slept = grant.lost, 600
                 print(lost.wait(0), grant.valid)""", log="the latch .* was lost .*\n"), "True False\n")
@@ -259,7 +259,7 @@ class Tasks(Case):
 
     def test_a_blocked_loop_keeps_its_latch(self):
         async def work(client):
-            async with client.latch(self.name, ttl=1.5) as grant:
+            async with client.latch(self.name, ttl=RENEWED) as grant:
                 first = grant.deadline
                 until("a renewal", PATIENCE, lambda: grant.deadline > first + 0.1)
                 grant.check()
@@ -268,7 +268,7 @@ class Tasks(Case):
 
     def test_a_pause_cancels_the_block_before_its_next_step(self):
         self.assertEqual(self.python("""if True:
-            import asyncio, sys, time, latchd
+            import asyncio, sys, time, latchd, patient
             async def main():
                 async with latchd.AsyncClient() as client, client.latch(sys.argv[1], ttl=1.5):
                     # The package's thread gets no turn before this task is due again.
@@ -309,7 +309,7 @@ class Documents(Case):
     def test_the_snippets_run(self):
         # The functions of the reader's program. An endless loop ends at its first step.
         prelude = """if True:
-            import asyncio, latchd
+            import asyncio, latchd, patient
             def write_report(fence): print("fence", fence)
             async def send_mail(fence): print("fence", fence)
             def schedule_jobs(fence): print("fence", fence); raise SystemExit

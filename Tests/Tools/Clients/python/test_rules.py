@@ -14,6 +14,7 @@ from unittest import mock
 
 import grpc
 import latchd
+from patient import RENEWED
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
 from scripted import PATIENCE, Node, cluster_pb2, holding, refuse, wire
@@ -59,14 +60,16 @@ class Rules(unittest.TestCase):
 
         self.node.on_grant = slowly
         self.assertLess(self.client.latch("a", ttl=60).deadline, arrivals[0] + 60)
-        grant = self.client.latch("b", ttl=2)
-        first, self.node.on_beat = grant.deadline, slowly
+        # Only the first renewal is answered.
+        self.node.on_beat = lambda request: len(arrivals) == 2 and slowly(request)
+        grant = self.client.latch("b", ttl=RENEWED)
+        first = arrivals[1] + RENEWED * 0.999
         until("a renewal", lambda: grant.deadline > first + 0.1)
-        self.assertLess(grant.deadline, arrivals[2] + 2)
+        self.assertLess(grant.deadline, arrivals[2] + RENEWED * 0.999 + 0.15)
 
     def test_a_late_renewal_does_not_undo_a_loss(self):
-        gate = self.hold_back_beats()
         grant = self.client.latch("a", ttl=0.6)
+        gate = self.hold_back_beats()
         self.assert_lost(grant, "deadline")
         self.assertFalse(grant.in_jeopardy)
         self.node.on_beat = lambda _: None
@@ -75,8 +78,9 @@ class Rules(unittest.TestCase):
         self.assertFalse(grant.valid)
 
     def test_a_loss_comes_before_the_renewal_and_ends_only_its_grant(self):
-        lost, kept = self.client.latch("a", ttl=1.5), self.client.latch("b", ttl=1.5)
-        gate, deadline = self.hold_back_beats(), lost.deadline
+        gate = self.hold_back_beats()
+        lost, kept = self.client.latch("a", ttl=RENEWED), self.client.latch("b", ttl=RENEWED)
+        deadline = lost.deadline
         self.node.news = {"loss_count": 1, "losses": [{"request_id": 1, "cause": wire.CAUSE_EVICTED}]}
         gate.put(None)
         self.assert_lost(lost, "evicted")
@@ -85,30 +89,31 @@ class Rules(unittest.TestCase):
         until("the next beat", lambda: self.node.seen["beat"][-1].leases[0].known_losses == 1)
 
     def test_a_loss_that_overtakes_its_grant_counts(self):
-        def answer(request, _):
+        def answer(request, context):
             if request.request_id == 1:
                 self.node.news = {"loss_count": 1, "losses": [{"request_id": 1, "cause": wire.CAUSE_DELETED}]}
-                until("the loss", lambda: any(beat.leases[0].known_losses for beat in self.node.seen["beat"]))
+                beats = self.node.seen["beat"]
+                until("the loss", lambda: any(beat.leases[0].known_losses for beat in beats) or not context.is_active())
             return [holding(request.request_id)]
 
         self.node.on_acquire = answer
-        self.assertEqual(self.client.latch("a", ttl=0.9).token, 2)
+        self.assertEqual(self.client.latch("a", ttl=RENEWED).token, 2)
 
     def test_after_missing_losses_only_a_confirmed_grant_goes_on(self):
-        grants = [self.client.latch(name, ttl=1.5) for name in "abc"]
-        deadline = grants[0].deadline
+        grants = [self.client.latch(name, ttl=RENEWED) for name in "abc"]
         answers = {1: [holding(1, index=51)], 2: [wire.AcquireResponse(state=wire.ACQUIRE_STATE_OUT)], 3: []}
         self.node.on_acquire = lambda request, _: answers[request.request_id]
         self.node.news = {"loss_count": 300, "reset": True, "index": 50}
         self.assert_lost(grants[1], "ended")
-        self.assert_lost(grants[2], "deadline")
+        deadline = grants[2].deadline
+        until("a renewal of the confirmed grant", lambda: grants[0].deadline > deadline + 0.5)
         self.assertAlmostEqual(grants[2].deadline, deadline, delta=0.1)
-        self.assertTrue(grants[0].valid)
+        self.assertTrue(grants[0].valid and grants[2].in_jeopardy)
 
     def test_a_session_believes_the_token_in_its_renewal(self):
         self.node.has_leases = False
         self.node.news = {"index": 4}
-        grant = self.client.latch("a", ttl=1.5)
+        grant = self.client.latch("a", ttl=RENEWED)
         first = grant.deadline
         until("a renewal that is older than the grant", lambda: grant.deadline > first + 0.1)
         self.assertTrue(grant.valid)
@@ -207,8 +212,10 @@ class Rules(unittest.TestCase):
     def test_behind_a_tunnel_no_member_is_learned(self):
         local = self.start()
         local.life, self.node.members = 2, [local.address]
-        with latchd.Client(self.node.address, tls="", call_timeout=1) as client:
+        with latchd.Client(self.node.address, tls="") as client:
             client.latch("a").release()
+            self.enterContext(mock.patch("latchd._core._CLOSE_TIME", 0.1))
+            client._core.nodes.settings = client._core.nodes.settings._replace(timeout=1)
             self.node.server.stop(0).wait()
             self.assertRaises(latchd.Unavailable, client.latch, "a")
         self.assertFalse(local.seen)
@@ -221,12 +228,11 @@ class Rules(unittest.TestCase):
             self.assertRaisesRegex(latchd.Denied, "no certificate", client.latch, "a")
 
     def test_jeopardy_comes_before_the_loss_and_passes(self):
-        grant = self.client.latch("a", ttl=2)
+        grant = self.client.latch("a", ttl=RENEWED)
         self.assertFalse(grant.in_jeopardy)
-        gate = self.hold_back_beats()
+        self.node.news = {"state": wire.SESSION_STATE_JEOPARDY}
         until("jeopardy", lambda: grant.in_jeopardy)
-        self.node.on_beat = lambda _: None
-        gate.put(None)
+        self.node.news = {}
         until("its end", lambda: grant.valid and not grant.in_jeopardy)
 
     def test_an_evicted_waiter_of_level_1_stays_out(self):
@@ -244,7 +250,7 @@ class Rules(unittest.TestCase):
 
         async def elect():
             async with latchd.AsyncClient(self.node.address, tls="") as client:
-                return await client.elect("a", work, ttl=1)
+                return await client.elect("a", work, ttl=RENEWED)
 
         self.assertEqual(asyncio.run(elect()), 2)
 
@@ -253,7 +259,7 @@ class Rules(unittest.TestCase):
         self.node.on_acquire = lambda request, _: [skip if request.request_id == 1 else holding(7)]
         began = time.monotonic()
         self.assertEqual(next(self.client.elect("a", min_interval=60)).token, 7)
-        self.assertTrue(0.5 <= time.monotonic() - began < PATIENCE)
+        self.assertTrue(0.5 <= time.monotonic() - began < 59)
         self.assertEqual([one.min_interval_ms for one in self.node.seen["acquire"]], [60_000, 60_000])
 
     def test_a_loop_without_a_block_releases_at_its_end(self):
@@ -312,11 +318,11 @@ class Rules(unittest.TestCase):
             self.node.stay(context)
 
         def wait():
-            self.assertRaises(latchd.Closed, client.latch, "a", ttl=3)
+            self.assertRaises(latchd.Closed, client.latch, "a", ttl=RENEWED)
 
         self.node = self.start(options=[("grpc.max_concurrent_streams", 4)])
         self.node.on_acquire, client = answer, self.enterContext(latchd.Client(self.node.address, tls=""))
-        grant = client.latch("a", ttl=3)
+        grant = client.latch("a", ttl=RENEWED)
         waiters = [threading.Thread(target=wait) for _ in range(12)]
         for waiter in waiters:
             waiter.start()
@@ -356,6 +362,8 @@ class Rules(unittest.TestCase):
                 raise socket.gaierror
             return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.1", port)) for port in ports]
 
+        self.enterContext(mock.patch("latchd._nodes.ATTEMPT", 2))
+        self.enterContext(mock.patch("latchd._retry.ATTEMPT", 2))
         with mock.patch("_socket.getaddrinfo", look_up), latchd.Client("localhost:1", tls="") as client:
             client.latch("a").release()
 
@@ -415,7 +423,7 @@ class Rules(unittest.TestCase):
 
         tasks = []
         self.assertEqual({type(error) for error in asyncio.run(burst())}, {latchd.Unavailable})
-        self.assertLess(max(tasks), 210)
+        self.assertLess(max(tasks, default=0), 210)
         # Ten groups of 200 would each have asked for a lease.
         self.assertLess(len(tasks), 6)
 

@@ -1,0 +1,32 @@
+"""Importing this changes the package's times, so that only a hang reaches a limit that a test has not set itself."""
+import inspect
+import math
+
+import latchd
+
+# A lease with this TTL cannot run out, and is renewed four times a second.
+RENEWED = 900
+LIMIT = 60
+
+
+def change(owner, name, value):
+    assert hasattr(owner, name), name
+    setattr(owner, name, value)
+
+
+def renew_at(rules, usual=latchd._rules.LeaseRules.renew_at.fget):
+    if rules.ttl != RENEWED:
+        return usual(rules)
+    return max(rules.confirmed + 0.25, rules._beat_limit if rules._beat_sent > rules.confirmed else -math.inf)
+
+
+change(latchd._rules.LeaseRules, "renew_at", property(renew_at))
+for module in (latchd._lease, latchd._nodes, latchd._retry):
+    change(module, "ATTEMPT", LIMIT)
+change(latchd._core, "_RELEASE_TIME", LIMIT)
+change(latchd._core, "_CLOSE_TIME", LIMIT)
+change(latchd._runtime, "_LOG_TIME", LIMIT)
+for client in (latchd.Client, latchd.AsyncClient):
+    inspect.unwrap(client.__init__).__kwdefaults__["call_timeout"] = LIMIT
+    for method in (client.latch, client.lock, client.elect):
+        inspect.unwrap(method).__kwdefaults__["ttl"] = 600
