@@ -53,7 +53,8 @@ type connection struct {
 	streams int
 	// probedAt is the sending of the probe that has no answer yet, or zero.
 	probedAt instant
-	// roundTrip is the time of the last Status. It keeps a slow network from counting as silent.
+	// roundTrip is the time of the last probe or survey. It keeps a slow network from counting
+	// as silent.
 	roundTrip time.Duration
 	isRetired bool
 	// handshake is the trouble with certificates in the last handshake.
@@ -131,8 +132,9 @@ func (c *Client) probe(n *node, conn *connection) {
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	defer time.AfterFunc(streamPatience, cancel).Stop()
-	// A refusal is an answer too, and gRPC replaces a broken connection itself.
-	_, _ = pb.NewClusterClient(conn).Status(ctx, &pb.StatusRequest{})
+	// This call costs a slow node little, and any empty message serves it. A refusal is an answer too,
+	// and gRPC replaces a broken connection itself.
+	_ = conn.Invoke(ctx, "/grpc.health.v1.Health/Check", &pb.StatusRequest{}, &pb.StatusRequest{})
 	c.mu.lock(true)
 	defer c.mu.Unlock()
 	if conn.isRetired = ctx.Err() != nil; conn.isRetired {

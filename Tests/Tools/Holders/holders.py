@@ -77,12 +77,14 @@ def main():
     parser.add_argument("--seed", type=int, default=random.randrange(10**9))
     parser.add_argument("--scenes", help=f"only these, as in {SHORT}")
     parser.add_argument("--kinds", type=lambda text: text.split(","), default=KINDS, help=",".join(KINDS))
-    parser.add_argument("--ttl", type=float, default=3, help="in seconds")
+    parser.add_argument("--ttl", type=float, help="in seconds; default: 3, and 5 in the short round")
     parser.add_argument("--burst", type=int, default=2000, help="the calls of one worker's burst")
     parser.add_argument("--patience", type=float, default=2 * PATIENCE, help="the seconds to wait for an event")
     parser.add_argument("--clients", default=f"{ROOT}/Clients", help="the folder of the packages for Python and Go")
     parser.add_argument("--failures", default=f"{ROOT}/.build", help="the folder for the records of a failed round")
     options = parser.parse_args()
+    # On starved nodes a call takes a second, and no grant of 3 s would begin.
+    options.ttl = options.ttl or (5 if options.short else 3)
     if options.clients == parser.get_default("clients"):
         options.go = f"{ROOT}/.build-go/runner-holder"
         subprocess.run([f"{ROOT}/Tests/Tools/Clients/go/build", f"{ROOT}/.build-go/runner"], check=True)

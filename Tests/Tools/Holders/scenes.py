@@ -31,6 +31,8 @@ class Round:
 
     def __init__(self, options, seed, nodes, folder, stack):
         self.options, self.nodes, self.ttl, self.ttl_ms = options, nodes, options.ttl, int(options.ttl * 1000)
+        # The longest pause between two jobs of the traffic.
+        self.pause = 6 if options.short else 2
         # The timing decides how many numbers the traffic draws, so the faults have their own generator.
         self.random, self.dice = random.Random(seed), random.Random(-seed)
         path = Path(folder, "records.txt")
@@ -94,7 +96,7 @@ class Round:
         at, dice = time.monotonic(), self.dice
         for (worker, lane), (job, due) in self.traffic.items():
             if job and "done" in self.seen[job]:
-                self.traffic[worker, lane] = None, at + dice.uniform(0, 4 if worker.kind == "run" else 2)
+                self.traffic[worker, lane] = None, at + dice.uniform(0, self.pause * (2 if worker.kind == "run" else 1))
             elif job and due < at:
                 self.cancel(job)
             elif due < at:
@@ -109,7 +111,7 @@ class Round:
             if time.monotonic() > end or self.has_crash:
                 raise TimeoutError(what)
             self.drive_traffic()
-            time.sleep(0.02)
+            time.sleep(0.05 if self.options.short else 0.02)
 
     def expect(self, words, jobs):
         """Waits until each job has recorded one of the words."""
@@ -122,6 +124,8 @@ class Round:
         self.wait(lambda: time.monotonic() < end)
 
     def participants(self):
+        # The callers poll, and each question starts a process.
+        time.sleep(0.1)
         latches = json.loads(self.nodes.latchctl("list", "--json"))["latches"]
         return [(latch["name"], name) for latch in latches for name in latch["participants"]]
 

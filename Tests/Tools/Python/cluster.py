@@ -20,7 +20,7 @@ NODES = (1, 2, 3)
 # It ignores the proxies of the environment.
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 # Raft's times for a test beside other work: a node that waits for a processor causes no election.
-CALM_RAFT = "raft: {heartbeat: 200ms, election_timeout: 2s..3s}\n"
+CALM_RAFT = "raft: {heartbeat: 200ms, election_timeout: 1600ms..2400ms}\n"
 
 Value = TypeVar("Value")
 
