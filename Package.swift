@@ -198,19 +198,19 @@ let package = Package(
         .target(
             name: "ClusterHarness",
             dependencies: [
-                "LocalMachine", "LatchClient", "AtomixAPI", "LatchAPI", grpcCore, grpcProtobuf,
-                protobuf,
+                "LocalMachine", "SeededRandom", "LatchClient", "AtomixAPI", "LatchAPI", grpcCore,
+                grpcProtobuf, protobuf, nioCore, nioPosix,
             ],
             path: "Tests/Support/ClusterHarness", swiftSettings: strict),
         .target(
             name: "Chaos",
             dependencies: [
-                "ClusterHarness", "LocalMachine", "HistoryChecker", "SeededRandom", "AtomixAPI",
-                "LatchAPI", "LatchClient", "Sockets", grpcCore, nioCore, nioPosix, protobuf,
+                "ClusterHarness", "HistoryChecker", "SeededRandom", "AtomixAPI",
+                "LatchAPI", "LatchClient", "Sockets", grpcCore, protobuf,
             ],
             path: "Tests/Tools/Chaos/Kit", swiftSettings: strict),
         .executableTarget(
-            name: "latchchaos", dependencies: ["Chaos", arguments],
+            name: "latchchaos", dependencies: ["Chaos", "ClusterHarness", arguments],
             path: "Tests/Tools/Chaos/latchchaos", swiftSettings: strict),
         // It is compiled as an application is, and never run.
         .target(
@@ -358,7 +358,7 @@ let package = Package(
         .testTarget(
             name: "ChaosTests",
             dependencies: [
-                "Chaos", "ClusterHarness", "LatchClient", "LocalMachine", "HistoryChecker",
+                "Chaos", "ClusterHarness", "LatchClient", "SeededRandom", "HistoryChecker",
                 nioCore, nioPosix,
             ],
             swiftSettings: strict),

@@ -22,12 +22,10 @@ struct DemandTests {
         defer { try? FileManager.default.removeItem(at: file) }
         try Self.program.write(to: file, atomically: true, encoding: .utf8)
         try FileManager.default.setAttributes([.posixPermissions: 0o700], ofItemAtPath: file.path)
-        try await ChaosCluster.with(.init(latchd: file)) { cluster in
+        try await TestCluster.with(.chaos(latchd: file)) { cluster in
+            try await cluster.startMissing()
             for id in cluster.ids { await cluster.expectEnd(of: id, with: .diskFailure) }
-            try await eventually("the ends of all nodes") { () -> Void? in
-                for id in cluster.ids where await cluster.isRunning(id) { return nil }
-                return ()
-            }
+            for id in cluster.ids { _ = try await cluster.exitCode(of: id) }
             let told = await cluster.unexpectedEnds()
             #expect(
                 told == [
@@ -38,9 +36,7 @@ struct DemandTests {
             #expect(await cluster.hasFailed(2))
 
             try await cluster.start(2)
-            try await eventually("the end of node 2") { () -> Void? in
-                await cluster.isRunning(2) ? nil : ()
-            }
+            _ = try await cluster.exitCode(of: 2)
             #expect(await cluster.unexpectedEnds() == ["node 2 ended by itself with code 74"])
         }
     }
@@ -48,8 +44,7 @@ struct DemandTests {
     @Test(
         "skipped fault kinds and too few calls per second make a run bad only if the plan says so")
     func shortfalls() {
-        var plan = ChaosRun.Plan(
-            cluster: .init(latchd: URL(fileURLWithPath: "/nowhere")), seed: 1)
+        var plan = ChaosRun.Plan(cluster: .chaos(), seed: 1)
         func shortfalls(_ rate: Int, _ skipped: [String]) -> [String] {
             plan.shortfalls(acknowledgedPerSecond: rate, skipped: skipped, leaseEvents: Self.all)
         }
@@ -62,7 +57,7 @@ struct DemandTests {
 
     @Test("a run is bad if its clients with leases missed a kind of event")
     func withoutLeases() {
-        let plan = ChaosRun.Plan(cluster: .init(latchd: URL(fileURLWithPath: "/nowhere")), seed: 1)
+        let plan = ChaosRun.Plan(cluster: .chaos(), seed: 1)
         var events = Self.all
         events[.lateCopy] = nil
         #expect(

@@ -1,4 +1,3 @@
-import Chaos
 import ClusterHarness
 import NIOCore
 import NIOPosix
@@ -65,15 +64,15 @@ final class EchoClient: Sendable {
     var count: Int { received.withLock { $0.count } }
 
     @discardableResult
-    func wait(for count: Int, within seconds: Double = 10) async throws -> [UInt8] {
-        try await eventually("\(count) bytes back", within: seconds) {
+    func wait(for count: Int) async throws -> [UInt8] {
+        try await eventually("\(count) bytes back") {
             self.count >= count ? received.withLock { $0 } : nil
         }
     }
 
     func waitForEnd() async throws {
-        _ = try await eventually("the end of the connection") {
-            isClosed.withLock { $0 } ? true : nil
+        try await until("the end of the connection") {
+            isClosed.withLock { $0 }
         }
     }
 }

@@ -1,4 +1,3 @@
-import Chaos
 import ClusterHarness
 import Synchronization
 import Testing
@@ -11,9 +10,9 @@ struct FaultNetTests {
     /// Checks that no byte arrives for a moment, long enough to tell a fault from a slow machine.
     private func staysAt(_ count: Int, _ client: EchoClient) async throws {
         let end = ContinuousClock.now + .milliseconds(300)
-        _ = try await eventually("a quiet moment") {
+        try await until("a quiet moment") {
             #expect(client.count == count)
-            return ContinuousClock.now > end ? true : nil
+            return ContinuousClock.now > end
         }
     }
 
@@ -26,8 +25,8 @@ struct FaultNetTests {
             #expect(received == bytes)
             // A link counts its bytes after it has sent them.
             for direction in [there, back] {
-                _ = try await eventually("the count of \(direction)") {
-                    echo.net.carried(direction) == bytes.count ? true : nil
+                try await until("the count of \(direction)") {
+                    echo.net.carried(direction) == bytes.count
                 }
             }
         }

@@ -1,4 +1,3 @@
-import Chaos
 import ClusterHarness
 import Foundation
 import LocalMachine
@@ -26,107 +25,92 @@ private struct Crontab {
     }
 }
 
-extension FailoverTests {
-    @Suite("latchctl run under cron", .serialized, .timeLimit(.minutes(3)))
-    struct CronTests {
-        @Test(
-            "the README's line runs its job once, with skewed clocks, killed leaders and a restart")
-        func readme() async throws {
-            try await TestCluster.withCluster { cluster in
-                let (files, folder) = (FileManager.default, cluster.folder)
-                let shim = try #require(Shim.compile(in: folder), "this test needs cc")
-                func clock(minutes: Int) throws -> [String: String] {
-                    var orders = Shim.Orders()
-                    orders.wallClockOffsetMilliseconds = minutes * 60_000
-                    let file = folder.appendingPathComponent("clock\(minutes)")
-                    try shim.write(orders, to: file)
-                    return shim.environment(orders: file)
-                }
-                var crontab = try Crontab(programs: folder)
-                // cron ends a command at a percent sign.
-                #expect(crontab.schedule == "*/5 * * * * " && !crontab.command.contains("%"))
-                let endpoints = cluster.endpoints.joined(separator: ",")
-                try #require(
-                    crontab.variables.updateValue(endpoints, forKey: "LATCHCTL_ENDPOINTS") != nil)
-                try #require(crontab.variables.removeValue(forKey: "LATCHCTL_TLS") != nil)
-                try files.createSymbolicLink(
-                    at: folder.appendingPathComponent("latchctl"),
-                    withDestinationURL: BuiltPrograms.latchctl)
-                let job = folder.appendingPathComponent("report")
-                // A program that this process writes may be busy, because its children inherit it.
-                let script = "#!/bin/sh\ndate +%s >> \"$0.runs\"\n"
-                let writer = try NodeProcess(
-                    binary: URL(fileURLWithPath: "/bin/sh"),
-                    arguments: [
-                        "-c", "printf %s \"$1\" > \"$0\"; chmod +x \"$0\"", job.path, script,
-                    ],
-                    log: folder.appendingPathComponent("writer.log"))
-                try await #require(writer.exit() == 0)
-
-                func fire(_ skews: Int...) async throws {
-                    let machines = try skews.map { minutes in
-                        let variables = crontab.variables.merging(try clock(minutes: minutes)) {
-                            $1
-                        }
-                        return try NodeProcess(
-                            binary: URL(fileURLWithPath: "/usr/bin/env"),
-                            arguments: ["-i"] + variables.map { "\($0)=\($1)" } + [
-                                "/bin/sh", "-c", crontab.command,
-                            ],
-                            log: folder.appendingPathComponent("machine\(minutes).log"))
-                    }
-                    // cron mails any output.
-                    for machine in machines {
-                        try await #expect(machine.exit() == 0)
-                        #expect(machine.output == "")
-                    }
-                }
-                let first = try await cluster.leader()
-                await cluster.kill(first)
-                try await fire(-60, -30)
-                try await cluster.start(first)
-                try await cluster.catchUp(first)
-                await cluster.kill(try await cluster.leader())
-                try await fire(10)
-
-                for id in cluster.ids { await cluster.kill(id) }
-                for id in cluster.ids {
-                    try await cluster.start(id, environment: clock(minutes: 1_440))
-                }
-                _ = try await cluster.leader()
-                try await fire(1_440)
-
-                let runs = try String(contentsOfFile: job.path + ".runs", encoding: .utf8)
-                    .split(separator: "\n").compactMap { Double($0) }
-                try #require(runs.count == 1)
-                #expect(Date.now.timeIntervalSince1970 - runs[0] >= 30 * 60, "no clock was skewed")
-                let why = try await Tool(cluster, endpoints: cluster.endpoints).run([
-                    "why", "report",
-                ])
-                #expect(why.text.contains("succeeded, exit status 0"), "\(why.text)")
+@Suite("latchctl run under cron", .waiting)
+struct CronTests {
+    @Test(
+        "the README's line runs its job once, with skewed clocks, killed leaders and a restart")
+    func readme() async throws {
+        try await TestCluster.withCluster(timing: .quick, hasShim: true) { cluster in
+            let (files, folder) = (FileManager.default, cluster.folder)
+            let shim = try #require(cluster.shim, "this test needs cc")
+            func clock(minutes: Int) throws -> [String: String] {
+                try shim.environment(
+                    .init(wallClockOffsetMilliseconds: minutes * 60_000),
+                    in: folder.appendingPathComponent("clock\(minutes)"))
             }
+            var crontab = try Crontab(programs: folder)
+            // cron ends a command at a percent sign.
+            #expect(crontab.schedule == "*/5 * * * * " && !crontab.command.contains("%"))
+            let endpoints = cluster.endpoints.joined(separator: ",")
+            try #require(
+                crontab.variables.updateValue(endpoints, forKey: "LATCHCTL_ENDPOINTS") != nil)
+            try #require(crontab.variables.removeValue(forKey: "LATCHCTL_TLS") != nil)
+            try files.createSymbolicLink(
+                at: folder.appendingPathComponent("latchctl"),
+                withDestinationURL: BuiltPrograms.latchctl)
+            let job = folder.appendingPathComponent("report")
+            // A program that this process writes may be busy, because its children inherit it.
+            let script = "#!/bin/sh\ndate +%s >> \"$0.runs\"\n"
+            let writer = try NodeProcess(
+                ["sh", "-c", "printf %s \"$1\" > \"$0\"; chmod +x \"$0\"", job.path, script],
+                in: folder)
+            try await #require(writer.exit() == 0)
+
+            func fire(_ skews: Int...) async throws {
+                let machines = try skews.map { minutes in
+                    let variables = crontab.variables.merging(try clock(minutes: minutes)) {
+                        $1
+                    }
+                    return try NodeProcess(
+                        ["env", "-i"] + variables.map { "\($0)=\($1)" } + [
+                            "/bin/sh", "-c", crontab.command,
+                        ], in: folder)
+                }
+                // cron mails any output.
+                for machine in machines {
+                    try await #expect(machine.exit() == 0)
+                    #expect(machine.output == "")
+                }
+            }
+            let first = try await cluster.leader()
+            await cluster.kill(first)
+            try await fire(-60, -30)
+            try await cluster.start(first)
+            try await cluster.catchUp(first)
+            try await cluster.kill(cluster.leader())
+            try await fire(10)
+
+            await cluster.kill(cluster.ids)
+            for id in cluster.ids {
+                try await cluster.start(id, environment: clock(minutes: 1_440))
+            }
+            _ = try await cluster.leader()
+            try await fire(1_440)
+
+            let runs = try String(contentsOfFile: job.path + ".runs", encoding: .utf8)
+                .split(separator: "\n").compactMap { Double($0) }
+            try #require(runs.count == 1)
+            #expect(Date.now.timeIntervalSince1970 - runs[0] >= 30 * 60, "no clock was skewed")
+            let why = try await Tool(cluster).run([
+                "why", "report",
+            ])
+            #expect(why.text.contains("succeeded, exit status 0"), "\(why.text)")
         }
+    }
 
-        @Test("a busy latch gives 124 at the end of --wait, even if a write takes over a second")
-        func slowLeaving() async throws {
-            try await TestCluster.withCluster(of: 1) { cluster in
-                let shim = try #require(Shim.compile(in: cluster.folder), "this test needs cc")
-                let file = cluster.folder.appendingPathComponent("orders")
-                await cluster.kill(1)
-                try await cluster.start(1, environment: shim.environment(orders: file))
-                _ = try await cluster.leader()
-                let tool = Tool(cluster, endpoints: cluster.endpoints)
-                let holder = try tool.start(["hold", "job", "--ttl", "1h"])
-                defer { holder.kill() }
-                try await tool.wait(for: "HOLDING", in: holder)
-                let waiter = try tool.start(
-                    ["run", "job", "--wait", "2s", "--timeout", "12s"], then: ["--", "true"])
-                try await tool.wait(for: "waiting, position", in: waiter)
-                var orders = Shim.Orders()
-                orders.syncDelayMilliseconds = 1_050
-                try shim.write(orders, to: file)
-                try await #expect(waiter.exit(within: 30) == 124, "\(waiter.output)")
-            }
+    @Test("a busy latch gives 124 at the end of --wait, even if a write takes over a second")
+    func slowLeaving() async throws {
+        try await TestCluster.withCluster(of: 1, hasShim: true) { cluster in
+            try #require(cluster.shim != nil, "this test needs cc")
+            let tool = Tool(cluster)
+            let holder = try tool.start(["hold", "job", "--ttl", "1h"])
+            defer { holder.kill() }
+            try await holder.wait(for: "HOLDING")
+            let waiter = try tool.start(
+                ["run", "job", "--wait", "2s", "--timeout", "12s", "--", "true"])
+            try await waiter.wait(for: "waiting, position")
+            try await cluster.order(1) { $0.syncDelayMilliseconds = 1_050 }
+            try await #expect(waiter.exit() == 124, "\(waiter.output)")
         }
     }
 }

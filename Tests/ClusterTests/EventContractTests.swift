@@ -5,7 +5,7 @@ import LatchClient
 import SwiftProtobuf
 import Testing
 
-@Suite("The contract of event streams (AE and AC rows)", .serialized)
+@Suite("The contract of event streams (AE and AC rows)", .working)
 struct EventContractTests {
     @Test("AE1, AE2, AE3, AC3: OPEN_STREAM (response id 1) comes first, then frames without gaps")
     func frameOrder() async throws {
@@ -127,39 +127,32 @@ struct EventContractTests {
     @Test("L23: an event has the same index and content on every node")
     func sameEventEverywhere() async throws {
         let cluster = try await SharedCluster.get()
-        try await NodeConnection.with(endpoint: cluster.endpoint(of: 1)) { one in
-            try await NodeConnection.with(endpoint: cluster.endpoint(of: 2)) { two in
-                try await NodeConnection.with(endpoint: cluster.endpoint(of: 3)) { three in
-                    let writer = LatchCaller(one, name: "l23")
-                    try await writer.create()
-                    var logs: [[Atomix_Leader_Latch]] = []
-                    var indexes: [[UInt64]] = []
-                    let watchers = try await [one, two, three].asyncMap { connection in
-                        let watcher = LatchCaller(connection, name: "l23")
-                        try await watcher.create()
-                        return watcher
-                    }
-                    try await watchers[0].events { first in
-                        try await watchers[1].events { second in
-                            try await watchers[2].events { third in
-                                for frames in [first, second, third] {
-                                    try await frames.wait(for: 1)
-                                }
-                                for participant in ["a", "b", "c", "d"] {
-                                    try await writer.latch(participant)
-                                }
-                                for frames in [first, second, third] {
-                                    let seen = try await frames.wait(for: 5).dropFirst()
-                                    logs.append(seen.map(\.latch))
-                                    indexes.append(seen.map(\.header.index))
-                                }
-                            }
+        try await NodeConnection.withEach(of: cluster.endpoints) { nodes in
+            let writer = LatchCaller(nodes[0], name: "l23")
+            try await writer.create()
+            var logs: [[Atomix_Leader_Latch]] = []
+            var indexes: [[UInt64]] = []
+            let watchers = nodes.map { LatchCaller($0, name: "l23") }
+            for watcher in watchers { try await watcher.create() }
+            try await watchers[0].events { first in
+                try await watchers[1].events { second in
+                    try await watchers[2].events { third in
+                        for frames in [first, second, third] {
+                            try await frames.wait(for: 1)
+                        }
+                        for participant in ["a", "b", "c", "d"] {
+                            try await writer.latch(participant)
+                        }
+                        for frames in [first, second, third] {
+                            let seen = try await frames.wait(for: 5).dropFirst()
+                            logs.append(seen.map(\.latch))
+                            indexes.append(seen.map(\.header.index))
                         }
                     }
-                    #expect(logs[0] == logs[1] && logs[1] == logs[2])
-                    #expect(indexes[0] == indexes[1] && indexes[1] == indexes[2])
                 }
             }
+            #expect(logs[0] == logs[1] && logs[1] == logs[2])
+            #expect(indexes[0] == indexes[1] && indexes[1] == indexes[2])
         }
     }
 
@@ -184,7 +177,7 @@ struct EventContractTests {
                 #expect(groups[0].partitions.count == 1)
                 let ports = groups[0].partitions[0].endpoints.map { Int($0.port) }
                 #expect(ports.first == cluster.clientPorts[id])
-                #expect(Set(ports) == Set(cluster.clientPorts.values))
+                #expect(Set(ports) == Set(cluster.ids.compactMap { cluster.clientPorts[$0] }))
                 let listed = try await connection.primitives.getPrimitives(
                     .with {
                         $0.namespace = "directory"; $0.type = "LeaderLatch"
@@ -214,14 +207,5 @@ struct EventContractTests {
             }
             #expect(error?.code == .notFound)
         }
-    }
-}
-
-extension Array {
-    func asyncMap<Result>(_ transform: (Element) async throws -> Result) async rethrows -> [Result]
-    {
-        var results: [Result] = []
-        for element in self { results.append(try await transform(element)) }
-        return results
     }
 }

@@ -3,7 +3,7 @@ import Foundation
 import LocalMachine
 import Testing
 
-@Suite("Pipes, links and devices as files", .serialized)
+@Suite("Pipes, links and devices as files", .working, .serialized)
 struct FileKindTests {
     /// Each script runs in an empty folder, and fails at its first wrong step.
     private static let scripts: [String: String] = [
@@ -97,6 +97,6 @@ struct FileKindTests {
                 "CONFIGURATION": cluster.configurationFile(of: 1).path,
                 "LATCHCTL_ENDPOINTS": cluster.endpoints.joined(separator: ","),
             ], folder: folder)
-        try await #expect(shell.exit(within: 60) == 0, "\(shell.output)")
+        try await #expect(shell.exit() == 0, "\(shell.output)")
     }
 }

@@ -24,9 +24,9 @@ final class Received<Message: Sendable>: Sendable {
     /// Waits for a message that `matches`.
     @discardableResult
     func wait(
-        _ what: String, within seconds: Double = 15, for matches: (Message) -> Bool
+        _ what: String, for matches: (Message) -> Bool
     ) async throws -> Message {
-        try await eventually(what, within: seconds) {
+        try await eventually(what) {
             if let found = messages.first(where: matches) { return found }
             if case .failure(let error) = state.withLock({ $0.end }) { throw error }
             return nil
@@ -58,7 +58,7 @@ struct LatchV1Caller {
 
     var stub: Latchd_V1_LatchService.Client<NodeTransport> { connection.latchV1 }
 
-    func open(ttl milliseconds: UInt64 = 30_000) async throws -> Latchd_V1_Session {
+    func open(ttl milliseconds: UInt64 = 600_000) async throws -> Latchd_V1_Session {
         let response = try await stub.openSession(
             .with {
                 $0.latch = latch

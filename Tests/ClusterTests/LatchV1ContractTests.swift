@@ -5,7 +5,7 @@ import LatchClient
 import SwiftProtobuf
 import Testing
 
-@Suite("latchd.v1: the calls of participants, operators and observers", .serialized)
+@Suite("latchd.v1: the calls of participants, operators and observers", .working)
 struct LatchV1ContractTests {
     @Test("Join queues a participant; after Leave the next one holds with a higher token")
     func queue() async throws {

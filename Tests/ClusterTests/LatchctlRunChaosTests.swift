@@ -5,19 +5,18 @@ import Testing
 
 @testable import CommandGuard
 
-extension FailoverTests {
-    @Suite("latchctl run under faults", .serialized)
-    struct LatchctlRunChaosTests {
-        /// Reads a number from the environment: the number of faults (default 8) or the seed.
-        private static func number(_ name: String, _ standard: UInt64) -> UInt64 {
-            ProcessInfo.processInfo.environment[name].flatMap { UInt64($0) } ?? standard
-        }
+@Suite("latchctl run under faults", .waiting)
+struct LatchctlRunChaosTests {
+    /// Reads a number from the environment: the number of faults or the seed.
+    private static func number(_ name: String, _ standard: UInt64) -> UInt64 {
+        ProcessInfo.processInfo.environment[name].flatMap { UInt64($0) } ?? standard
+    }
 
-        @Test("faults at random moments of the holder never leave two commands alive at once")
-        func neverTwo() async throws {
-            let rounds = Self.number("LATCHCTL_RUN_ROUNDS", 8)
-            let seed = Self.number("LATCHCTL_RUN_SEED", 1)
-            let cluster = try await SharedCluster.get()
+    @Test("faults at random moments of the holder never leave two commands alive at once")
+    func neverTwo() async throws {
+        let rounds = Self.number("LATCHCTL_RUN_ROUNDS", effort(short: 4, long: 8))
+        let seed = Self.number("LATCHCTL_RUN_SEED", 1)
+        try await TestCluster.withCluster(timing: .quick) { cluster in
             let contest = try await Contest(RunRig(cluster), seed: seed)
             do {
                 for _ in 0..<rounds { try await contest.round() }
@@ -62,10 +61,8 @@ private actor Contest {
 
     private func start(_ number: Int) throws {
         processes[number] = try rig.start(
-            [
-                "contest", "--retry", "--participant", "c\(number)", "--ttl", "\(Self.ttl)ms", "--",
-                "sh", rig.script.path, rig.folder.path,
-            ], endpoints: links[number])
+            ["contest", "--retry", "--participant", "c\(number)", "--ttl", "\(Self.ttl)ms"]
+                + rig.beating, endpoints: links[number])
     }
 
     /// Returns the contender whose command wrote the last beat, if that is at most a fifth of a
@@ -79,7 +76,7 @@ private actor Contest {
     }
 
     func round() async throws {
-        let (number, token) = try await eventually("a command that runs", within: 20) {
+        let (number, token) = try await eventually("a command that runs") {
             try holder()
         }
         try await pause(random.next(below: Self.ttl))

@@ -1,7 +1,5 @@
-import Chaos
 import ClusterHarness
 import Foundation
-import LocalMachine
 
 @testable import CommandGuard
 
@@ -97,27 +95,17 @@ final class RunRig: Sendable {
     }
 
     func start(_ arguments: [String], endpoints: [String]? = nil) throws -> NodeProcess {
-        let endpoints = (endpoints ?? cluster.endpoints).joined(separator: ",")
-        return try NodeProcess(
-            binary: BuiltPrograms.latchctl,
-            arguments: ["run", "--endpoints", endpoints] + arguments,
-            log: folder.appendingPathComponent("latchctl-\(UUID().uuidString).log"))
+        try Tool(cluster, endpoints: endpoints).start(["run"] + arguments)
     }
 
     func run(_ arguments: [String]) async throws -> (code: Int32, text: String) {
-        let process = try start(arguments)
-        return (try await process.exit(), process.output)
+        try await start(arguments).result()
     }
 
-    func wait(for text: String, in process: NodeProcess, within seconds: Double = 15) async throws {
-        do {
-            _ = try await eventually("\"\(text)\"", within: seconds) {
-                process.output.contains(text) ? true : nil
-            }
-        } catch {
-            throw ClusterFailure(cause: error, logs: process.output)
-        }
-    }
+    /// The arguments for the command that beats.
+    var beating: [String] { ["--", "sh", script.path, folder.path] }
+
+    func waitForBeats() async throws { try await until("beats") { try beats().count > 3 } }
 
     /// Returns the pid of the guard of a `latchctl run`.
     func guardProcess(of process: NodeProcess) throws -> Int32 {

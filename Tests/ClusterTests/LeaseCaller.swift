@@ -17,7 +17,7 @@ struct LeaseCaller {
     }
 
     /// Gets a new lease. Its calls go to the latch `name`.
-    init(_ connection: NodeConnection, _ name: String, ttl: UInt64 = 120_000) async throws {
+    init(_ connection: NodeConnection, _ name: String, ttl: UInt64 = 600_000) async throws {
         let granted = try await connection.latchV1.grantLease(.with { $0.ttlMs = ttl })
         self.init(connection, name, id: granted.leaseID)
     }
@@ -169,7 +169,7 @@ struct LeaseCaller {
     }
 
     func state() async throws -> Latchd_V1_LatchState {
-        let attempt = AtomixAttempt(caller.connection, timeout: .seconds(20))
+        let attempt = AtomixAttempt(caller.connection, timeout: .seconds(hangGuard))
         return try await attempt.getLatch(latch.name, namespace: latch.namespace).latch.state
     }
 

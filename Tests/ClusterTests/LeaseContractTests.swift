@@ -6,7 +6,7 @@ import LatchClient
 import SwiftProtobuf
 import Testing
 
-@Suite("latchd.v1: leases, Acquire and Release", .serialized)
+@Suite("latchd.v1: leases, Acquire and Release", .waiting)
 struct LeaseContractTests {
     @Test("GrantLease gives a new id each time, and moves the TTL into its limits")
     func grant() async throws {
@@ -98,8 +98,8 @@ struct LeaseContractTests {
             }
             // The limit is in the cluster's state, so it needs no stream.
             try await #expect(lease.acquire(4, "gone", wait: 300).state == .queued)
-            _ = try await eventually("the end of the wait") {
-                try await lease.state().participants == ["one"] ? true : nil
+            try await until("the end of the wait") {
+                try await lease.state().participants == ["one"]
             }
             try await lease.release(1)
             for (number, participant) in zip(2..., ["try", "late", "gone"]) {

@@ -3,59 +3,59 @@ import Foundation
 import LatchClient
 import Testing
 
-extension FailoverTests {
-    /// Each of the two clusters would grant the same latch.
-    @Suite("latchctl and endpoints of two clusters", .serialized)
-    struct MixedClustersTests {
-        @Test(
-            "every verb refuses, names both clusters, and creates a latch in neither",
-            arguments: [
-                ["hold", "job"], ["run", "job", "--", "true"],
-                ["run", "job", "--retry", "--", "true"],
-                ["get", "job"], ["list"], ["watch", "job"], ["queue", "job"], ["history", "job"],
-                ["why", "job"], ["evict", "job", "a", "--force"], ["handover", "job", "a"],
-                ["handover", "job", "a", "--token", "7"], ["delete", "job", "--yes"], ["status"],
-                ["doctor"],
-            ])
-        func verbs(words: [String]) async throws {
-            let (first, second) = try await Pair.shared.clusters()
-            for endpoints in [
-                first.endpoints + second.endpoints, second.endpoints + first.endpoints,
-            ] {
-                let tool = Tool(first, endpoints: endpoints)
-                let own = words.split(separator: "--", maxSplits: 1)
-                let process = try tool.start(
-                    Array(own[0]), then: own.count > 1 ? ["--"] + own[1] : [])
-                let code = try await process.exit()
-                #expect(code == (words[0] == "run" ? 122 : 1), "\(process.output)")
-                for text in [
-                    "different clusters", "\(first.endpoints[0])  belongs to cluster \"test\"",
-                    "\(second.endpoints[0])  belongs to cluster \"other\"",
-                ] {
-                    #expect(process.output.contains(text), "\(words): \(process.output)")
+/// Each of the two clusters would grant the same latch.
+@Suite("latchctl and endpoints of two clusters", .working)
+struct MixedClustersTests {
+    private static let commands = [
+        "hold job", "run job -- true", "run job --retry -- true", "get job", "list", "watch job",
+        "queue job", "history job", "why job", "evict job a --force", "handover job a",
+        "handover job a --token 7", "delete job --yes", "status", "doctor",
+    ]
+
+    @Test("every verb refuses, names both clusters, and creates a latch in neither")
+    func verbs() async throws {
+        var other = TestCluster.Settings(size: 1)
+        other.name = "other"
+        try await TestCluster.withCluster(of: 1) { first in
+            try await TestCluster.with(other) { second in
+                try await second.begin()
+                let clients = [try await first.client(), try await second.client()]
+                for command in Self.commands {
+                    for clusters in [[first, second], [second, first]] {
+                        try await expectRefusal(of: command, by: clusters, clients)
+                    }
                 }
-            }
-            for cluster in [first, second] {
-                let list = try await Tool(cluster, endpoints: cluster.endpoints).run(["list"])
-                #expect(list.text == "No latches.\n")
             }
         }
     }
-}
 
-/// Two clusters of one node each. They run until the process ends.
-private actor Pair {
-    static let shared = Pair()
-    private var starting: Task<(TestCluster, TestCluster), any Error>?
-
-    func clusters() async throws -> (TestCluster, TestCluster) {
-        if let starting { return try await starting.value }
-        let task = Task {
-            async let first = TestCluster.startForProcess(of: 1)
-            async let second = TestCluster.startForProcess(of: 1, named: "other")
-            return (try await first, try await second)
+    /// latchctl waits one second for silent endpoints to tell their cluster, and then goes on. So a
+    /// run that took longer and did not refuse proves nothing, and is repeated.
+    private func expectRefusal(
+        of command: String, by clusters: [TestCluster], _ clients: [LatchCluster]
+    ) async throws {
+        let tool = Tool(clusters[0], endpoints: clusters.flatMap(\.endpoints))
+        let (code, text) = try await eventually("a timely run of \(command)") {
+            () -> (Int32?, String)? in
+            let began = ContinuousClock.now
+            let process = try tool.start(command.split(separator: " ").map { String($0) })
+            let code = try? await process.exit(within: 10)
+            process.kill()
+            if process.output.contains("different clusters")
+                || ContinuousClock.now - began < .seconds(1)
+            {
+                return (code, process.output)
+            }
+            for client in clients { _ = try? await client.delete("job") }
+            return nil
         }
-        starting = task
-        return try await task.value
+        #expect(
+            code == (command.hasPrefix("run") ? 122 : 1) && text.contains("different clusters"),
+            "\(command): \(text)")
+        for cluster in clusters {
+            let line = "\(cluster.endpoints[0])  belongs to cluster \"\(cluster.settings.name)\""
+            #expect(text.contains(line), "\(command): \(text)")
+        }
+        for client in clients { try await #expect(client.allLatches().isEmpty, "\(command)") }
     }
 }

@@ -4,247 +4,238 @@ import Foundation
 import GRPCCore
 import LatchAPI
 import LatchClient
-import LocalMachine
 import Testing
 
-extension FailoverTests {
-    /// Tests/Support/Fixtures/README.md tells the story of the files.
-    @Suite("A real node opens the data and the backups of the releases", .serialized)
-    struct ReleasedDataTests {
-        private static let folder = URL(fileURLWithPath: #filePath).resolvingSymlinksInPath()
-            .deletingLastPathComponent().deletingLastPathComponent()
-            .appendingPathComponent("Support/Fixtures")
+/// Tests/Support/Fixtures/README.md tells the story of the files.
+@Suite("A real node opens the data and the backups of the releases", .working)
+struct ReleasedDataTests {
+    private static let folder = URL(fileURLWithPath: #filePath).resolvingSymlinksInPath()
+        .deletingLastPathComponent().deletingLastPathComponent()
+        .appendingPathComponent("Support/Fixtures")
 
-        /// Copies a file or a directory, with the rights that latchd gave it. Git does not keep
-        /// them.
-        private func copy(_ name: String, to target: URL) throws {
-            let files = FileManager.default
-            try? files.removeItem(at: target)
-            try files.copyItem(at: Self.folder.appendingPathComponent(name), to: target)
-            try files.setAttributes([.posixPermissions: 0o700], ofItemAtPath: target.path)
-            for file in (try? files.contentsOfDirectory(atPath: target.path)) ?? [] {
-                try files.setAttributes(
-                    [.posixPermissions: 0o600], ofItemAtPath: "\(target.path)/\(file)")
-            }
+    /// Copies a file or a directory, with the rights that latchd gave it. Git does not keep
+    /// them.
+    private func copy(_ name: String, to target: URL) throws {
+        let files = FileManager.default
+        try? files.removeItem(at: target)
+        try files.copyItem(at: Self.folder.appendingPathComponent(name), to: target)
+        try files.setAttributes([.posixPermissions: 0o700], ofItemAtPath: target.path)
+        for file in (try? files.contentsOfDirectory(atPath: target.path)) ?? [] {
+            try files.setAttributes(
+                [.posixPermissions: 0o600], ofItemAtPath: "\(target.path)/\(file)")
         }
+    }
 
-        /// Runs `latchd` with a command that starts no node, and returns its output.
-        private func latchd(_ arguments: [String], in cluster: TestCluster) async throws -> String {
-            let process = try NodeProcess(
-                binary: BuiltPrograms.latchd, arguments: arguments,
-                log: cluster.folder.appendingPathComponent("tool-\(UUID().uuidString).log"))
-            try await #expect(process.exit(within: 20) == 0, "\(process.output)")
-            return process.output
+    /// Runs `latchd` with a command that starts no node, and returns its output.
+    private func latchd(_ arguments: [String], in cluster: TestCluster) async throws -> String {
+        let process = try cluster.latchd(arguments)
+        try await #expect(process.exit() == 0, "\(process.output)")
+        return process.output
+    }
+
+    /// Starts the node anew from a data directory or a backup, in which `latchd verify` must
+    /// find the index and the digest that the release found.
+    private func start(
+        _ cluster: TestCluster, from name: String, index: Int, digest: String
+    ) async throws -> LatchCluster {
+        await cluster.kill(1)
+        let isBackup = name.hasSuffix(".latch")
+        let target =
+            isBackup
+            ? cluster.folder.appendingPathComponent("backup.latch")
+            : cluster.dataDirectory(of: 1)
+        try copy(name, to: target)
+        let verdict = try await latchd(["verify", target.path], in: cluster)
+        #expect(verdict.contains("index \(index),") && verdict.contains("digest \(digest)"))
+        if isBackup {
+            _ = try await latchd(
+                ["restore", target.path, "--config", cluster.configurationFile(of: 1).path],
+                in: cluster)
         }
+        try await cluster.start(1)
+        _ = try await cluster.leader()
+        return try await cluster.client()
+    }
 
-        /// Starts the node anew from a data directory or a backup, in which `latchd verify` must
-        /// find the index and the digest that the release found.
-        private func start(
-            _ cluster: TestCluster, from name: String, index: Int, digest: String
-        ) async throws -> LatchCluster {
-            await cluster.kill(1)
-            let isBackup = name.hasSuffix(".latch")
-            let target =
-                isBackup
-                ? cluster.folder.appendingPathComponent("backup.latch")
-                : cluster.dataDirectory(of: 1)
-            try copy(name, to: target)
-            let verdict = try await latchd(["verify", target.path], in: cluster)
-            #expect(verdict.contains("index \(index),") && verdict.contains("digest \(digest)"))
-            if isBackup {
-                _ = try await latchd(
-                    ["restore", target.path, "--config", cluster.configurationFile(of: 1).path],
-                    in: cluster)
-            }
-            try await cluster.start(1)
-            _ = try await cluster.leader()
-            return try LatchCluster(endpoints: cluster.endpoints)
-        }
+    // MARK: f88f290
 
-        // MARK: f88f290
+    /// Checks the history and the rules, which are the same in the data and in the backup.
+    private func expectPast(
+        of cluster: TestCluster, _ client: LatchCluster, lastEnd: LatchTerm.Cause?
+    ) async throws {
+        let terms = try await client.history("job").terms
+        #expect(terms.map(\.holder) == ["alpha", "beta", "gamma"])
+        #expect(terms.map(\.fencingToken) == [7, 18, 104])
+        #expect(terms.map(\.ended?.cause) == [.closed, .evicted, lastEnd])
+        #expect(terms.map(\.endedBy) == [nil, "admin", nil])
+        #expect(terms.dropLast().last?.chain == 0x2E79_D6E3_CC05_8C03)
+        let unused = try await client.history("unused").terms
+        #expect(unused.map(\.holder) == ["dead", "cron"])
+        #expect(unused.map(\.ended?.cause) == [.expired, .closed])
 
-        /// Checks the history and the rules, which are the same in the data and in the backup.
-        private func expectPast(
-            of cluster: TestCluster, _ client: LatchCluster, lastEnd: LatchTerm.Cause?
-        ) async throws {
-            let terms = try await client.history("job").terms
-            #expect(terms.map(\.holder) == ["alpha", "beta", "gamma"])
-            #expect(terms.map(\.fencingToken) == [7, 18, 104])
-            #expect(terms.map(\.ended?.cause) == [.closed, .evicted, lastEnd])
-            #expect(terms.map(\.endedBy) == [nil, "admin", nil])
-            #expect(terms.dropLast().last?.chain == 0x2E79_D6E3_CC05_8C03)
-            let unused = try await client.history("unused").terms
-            #expect(unused.map(\.holder) == ["dead", "cron"])
-            #expect(unused.map(\.ended?.cause) == [.expired, .closed])
+        let shown = try await Tool(cluster).run([
+            "access", "show",
+        ])
+        let rules = shown.text.split(separator: "\n").filter { $0.contains(" default ") }
+        #expect(
+            rules.map { $0.split(separator: " ").joined(separator: " ") } == [
+                "anonymous hold default stock", "oncall operate default job",
+                "payments hold default *",
+            ], "\(shown.text)")
+    }
 
-            let shown = try await Tool(cluster, endpoints: cluster.endpoints).run([
-                "access", "show",
-            ])
-            let rules = shown.text.split(separator: "\n").filter { $0.contains(" default ") }
-            #expect(
-                rules.map { $0.split(separator: " ").joined(separator: " ") } == [
-                    "anonymous hold default stock", "oncall operate default job",
-                    "payments hold default *",
-                ], "\(shown.text)")
-        }
+    @Test("holders, queues and streams go on from the data directory, at level 1")
+    func data() async throws {
+        try await TestCluster.withCluster(of: 1) { cluster in
+            let client = try await start(
+                cluster, from: "f88f290/data", index: 113, digest: "613f2c4a")
+            #expect(try await client.nodeStatus().level == 1)
+            let latches = try await client.allLatches()
+            #expect(latches.map(\.name) == ["busy", "job", "late", "stock", "unused"])
+            #expect(latches.map(\.holder) == [nil, "gamma", "epsilon", "one", nil])
+            #expect(latches.map(\.fencingToken) == [101, 104, 111, 21, 32])
+            #expect(latches.map(\.term) == [16, 3, 1, 1, 2])
+            let job = try await client.latch("job")
+            #expect(job.participants == ["gamma", "delta"] && job.value == "10.0.0.3:80")
+            try await expectPast(of: cluster, client, lastEnd: nil)
 
-        @Test("holders, queues and streams go on from the data directory, at level 1")
-        func data() async throws {
-            try await TestCluster.withCluster(of: 1) { cluster in
-                let client = try await start(
-                    cluster, from: "f88f290/data", index: 113, digest: "613f2c4a")
-                #expect(try await client.nodeStatus().level == 1)
-                let latches = try await client.allLatches()
-                #expect(latches.map(\.name) == ["busy", "job", "late", "stock", "unused"])
-                #expect(latches.map(\.holder) == [nil, "gamma", "epsilon", "one", nil])
-                #expect(latches.map(\.fencingToken) == [101, 104, 111, 21, 32])
-                #expect(latches.map(\.term) == [16, 3, 1, 1, 2])
-                let job = try await client.latch("job")
-                #expect(job.participants == ["gamma", "delta"] && job.value == "10.0.0.3:80")
-                try await expectPast(of: cluster, client, lastEnd: nil)
-
-                // The Atomix client of session 19 opens its stream again, and misses nothing.
-                try await NodeConnection.with(endpoint: cluster.endpoint(of: 1)) { connection in
-                    var request = Atomix_Leader_EventRequest()
-                    request.header = .with("stock", in: "default", session: 19, requestID: 2)
-                    let queues = try await connection.latch.events(request) { response in
-                        var queues: [[String]] = []
-                        for try await frame in response.messages {
-                            queues.append(frame.latch.participants)
-                            if queues.count == 3 { break }
-                        }
-                        return queues
+            // The Atomix client of session 19 opens its stream again, and misses nothing.
+            try await NodeConnection.with(endpoint: cluster.endpoint(of: 1)) { connection in
+                var request = Atomix_Leader_EventRequest()
+                request.header = .with("stock", in: "default", session: 19, requestID: 2)
+                let queues = try await connection.latch.events(request) { response in
+                    var queues: [[String]] = []
+                    for try await frame in response.messages {
+                        queues.append(frame.latch.participants)
+                        if queues.count == 3 { break }
                     }
-                    #expect(queues == [[], ["one"], ["one", "two"]])
+                    return queues
                 }
-
-                let next = try await client.evict("gamma", from: "job", fencingToken: 104)
-                #expect(next.holder == "delta" && next.fencingToken ?? 0 > 113)
-                await client.shutdown()
+                #expect(queues == [[], ["one"], ["one", "two"]])
             }
-        }
 
-        @Test("the backup is restored with its history and rules, and tokens go on above it")
-        func backup() async throws {
-            try await TestCluster.withCluster(of: 1) { cluster in
-                let client = try await start(
-                    cluster, from: "f88f290/backup.latch", index: 112, digest: "6c59d693")
-                let latches = try await client.allLatches()
-                #expect(latches.map(\.name) == ["busy", "job", "late", "stock", "unused"])
-                #expect(latches.allSatisfy { $0.participants.isEmpty })
-                try await expectPast(of: cluster, client, lastEnd: .restored)
-                let grant = try await client.withLatch("job") { $0 }
-                #expect(grant.term == 4 && grant.fencingToken > 112)
-                await client.shutdown()
+            let next = try await client.evict("gamma", from: "job", fencingToken: 104)
+            #expect(next.holder == "delta" && next.fencingToken ?? 0 > 113)
+        }
+    }
+
+    @Test("the backup is restored with its history and rules, and tokens go on above it")
+    func backup() async throws {
+        try await TestCluster.withCluster(of: 1) { cluster in
+            let client = try await start(
+                cluster, from: "f88f290/backup.latch", index: 112, digest: "6c59d693")
+            let latches = try await client.allLatches()
+            #expect(latches.map(\.name) == ["busy", "job", "late", "stock", "unused"])
+            #expect(latches.allSatisfy { $0.participants.isEmpty })
+            try await expectPast(of: cluster, client, lastEnd: .restored)
+            let grant = try await client.withLatch("job") { $0 }
+            #expect(grant.term == 4 && grant.fencingToken > 112)
+        }
+    }
+
+    // MARK: 25dce99e
+
+    private static let rules = folder.appendingPathComponent("25dce99e/rules.txt")
+
+    private func expectReleasedRules(in cluster: TestCluster) async throws {
+        let shown = try await Tool(cluster).run([
+            "access", "show",
+        ])
+        // The other line says that the cluster has no certificates.
+        let lines = shown.text.split(separator: "\n").filter { !$0.contains("certificates") }
+        let released = try String(contentsOf: Self.rules, encoding: .utf8)
+        #expect(lines == released.split(separator: "\n"))
+    }
+
+    /// Checks the histories, the interval and the rules, which outlast a restore.
+    private func expectPastWithSlots(
+        of cluster: TestCluster, _ client: LatchCluster, lastEnd: LatchTerm.Cause?
+    ) async throws {
+        let job = try await client.history("job").terms
+        #expect(job.map(\.holder) == ["alpha", "beta", "gamma"])
+        #expect(job.map(\.ended?.cause) == [.closed, .handedOver, lastEnd])
+        #expect(job.map(\.endedBy) == [nil, "oncall", nil])
+        #expect(job.dropLast().last?.chain == 0x475F_2B8F_96EA_ABB1)
+        let pool = try await client.history("pool").terms
+        #expect(pool.map(\.fencingToken) == [142, 143, 144, 149, 150, 152, 153])
+        #expect(pool.map(\.slot) == [0, 1, 2, 1, 2, 0, 0])
+        #expect(pool.suffix(2).map(\.ended?.cause) == [.evicted, lastEnd])
+        let unused = try await client.history("unused").terms
+        #expect(unused.map(\.ended?.cause) == [.expired, .closed])
+
+        #expect(try await client.history("nightly").terms.map(\.exitStatus) == [3])
+        let skip = await #expect(throws: LatchError.self) {
+            try await client.withLatch("nightly", minimumInterval: .seconds(86_400)) { _ in }
+        }
+        #expect(skip?.reason == .skipped)
+        try await expectReleasedRules(in: cluster)
+    }
+
+    @Test(
+        "leases, slots, intervals and keys go on from a snapshot of layout 7 or 8, and its log",
+        arguments: [("data-7", 169, "099b2be5"), ("data-8", 202, "c48a9dd7")])
+    func dataWithLeases(name: String, index: Int, digest: String) async throws {
+        try await TestCluster.withCluster(of: 1) { cluster in
+            let client = try await start(
+                cluster, from: "25dce99e/\(name)", index: index, digest: digest)
+            #expect(try await client.nodeStatus().level == 2)
+            let job = try await client.latch("job")
+            #expect(job.participants == ["gamma", "delta", "joined", "beta"])
+            #expect(job.fencingToken == 124 && job.value == "10.0.0.3:80")
+            let pool = try await client.latch("pool")
+            #expect(pool.participants == [6, 4, 5, 1, 2].map { "worker-\($0)" })
+            #expect(pool.slots == 3 && pool.holders.map(\.fencingToken) == [153, 149, 150])
+            #expect(pool.holders.map(\.value) == ["", "", "gpu-2"])
+            #expect(try await client.latch("stock").participants == ["one", "two"])
+            let keys = try await client.allLatches(namespace: "etcd.v3")
+            #expect(keys.map(\.name) == ["gone", "mutex", "plain"])
+            #expect(keys.map(\.holder) == [nil, "mutex/7", "lease-8"])
+            let mutex = try await client.latch("mutex", namespace: "etcd.v3")
+            #expect(mutex.participants == ["mutex/7", "mutex/8"] && mutex.value == "leader")
+            try await expectPastWithSlots(of: cluster, client, lastEnd: nil)
+
+            // Lease 9 learns its two losses. Lease 10 ends with all its grants.
+            try await NodeConnection.with(endpoint: cluster.endpoint(of: 1)) { connection in
+                var watch = Latchd_V1_WatchLeaseRequest()
+                watch.leaseID = 9
+                let losses = try await connection.latchV1.watchLease(watch) { response in
+                    try await response.messages.first { _ in true }?.losses
+                }
+                #expect(losses?.map(\.requestID) == [3, 6])
+                #expect(losses?.map(\.cause) == [.evicted, .deleted])
+                var revocation = Latchd_V1_RevokeLeaseRequest()
+                revocation.leaseID = 10
+                _ = try await connection.latchV1.revokeLease(revocation)
             }
+            let next = try await client.latch("job")
+            #expect(next.participants == ["delta", "joined"])
+            #expect(next.fencingToken ?? 0 > index)
+            #expect(try await client.latch("pool").holders.isEmpty)
         }
+    }
 
-        // MARK: 25dce99e
+    @Test("a backup of layout 8 is restored without holders, and with its intervals")
+    func backupWithLeases() async throws {
+        try await TestCluster.withCluster(of: 1) { cluster in
+            let client = try await start(
+                cluster, from: "25dce99e/backup.latch", index: 202, digest: "c48a9dd7")
+            #expect(try await client.nodeStatus().level == 2)
+            let latches = try await client.allLatches()
+            #expect(latches.count == 11 && latches.allSatisfy { $0.participants.isEmpty })
+            try await expectPastWithSlots(of: cluster, client, lastEnd: .restored)
+            let grant = try await client.withLatch("job") { $0 }
+            #expect(grant.term == 4 && grant.fencingToken > 202)
+        }
+    }
 
-        private static let rules = folder.appendingPathComponent("25dce99e/rules.txt")
-
-        private func expectReleasedRules(in cluster: TestCluster) async throws {
-            let shown = try await Tool(cluster, endpoints: cluster.endpoints).run([
-                "access", "show",
+    @Test("the file that `access show` wrote gives the same rules again")
+    func ruleFile() async throws {
+        try await TestCluster.withCluster(of: 1) { cluster in
+            let applied = try await Tool(cluster).run([
+                "access", "apply", Self.rules.path,
             ])
-            // The other line says that the cluster has no certificates.
-            let lines = shown.text.split(separator: "\n").filter { !$0.contains("certificates") }
-            let released = try String(contentsOf: Self.rules, encoding: .utf8)
-            #expect(lines == released.split(separator: "\n"))
-        }
-
-        /// Checks the histories, the interval and the rules, which outlast a restore.
-        private func expectPastWithSlots(
-            of cluster: TestCluster, _ client: LatchCluster, lastEnd: LatchTerm.Cause?
-        ) async throws {
-            let job = try await client.history("job").terms
-            #expect(job.map(\.holder) == ["alpha", "beta", "gamma"])
-            #expect(job.map(\.ended?.cause) == [.closed, .handedOver, lastEnd])
-            #expect(job.map(\.endedBy) == [nil, "oncall", nil])
-            #expect(job.dropLast().last?.chain == 0x475F_2B8F_96EA_ABB1)
-            let pool = try await client.history("pool").terms
-            #expect(pool.map(\.fencingToken) == [142, 143, 144, 149, 150, 152, 153])
-            #expect(pool.map(\.slot) == [0, 1, 2, 1, 2, 0, 0])
-            #expect(pool.suffix(2).map(\.ended?.cause) == [.evicted, lastEnd])
-            let unused = try await client.history("unused").terms
-            #expect(unused.map(\.ended?.cause) == [.expired, .closed])
-
-            #expect(try await client.history("nightly").terms.map(\.exitStatus) == [3])
-            let skip = await #expect(throws: LatchError.self) {
-                try await client.withLatch("nightly", minimumInterval: .seconds(86_400)) { _ in }
-            }
-            #expect(skip?.reason == .skipped)
+            #expect(applied.code == 0, "\(applied.text)")
             try await expectReleasedRules(in: cluster)
-        }
-
-        @Test(
-            "leases, slots, intervals and keys go on from a snapshot of layout 7 or 8, and its log",
-            arguments: [("data-7", 169, "099b2be5"), ("data-8", 202, "c48a9dd7")])
-        func dataWithLeases(name: String, index: Int, digest: String) async throws {
-            try await TestCluster.withCluster(of: 1) { cluster in
-                let client = try await start(
-                    cluster, from: "25dce99e/\(name)", index: index, digest: digest)
-                #expect(try await client.nodeStatus().level == 2)
-                let job = try await client.latch("job")
-                #expect(job.participants == ["gamma", "delta", "joined", "beta"])
-                #expect(job.fencingToken == 124 && job.value == "10.0.0.3:80")
-                let pool = try await client.latch("pool")
-                #expect(pool.participants == [6, 4, 5, 1, 2].map { "worker-\($0)" })
-                #expect(pool.slots == 3 && pool.holders.map(\.fencingToken) == [153, 149, 150])
-                #expect(pool.holders.map(\.value) == ["", "", "gpu-2"])
-                #expect(try await client.latch("stock").participants == ["one", "two"])
-                let keys = try await client.allLatches(namespace: "etcd.v3")
-                #expect(keys.map(\.name) == ["gone", "mutex", "plain"])
-                #expect(keys.map(\.holder) == [nil, "mutex/7", "lease-8"])
-                let mutex = try await client.latch("mutex", namespace: "etcd.v3")
-                #expect(mutex.participants == ["mutex/7", "mutex/8"] && mutex.value == "leader")
-                try await expectPastWithSlots(of: cluster, client, lastEnd: nil)
-
-                // Lease 9 learns its two losses. Lease 10 ends with all its grants.
-                try await NodeConnection.with(endpoint: cluster.endpoint(of: 1)) { connection in
-                    var watch = Latchd_V1_WatchLeaseRequest()
-                    watch.leaseID = 9
-                    let losses = try await connection.latchV1.watchLease(watch) { response in
-                        try await response.messages.first { _ in true }?.losses
-                    }
-                    #expect(losses?.map(\.requestID) == [3, 6])
-                    #expect(losses?.map(\.cause) == [.evicted, .deleted])
-                    var revocation = Latchd_V1_RevokeLeaseRequest()
-                    revocation.leaseID = 10
-                    _ = try await connection.latchV1.revokeLease(revocation)
-                }
-                let next = try await client.latch("job")
-                #expect(next.participants == ["delta", "joined"])
-                #expect(next.fencingToken ?? 0 > index)
-                #expect(try await client.latch("pool").holders.isEmpty)
-                await client.shutdown()
-            }
-        }
-
-        @Test("a backup of layout 8 is restored without holders, and with its intervals")
-        func backupWithLeases() async throws {
-            try await TestCluster.withCluster(of: 1) { cluster in
-                let client = try await start(
-                    cluster, from: "25dce99e/backup.latch", index: 202, digest: "c48a9dd7")
-                #expect(try await client.nodeStatus().level == 2)
-                let latches = try await client.allLatches()
-                #expect(latches.count == 11 && latches.allSatisfy { $0.participants.isEmpty })
-                try await expectPastWithSlots(of: cluster, client, lastEnd: .restored)
-                let grant = try await client.withLatch("job") { $0 }
-                #expect(grant.term == 4 && grant.fencingToken > 202)
-                await client.shutdown()
-            }
-        }
-
-        @Test("the file that `access show` wrote gives the same rules again")
-        func ruleFile() async throws {
-            try await TestCluster.withCluster(of: 1) { cluster in
-                let applied = try await Tool(cluster, endpoints: cluster.endpoints).run([
-                    "access", "apply", Self.rules.path,
-                ])
-                #expect(applied.code == 0, "\(applied.text)")
-                try await expectReleasedRules(in: cluster)
-            }
         }
     }
 }

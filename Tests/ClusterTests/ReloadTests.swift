@@ -1,37 +1,33 @@
+import Chaos
 import ClusterHarness
 import Foundation
-import LatchClient
-import LocalMachine
 import Testing
 
-extension FailoverTests {
-    @Suite("SIGHUP reads the configuration again", .serialized)
-    struct ReloadTests {
-        /// Adds lines to the file of node 1, and sends SIGHUP. Waits until the log has `words`, and
-        /// returns its new part.
-        private func reload(
-            _ cluster: TestCluster, _ lines: String, of name: String = "test", until words: String
-        ) async throws -> String {
-            let process = try await cluster.process(1)
-            let before = process.output.count
-            let text = await cluster.configuration(of: 1)
-                .replacing("cluster: test", with: "cluster: \(name)")
-            try (text + lines).write(
-                to: cluster.configurationFile(of: 1), atomically: true, encoding: .utf8)
-            process.send(SIGHUP)
-            return try await eventually("\"\(words)\" in the log") {
-                let news = String(process.output.dropFirst(before))
-                return news.contains(words) ? news : nil
-            }
+@Suite("SIGHUP reads the configuration again", .working)
+struct ReloadTests {
+    /// Adds lines to the file of node 1, and sends SIGHUP. Waits until the log has `words`, and
+    /// returns its new part.
+    private func reload(
+        _ cluster: TestCluster, _ lines: String, of name: String = "test", until words: String
+    ) async throws -> String {
+        let process = try await cluster.process(1)
+        let before = process.output.count
+        let text = await cluster.configuration(of: 1)
+            .replacing("cluster: test", with: "cluster: \(name)")
+        try (text + lines).write(
+            to: cluster.configurationFile(of: 1), atomically: true, encoding: .utf8)
+        process.send(SIGHUP)
+        return try await eventually("\"\(words)\" in the log") {
+            let news = String(process.output.dropFirst(before))
+            return news.contains(words) ? news : nil
         }
+    }
 
-        @Test("a good file counts at once, a bad one changes nothing; the status shows both")
-        func story() async throws {
-            try await TestCluster.withCluster(of: 1) { cluster in
-                let tool = Tool(cluster, endpoints: cluster.endpoints)
-                let client = try LatchCluster(endpoints: cluster.endpoints)
-                let load = SteadyWriter(client)
-                defer { load.cancel() }
+    @Test("a good file counts at once, a bad one changes nothing; the status shows both")
+    func story() async throws {
+        try await TestCluster.withCluster(of: 1, timing: .quick) { cluster in
+            let tool = Tool(cluster)
+            try await SteadyLoad.run(on: cluster, writers: 2, seed: 8) { load in
                 let news = try await reload(
                     cluster, "log: {format: json}\nraft: {heartbeat: 40ms}\n", until: "Unchanged")
                 let line = "configuration: log.format json. After a restart: raft.heartbeat. "
@@ -55,8 +51,7 @@ extension FailoverTests {
                 _ = try await reload(cluster, "", until: "Unchanged")
                 #expect(try await !tool.run(["status"]).text.contains("refused"))
                 try await load.progress()
-                try await load.finish()
-                await client.shutdown()
+                try await #expect(load.verdict() == [])
             }
         }
     }

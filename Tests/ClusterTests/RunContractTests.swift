@@ -22,17 +22,14 @@ private struct Machine {
     /// Starts a shell script, in which `$0` is latchctl.
     func start(_ script: String) throws -> NodeProcess {
         try NodeProcess(
-            binary: URL(fileURLWithPath: "/bin/sh"),
-            arguments: ["-c", script, BuiltPrograms.latchctl.path],
-            log: folder.appendingPathComponent("\(UUID().uuidString).log"),
-            environment: ["LATCHCTL_ENDPOINTS": cluster.endpoints.joined(separator: ",")],
-            folder: folder)
+            ["/bin/sh", "-c", script, BuiltPrograms.latchctl.path], in: folder,
+            environment: ["LATCHCTL_ENDPOINTS": cluster.endpoints.joined(separator: ",")])
     }
 
     @discardableResult
     func expect(_ code: Int32, _ script: String) async throws -> String {
         let process = try start(script)
-        try await #expect(process.exit(within: 30) == code, "\(script): \(process.output)")
+        try await #expect(process.exit() == code, "\(script): \(process.output)")
         return process.output
     }
 
@@ -49,8 +46,8 @@ private struct Machine {
     }
 
     func waitForParticipants(_ count: Int, of name: String) async throws {
-        _ = try await eventually("\(count) participants of \(name)") {
-            (try? await client.latch(name))?.participants.count == count ? true : nil
+        try await until("\(count) participants of \(name)") {
+            (try? await client.latch(name))?.participants.count == count
         }
     }
 
@@ -65,194 +62,187 @@ private struct Machine {
 }
 
 private func withMachine(_ body: (Machine) async throws -> Void) async throws {
-    let cluster = try await SharedCluster.get()
-    let folder = cluster.folder.appendingPathComponent("machine-\(UUID().uuidString)")
-    try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
-    let client = try LatchCluster(endpoints: cluster.endpoints)
-    do {
+    try await SharedCluster.withClient { cluster, client in
+        let folder = cluster.folder.appendingPathComponent("machine-\(UUID().uuidString)")
+        try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
         try await body(Machine(cluster: cluster, client: client, folder: folder))
-    } catch {
-        await client.shutdown()
-        throw error
     }
-    await client.shutdown()
 }
 
 private let nightly = #"exec "$0" run --if-free --min-interval 23h -E 0 --quiet"#
 private let job = "-- sh -c 'echo ran >> runs'"
 
-extension FailoverTests {
-    @Suite("latchctl run and hold keep the clients' contract", .serialized, .timeLimit(.minutes(2)))
-    struct RunContractTests {
-        @Test("a machine that cannot start the command begins no term, and the next one runs it")
-        func unfit() async throws {
-            try await withMachine { machine in
-                let missing = try await machine.expect(127, "\(nightly) unfit -- ./missing")
-                #expect(missing == "latchctl: cannot run ./missing: No such file or directory\n")
-                try await machine.expect(126, #"exec "$0" run unfit -- /etc/passwd"#)
-                try await machine.expect(
-                    127, "mkdir gone; cd gone; rmdir ../gone; \(nightly) unfit -- ./job")
-                let noTimer = try await machine.preload(
-                    """
-                    int timerfd_create(int clock, int flags) {
-                        char name[16];
-                        prctl(PR_GET_NAME, name);
-                        if (strcmp(name, "latchctl-guard")) return syscall(SYS_timerfd_create, clock, flags);
-                        errno = ENOSYS;
-                        return -1;
-                    }
-                    """)
-                let failed = try await machine.expect(
-                    125, "export \(noTimer); \(nightly) unfit \(job)")
-                #expect(failed.contains("timerfd_create"), "\(failed)")
-                try await #expect(machine.terms("unfit").isEmpty)
-                try await #expect(machine.expect(0, "\(nightly) unfit \(job)") == "")
-                #expect(machine.text("runs") == "ran\n")
-            }
-        }
-
-        @Test("a waiter runs a command that the holder makes, and a full pipe delays no release")
-        func appearing() async throws {
-            try await withMachine { machine in
-                let holder = try await machine.client.hold("appearing")
-                try await machine.expect(123, #"exec "$0" run --if-free appearing -- ./made"#)
-                let never = try machine.start(
-                    Machine.fullPipe + "\n" + #"exec "$0" run appearing -- ./never 2>&4"#)
-                defer { never.kill() }
-                try await machine.waitForParticipants(2, of: "appearing")
-                let waiter = try machine.start(#"exec "$0" run appearing -- ./made"#)
-                defer { waiter.kill() }
-                try await machine.waitForParticipants(3, of: "appearing")
-                try await machine.expect(0, "echo exit 7 > made; chmod +x made")
-                try await holder.leave()
-                try await #expect(waiter.exit() == 7, "\(waiter.output)")
-                try await #expect(never.exit() == 127)
-            }
-        }
-
-        @Test(
-            "after a lost answer the job runs once; under a name that others may share it fails",
-            arguments: [false, true])
-        func lostAnswer(isNamed: Bool) async throws {
-            try await withMachine { machine in
-                let name = "lost-answer-\(isNamed)"
-                let link = AnswerCutter(after: name)
-                let listener = try await link.listen(before: machine.cluster.clientPorts[1] ?? 0)
-                defer { listener.close(promise: nil) }
-                let port = try #require(listener.localAddress?.port)
-                let first = try machine.start(
-                    "\(nightly) --wait 1m --ttl 2s --timeout 2s --endpoints 127.0.0.1:\(port) "
-                        + (isNamed ? "--participant shared " : "") + "\(name) \(job)")
-                defer { first.kill() }
-                _ = try await eventually("the end of the unused term") {
-                    try await machine.terms(name).first?.ended
+@Suite("latchctl run and hold keep the clients' contract", .waiting)
+struct RunContractTests {
+    @Test("a machine that cannot start the command begins no term, and the next one runs it")
+    func unfit() async throws {
+        try await withMachine { machine in
+            let missing = try await machine.expect(127, "\(nightly) unfit -- ./missing")
+            #expect(missing == "latchctl: cannot run ./missing: No such file or directory\n")
+            try await machine.expect(126, #"exec "$0" run unfit -- /etc/passwd"#)
+            try await machine.expect(
+                127, "mkdir gone; cd gone; rmdir ../gone; \(nightly) unfit -- ./job")
+            let noTimer = try await machine.preload(
+                """
+                int timerfd_create(int clock, int flags) {
+                    char name[16];
+                    prctl(PR_GET_NAME, name);
+                    if (strcmp(name, "latchctl-guard")) return syscall(SYS_timerfd_create, clock, flags);
+                    errno = ENOSYS;
+                    return -1;
                 }
-                await link.heal()
-                try await #expect(first.exit(within: 30) == (isNamed ? 122 : 0), "\(first.output)")
-                #expect(first.output.contains("may skip it for 23h") == isNamed, "\(first.output)")
-                try await #expect(machine.expect(0, "\(nightly) \(name) \(job)") == "")
-                #expect(machine.text("runs") == (isNamed ? "" : "ran\n"))
-            }
+                """)
+            let failed = try await machine.expect(
+                125, "export \(noTimer); \(nightly) unfit \(job)")
+            #expect(failed.contains("timerfd_create"), "\(failed)")
+            try await #expect(machine.terms("unfit").isEmpty)
+            try await #expect(machine.expect(0, "\(nightly) unfit \(job)") == "")
+            #expect(machine.text("runs") == "ran\n")
         }
+    }
 
-        @Test(
-            "a waiter that is paused during its grant runs the job, also after --wait or its lease",
-            arguments: ["--wait 2s --ttl 1m", "--min-interval 1ms --ttl 2s"])
-        func pausedWaiter(options: String) async throws {
-            try await withMachine { machine in
-                let name = "paused-\(options.count)"
-                let holder = try await machine.client.hold(name)
-                let waiter = try machine.start(#"exec "$0" run -E 0 \#(options) \#(name) \#(job)"#)
-                defer { waiter.kill() }
-                try await Tool(machine.cluster, endpoints: []).wait(for: "waiting,", in: waiter)
-                waiter.send(SIGSTOP)
-                try await holder.leave()
-                _ = try await eventually("the waiter's term is old") {
-                    let history = try await machine.client.history(name)
-                    guard let term = history.terms.dropFirst().first else { return nil as Bool? }
-                    return term.ended != nil || history.length(of: term) > .seconds(2) ? true : nil
-                }
-                waiter.send(SIGCONT)
-                try await #expect(waiter.exit() == 0, "\(waiter.output)")
-                #expect(machine.text("runs") == "ran\n", "\(waiter.output)")
-            }
+    @Test("a waiter runs a command that the holder makes, and a full pipe delays no release")
+    func appearing() async throws {
+        try await withMachine { machine in
+            let holder = try await machine.client.hold("appearing")
+            try await machine.expect(123, #"exec "$0" run --if-free appearing -- ./made"#)
+            let never = try machine.start(
+                Machine.fullPipe + "\n" + #"exec "$0" run appearing -- ./never 2>&4"#)
+            defer { never.kill() }
+            try await machine.waitForParticipants(2, of: "appearing")
+            let waiter = try machine.start(#"exec "$0" run appearing -- ./made"#)
+            defer { waiter.kill() }
+            try await machine.waitForParticipants(3, of: "appearing")
+            try await machine.expect(0, "echo exit 7 > made; chmod +x made")
+            try await holder.leave()
+            try await #expect(waiter.exit() == 7, "\(waiter.output)")
+            try await #expect(never.exit() == 127)
         }
+    }
 
-        @Test("a takeover starts nothing if another machine has run the job just before its grant")
-        func overtaken() async throws {
-            try await withMachine { machine in
-                try await machine.expect(0, "\(nightly) overtaken \(job)")
-                var rules = RunRules(budget: RunBudget(ttl: .seconds(60)))
-                rules.minimumInterval = .seconds(3_600)
-                let plan = RunSession.Plan(
-                    name: "overtaken", namespace: "default", participant: "late",
-                    isNameUnique: true, value: "", rules: rules, timeout: .seconds(30), command: [],
-                    jeopardyCommand: [], environment: [:], isQuiet: true, inherited: .current,
-                    explain: { $0.description })
-                let own = OwnRequests(participant: "late", isNameUnique: true, since: .now)
-                let (inputs, feed) = AsyncStream<RunCore.Input>.makeStream()
-                let held = Held()
-                let entrant = Entrant(
-                    plan, rules: rules, replacing: own, cluster: machine.client, held: held
-                ) { feed.yield($0) }
-                let taking = Task { await entrant.takePart() }
-                defer { taking.cancel() }
-                let first = await inputs.first { _ in true }
-                #expect(first == .refused(RunCourse.unusedTerm, isWorthRetrying: false))
-                try await held.take()?.leave()
+    @Test(
+        "after a lost answer the job runs once; under a name that others may share it fails",
+        arguments: [false, true])
+    func lostAnswer(isNamed: Bool) async throws {
+        try await withMachine { machine in
+            let name = "lost-answer-\(isNamed)"
+            let link = AnswerCutter(after: name)
+            let listener = try await link.listen(before: machine.cluster.clientPorts[1] ?? 0)
+            defer { listener.close(promise: nil) }
+            let port = try #require(listener.localAddress?.port)
+            let first = try machine.start(
+                "\(nightly) --wait 1m --ttl 2s --timeout 2s --endpoints 127.0.0.1:\(port) "
+                    + (isNamed ? "--participant shared " : "") + "\(name) \(job)")
+            defer { first.kill() }
+            _ = try await eventually("the end of the unused term") {
+                try await machine.terms(name).first?.ended
             }
+            await link.heal()
+            try await #expect(first.exit() == (isNamed ? 122 : 0), "\(first.output)")
+            #expect(first.output.contains("may skip it for 23h") == isNamed, "\(first.output)")
+            try await #expect(machine.expect(0, "\(nightly) \(name) \(job)") == "")
+            #expect(machine.text("runs") == (isNamed ? "" : "ran\n"))
         }
+    }
 
-        @Test("a deadline file that hangs delays no renewal, no signal and no release")
-        func slowFile() async throws {
-            try await withMachine { machine in
-                let hanging = try await machine.preload(
-                    """
-                    int rename(const char *from, const char *to) {
-                        while (strstr(to, "deadline.json")) pause();
-                        return syscall(SYS_renameat2, AT_FDCWD, from, AT_FDCWD, to, 0);
-                    }
-                    """)
-                let process = try machine.start(
-                    #"XDG_RUNTIME_DIR=$PWD \#(hanging) exec "$0" run --ttl 2s slow -- sleep 60"#)
-                defer { process.kill() }
-                try await outlastTTL(of: "slow", on: machine)
-                process.send(SIGTERM)
-                try await #expect(process.exit() == 143, "\(process.output)")
-                try await #expect(machine.terms("slow").map(\.exitStatus) == [143])
-            }
-        }
-
-        @Test(
-            "hold renews, leaves and ends after a loss while its output is full",
-            arguments: [false, true])
-        func fullOutput(isEvicted: Bool) async throws {
-            try await withMachine { machine in
-                let name = "full-\(isEvicted)"
-                let process = try machine.start(
-                    Machine.fullPipe + "\n"
-                        + #"exec "$0" hold \#(name) --ttl 2s --participant a --publish x >&4 2>&4"#)
-                defer { process.kill() }
-                if isEvicted {
-                    try await machine.waitForParticipants(1, of: name)
-                    try await machine.client.evict("a", from: name)
-                } else {
-                    try await outlastTTL(of: name, on: machine)
-                    process.send(SIGTERM)
-                }
-                try await #expect(process.exit() == (isEvicted ? 3 : 0))
-                let cause = try await machine.terms(name).first?.ended?.cause
-                #expect(cause == (isEvicted ? .evicted : .closed))
-            }
-        }
-
-        /// Returns when the first term has lasted longer than a TTL of 2 s.
-        private func outlastTTL(of name: String, on machine: Machine) async throws {
-            _ = try await eventually("a term that outlasts its TTL") {
+    @Test(
+        "a waiter that is paused during its grant runs the job, also after --wait or its lease",
+        arguments: ["--wait 2s --ttl 1m", "--min-interval 1ms --ttl 2s"])
+    func pausedWaiter(options: String) async throws {
+        try await withMachine { machine in
+            let name = "paused-\(options.count)"
+            let holder = try await machine.client.hold(name)
+            let waiter = try machine.start(#"exec "$0" run -E 0 \#(options) \#(name) \#(job)"#)
+            defer { waiter.kill() }
+            try await waiter.wait(for: "waiting,")
+            waiter.send(SIGSTOP)
+            try await holder.leave()
+            _ = try await eventually("the waiter's term is old") {
                 let history = try await machine.client.history(name)
-                let open = history.terms.first { $0.ended == nil }
-                return open.flatMap { history.length(of: $0) > .milliseconds(2_500) ? true : nil }
+                guard let term = history.terms.dropFirst().first else { return nil as Bool? }
+                return term.ended != nil || history.length(of: term) > .seconds(2) ? true : nil
             }
+            waiter.send(SIGCONT)
+            try await #expect(waiter.exit() == 0, "\(waiter.output)")
+            #expect(machine.text("runs") == "ran\n", "\(waiter.output)")
+        }
+    }
+
+    @Test("a takeover starts nothing if another machine has run the job just before its grant")
+    func overtaken() async throws {
+        try await withMachine { machine in
+            try await machine.expect(0, "\(nightly) overtaken \(job)")
+            var rules = RunRules(budget: RunBudget(ttl: .seconds(60)))
+            rules.minimumInterval = .seconds(3_600)
+            let plan = RunSession.Plan(
+                name: "overtaken", namespace: "default", participant: "late",
+                isNameUnique: true, value: "", rules: rules, timeout: .seconds(30), command: [],
+                jeopardyCommand: [], environment: [:], isQuiet: true, inherited: .current,
+                explain: { $0.description })
+            let own = OwnRequests(participant: "late", isNameUnique: true, since: .now)
+            let (inputs, feed) = AsyncStream<RunCore.Input>.makeStream()
+            let held = Held()
+            let entrant = Entrant(
+                plan, rules: rules, replacing: own, cluster: machine.client, held: held
+            ) { feed.yield($0) }
+            let taking = Task { await entrant.takePart() }
+            defer { taking.cancel() }
+            let first = await inputs.first { _ in true }
+            #expect(first == .refused(RunCourse.unusedTerm, isWorthRetrying: false))
+            try await held.take()?.leave()
+        }
+    }
+
+    @Test("a deadline file that hangs delays no renewal, no signal and no release")
+    func slowFile() async throws {
+        try await withMachine { machine in
+            let hanging = try await machine.preload(
+                """
+                int rename(const char *from, const char *to) {
+                    while (strstr(to, "deadline.json")) pause();
+                    return syscall(SYS_renameat2, AT_FDCWD, from, AT_FDCWD, to, 0);
+                }
+                """)
+            let process = try machine.start(
+                #"XDG_RUNTIME_DIR=$PWD \#(hanging) exec "$0" run --ttl 2s slow -- sleep 60"#)
+            defer { process.kill() }
+            try await outlastTTL(of: "slow", on: machine)
+            process.send(SIGTERM)
+            try await #expect(process.exit() == 143, "\(process.output)")
+            try await #expect(machine.terms("slow").map(\.exitStatus) == [143])
+        }
+    }
+
+    @Test(
+        "hold renews, leaves and ends after a loss while its output is full",
+        arguments: [false, true])
+    func fullOutput(isEvicted: Bool) async throws {
+        try await withMachine { machine in
+            let (name, ttl) = ("full-\(isEvicted)", isEvicted ? "10m" : "2s")
+            let process = try machine.start(
+                Machine.fullPipe + "\n"
+                    + #"exec "$0" hold \#(name) --ttl \#(ttl) --participant a --publish x >&4 2>&4"#
+            )
+            defer { process.kill() }
+            if isEvicted {
+                try await machine.waitForParticipants(1, of: name)
+                try await machine.client.evict("a", from: name)
+            } else {
+                try await outlastTTL(of: name, on: machine)
+                process.send(SIGTERM)
+            }
+            try await #expect(process.exit() == (isEvicted ? 3 : 0))
+            let cause = try await machine.terms(name).first?.ended?.cause
+            #expect(cause == (isEvicted ? .evicted : .closed))
+        }
+    }
+
+    /// Returns when the first term has lasted longer than a TTL of 2 s.
+    private func outlastTTL(of name: String, on machine: Machine) async throws {
+        _ = try await eventually("a term that outlasts its TTL") {
+            let history = try await machine.client.history(name)
+            let open = history.terms.first { $0.ended == nil }
+            return open.flatMap { history.length(of: $0) > .milliseconds(2_500) ? true : nil }
         }
     }
 }

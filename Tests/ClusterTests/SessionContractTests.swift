@@ -5,7 +5,7 @@ import LatchClient
 import SwiftProtobuf
 import Testing
 
-@Suite("The contract of sessions (AS rows)", .serialized)
+@Suite("The contract of sessions (AS rows)", .waiting)
 struct SessionContractTests {
     @Test("AS1: Create answers a session id above zero and the same number as index")
     func createReturnsAnIndex() async throws {
@@ -44,14 +44,20 @@ struct SessionContractTests {
         try await onEveryNode("s4") { connection, name in
             let kept = LatchCaller(connection, name: name)
             let talking = LatchCaller(connection, name: name)
+            var renewed = ContinuousClock.now
             try await kept.create(timeout: 2_000)
             try await talking.create(timeout: 2_000)
-            _ = try await eventually("the end of the session that only talks", within: 10) {
-                () -> Bool? in
-                try await #expect(kept.keepAlive().header.status == .ok)
-                return try await talking.get().header.status == .error ? true : nil
+            // A busy machine may delay a keep-alive for the whole timeout.
+            var isLate: Bool { ContinuousClock.now - renewed >= .seconds(2) }
+            try await until("the end of the session that only talks") {
+                let sent = ContinuousClock.now
+                let isAlive = try await kept.keepAlive().header.status == .ok
+                #expect(isAlive || isLate)
+                if isAlive { renewed = sent }
+                return try await talking.get().header.status == .error
             }
-            try await #expect(kept.get().header.status == .ok)
+            let status = try await kept.get().header.status
+            #expect(status == .ok || isLate)
         }
     }
 

@@ -1,17 +1,25 @@
 import ClusterHarness
+import LatchClient
 
-/// One cluster of three nodes for all contract tests. Each test uses its own latches.
-///
-/// The suites are serialized. With all tests at once, a call on slow cores outlasts a short TTL.
+/// One cluster of three nodes for all tests that disturb no node. Each one uses its own latches.
 actor SharedCluster {
     private static let shared = SharedCluster()
     private var starting: Task<TestCluster, any Error>?
 
     static func get() async throws -> TestCluster { try await shared.cluster() }
 
+    static func withClient(_ body: (TestCluster, LatchCluster) async throws -> Void) async throws {
+        let cluster = try await get()
+        try await cluster.withClient(timeout: .seconds(hangGuard)) { try await body(cluster, $0) }
+    }
+
     private func cluster() async throws -> TestCluster {
         if let starting { return try await starting.value }
-        let task = Task { try await TestCluster.startForProcess() }
+        let task = Task {
+            let cluster = try await TestCluster(.init())
+            try await cluster.begin()
+            return cluster
+        }
         starting = task
         return try await task.value
     }

@@ -23,7 +23,7 @@ extension LeaseCaller {
     }
 }
 
-@Suite("latchd.v1: slots, minimum intervals and exit statuses", .serialized)
+@Suite("latchd.v1: slots, minimum intervals and exit statuses", .working)
 struct SlotContractTests {
     @Test("two slots with one token are published, checked and handed over one by one")
     func slots() async throws {

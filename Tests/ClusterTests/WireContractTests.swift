@@ -5,7 +5,7 @@ import LatchClient
 import SwiftProtobuf
 import Testing
 
-@Suite("The contract of the wire format (AW rows)", .serialized)
+@Suite("The contract of the wire format (AW rows)", .working)
 struct WireContractTests {
     @Test("AW1: every response carries its header, even when every field in it is zero")
     func headerIsAlwaysPresent() async throws {

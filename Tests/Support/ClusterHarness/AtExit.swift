@@ -31,9 +31,9 @@ package enum AtExit {
     }
 
     /// Waits without collecting the exit status, which another caller may need.
-    static func waitForEnd(of pid: Int32) {
+    static func waitForEnd(of pid: Int32, or event: Int32 = 0) {
         var information = siginfo_t()
-        _ = waitid(P_PID, id_t(pid), &information, WEXITED | WNOWAIT)
+        _ = waitid(P_PID, id_t(pid), &information, WEXITED | WNOWAIT | event)
     }
 
     /// Starts a process that is killed at the exit. The lock prevents an exit between the start and

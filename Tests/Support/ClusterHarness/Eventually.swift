@@ -11,13 +11,18 @@ package struct NeverHappened: Error, CustomStringConvertible {
     }
 }
 
-/// Polls until `condition` returns a value, every few milliseconds. Throws ``NeverHappened`` at the
-/// deadline. An error of the condition counts as "not yet".
+/// The seconds after which a wait counts as a hang. No test needs that long on a busy machine.
+package let hangGuard = 60.0
+
+/// Polls until `condition` returns a value. Throws ``NeverHappened`` at the deadline. An error of
+/// the condition counts as "not yet".
+///
+/// - Parameter longestPause: The pauses grow to this, so that a long wait costs little CPU time.
 package func eventually<Value: Sendable>(
-    _ what: String, within seconds: Double = 15, isolation: isolated (any Actor)? = #isolation,
-    _ condition: () async throws -> Value?
+    _ what: String, within seconds: Double = hangGuard, longestPause: Duration = .milliseconds(400),
+    isolation: isolated (any Actor)? = #isolation, _ condition: () async throws -> Value?
 ) async throws -> Value {
-    let deadline = ContinuousClock.now + .seconds(seconds)
+    let began = ContinuousClock.now
     var lastError: (any Error)?
     repeat {
         do {
@@ -26,7 +31,16 @@ package func eventually<Value: Sendable>(
         } catch {
             lastError = error
         }
-        try await Task.sleep(for: .milliseconds(10))
-    } while ContinuousClock.now < deadline
+        try await Task.sleep(
+            for: min(.milliseconds(10) + (ContinuousClock.now - began) / 4, longestPause))
+    } while ContinuousClock.now - began < .seconds(seconds)
     throw NeverHappened(what: what, seconds: seconds, lastError: lastError)
+}
+
+/// Polls until `condition` is true, as ``eventually(_:within:longestPause:isolation:_:)`` does.
+package func until(
+    _ what: String, within seconds: Double = hangGuard,
+    isolation: isolated (any Actor)? = #isolation, _ condition: () async throws -> Bool
+) async throws {
+    try await eventually(what, within: seconds) { try await condition() ? () : nil }
 }

@@ -73,12 +73,12 @@ package final class LatchCaller: Sendable {
 
     private static let options: CallOptions = {
         var options = CallOptions.defaults
-        options.timeout = .seconds(20)
+        options.timeout = .seconds(hangGuard)
         return options
     }()
 
     @discardableResult
-    package func create(timeout milliseconds: Int? = 30_000) async throws
+    package func create(timeout milliseconds: Int? = 600_000) async throws
         -> Atomix_Leader_CreateResponse
     {
         var request = Atomix_Leader_CreateRequest()
@@ -185,18 +185,16 @@ package final class FrameLog: Sendable {
 
     /// Waits for at least `count` frames, and returns all received ones.
     @discardableResult
-    package func wait(for count: Int, within seconds: Double = 10) async throws
-        -> [Atomix_Leader_EventResponse]
-    {
-        try await eventually("\(count) frames (there are \(frames.count))", within: seconds) {
+    package func wait(for count: Int) async throws -> [Atomix_Leader_EventResponse] {
+        try await eventually("\(count) frames (there are \(frames.count))") {
             let frames = self.frames
             return frames.count >= count ? frames : nil
         }
     }
 
     /// Waits for the end of the call. Throws if it did not end with gRPC OK.
-    package func waitForEnd(within seconds: Double = 10) async throws {
-        let error = try await eventually("the end of the stream", within: seconds) {
+    package func waitForEnd() async throws {
+        let error = try await eventually("the end of the stream") {
             () -> (any Error)?? in
             state.withLock { $0.isEnded ? .some($0.error) : nil }
         }

@@ -48,9 +48,9 @@ package struct NodeConnection: Sendable {
         return options
     }
 
-    package func status() async throws -> Latchd_V1_StatusResponse {
+    package func status(within seconds: Int = 2) async throws -> Latchd_V1_StatusResponse {
         try await Latchd_V1_Cluster.Client(wrapping: client).status(
-            .init(), options: Self.options(2))
+            .init(), options: Self.options(seconds))
     }
 
     /// The stub of the Atomix latch service.

@@ -1,6 +1,6 @@
 package import Foundation
 
-/// One real `latchd` process of a test.
+/// One real process of a test, such as a node.
 ///
 /// Only its pid is used to end it: by `kill`, by the cluster's `stop`, or when the test process
 /// exits.
@@ -40,12 +40,27 @@ package final class NodeProcess: Sendable {
         self.log = log
     }
 
+    /// Starts a command in `folder`, with a new log there.
+    package convenience init(
+        _ command: [String], in folder: URL, environment: [String: String] = [:]
+    ) throws {
+        let isPath = command[0].hasPrefix("/")
+        try self.init(
+            binary: URL(fileURLWithPath: isPath ? command[0] : "/usr/bin/env"),
+            arguments: Array(command.dropFirst(isPath ? 1 : 0)),
+            log: folder.appendingPathComponent("\(UUID().uuidString).log"),
+            environment: environment, folder: folder)
+    }
+
     package var pid: Int32 { process.processIdentifier }
     package var isRunning: Bool { end == nil }
 
-    /// Sends a signal, unless the process has ended.
+    /// Sends a signal, unless the process has ended. After SIGSTOP it waits until all threads have
+    /// stopped, which takes a while on a busy machine.
     package func send(_ signal: Int32) {
-        if isRunning { Foundation.kill(pid, signal) }
+        guard isRunning else { return }
+        Foundation.kill(pid, signal)
+        if signal == SIGSTOP { AtExit.waitForEnd(of: pid, or: WSTOPPED) }
     }
 
     /// Sends `kill -9`, and waits until the process is gone.
@@ -85,11 +100,29 @@ package final class NodeProcess: Sendable {
     }
 
     /// Waits for the process to end by itself, and returns its exit code.
-    package func exit(within seconds: Double = 15) async throws -> Int32 {
+    package func exit(within seconds: Double = hangGuard) async throws -> Int32 {
         do {
-            return try await eventually("the exit of \(name)", within: seconds) { exitCode }
+            return try await eventually(
+                "the exit of \(name)", within: seconds, longestPause: .milliseconds(50)
+            ) {
+                exitCode
+            }
         } catch {
             throw ClusterFailure(cause: error, logs: "\(kernelView)\n\(output)")
+        }
+    }
+
+    /// Waits for the process to end by itself, and returns its exit code and its output.
+    package func result() async throws -> (code: Int32, text: String) {
+        (try await exit(), output)
+    }
+
+    /// Waits until the output has `text`.
+    package func wait(for text: String) async throws {
+        do {
+            try await until("\"\(text)\"") { output.contains(text) }
+        } catch {
+            throw ClusterFailure(cause: error, logs: output)
         }
     }
 

@@ -1,172 +1,180 @@
 package import Foundation
 import GRPCCore
 package import LatchAPI
+package import LatchClient
 import LocalMachine
 
 /// Real `latchd` processes on 127.0.0.1 with free ports, and data in a temporary folder.
-///
-/// Use ``withCluster(of:extraConfiguration:_:)``. It ends every process and removes the folder,
-/// even if a test fails.
 package actor TestCluster {
     package nonisolated let folder: URL
     package nonisolated let ids: [Int]
-    private let name: String
-    /// Whether the nodes name client addresses at which no process listens, as behind a port
-    /// forward.
-    private let isBehindForward: Bool
-    private var peerPorts: [Int: Int]
-    /// The nodes that begin the cluster. The others join it when they are started.
-    private let founders: [Int]
+    package nonisolated let settings: Settings
+    /// The links between the nodes, and to the clients, if the settings ask for them.
+    package nonisolated let net = FaultNet()
+    /// Nil unless the settings ask for it, and this machine can build and load it.
+    package nonisolated let shim: Shim?
+    package nonisolated let binary: URL
+    /// The ports on which the nodes listen for clients. Two more nodes than ``ids`` have one.
     package nonisolated let clientPorts: [Int: Int]
-    private var extraConfiguration: String
-    private var processes: [Int: NodeProcess] = [:]
+    /// The ports that clients call. They differ from ``clientPorts`` if they lead through the net.
+    private nonisolated let advertisedClients: [Int: Int]
+    var ownPeers: [Int: Int] = [:]
+    package internal(set) var peerPorts: [Int: Int] = [:]
+    /// The peer ports in each node's file, as they were when somebody wrote it.
+    var files: [Int: [Int: Int]] = [:]
+    /// The nodes whose configuration differs from the settings.
+    private var timings: [Int: Timing] = [:]
+    private var securities: [Int: Security] = [:]
+    var processes: [Int: NodeProcess] = [:]
     private var hasData: Set<Int> = []
-    private var listsAll = false
+    private var clients: [LatchCluster] = []
+    /// The nodes whose disk is younger than the cluster. They join it.
+    var joiners: Set<Int> = []
+    /// The nodes that have joined beside ``ids``, for a while.
+    var guests: Set<Int> = []
+    var ends = Ends()
+    var orders: [Int: Shim.Orders] = [:]
+    var disks: [Int: SmallDisk] = [:]
 
-    private init(
-        size: Int, founders: Int? = nil, name: String = "test", isBehindForward: Bool = false,
-        extraConfiguration: String
-    ) async throws {
-        self.name = name
-        self.isBehindForward = isBehindForward
-        folder = FileManager.default.temporaryDirectory.appendingPathComponent(
-            "latchd-test-\(UUID().uuidString)")
+    /// Makes the folder and the files of the nodes, and starts none of them. The exit of this
+    /// process ends the cluster at the latest.
+    package init(_ settings: Settings) async throws {
+        let folder = FileManager.default.temporaryDirectory.appendingPathComponent(
+            "latchd-\(settings.name)-\(UUID().uuidString)")
         try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
-        ids = Array(1...size)
-        self.founders = Array(1...(founders ?? size))
-        let ports = FreePorts.take(2 * size)
-        peerPorts = Dictionary(uniqueKeysWithValues: zip(ids, ports[..<size]))
-        clientPorts = Dictionary(uniqueKeysWithValues: zip(ids, ports[size...]))
-        self.extraConfiguration = extraConfiguration
+        AtExit.remove(folder)
+        var binary = BuiltPrograms.latchd
+        if let given = settings.latchd {
+            // A copy, because the binary may be rebuilt during a long run. Another process writes
+            // it, because a file is busy while a child of this one has inherited its descriptor.
+            binary = folder.appendingPathComponent("latchd")
+            let words = ["cp", given.path, binary.path]
+            let copy = try await NodeProcess(words, in: folder).result()
+            guard copy.code == 0 else { throw HarnessError(copy.text) }
+        }
+        shim = settings.hasShim ? await Shim.compile(in: folder, for: binary) : nil
+        var (own, advertised): ([Int: Int], [Int: Int]) = ([:], [:])
+        for id in 1...settings.size + 2 {
+            let port = FreePorts.takeOne()
+            own[id] = port
+            advertised[id] =
+                settings.hasNet
+                ? try await net.listen(for: id, target: port, dialler: .clients) : port
+        }
+        (self.settings, self.folder, self.binary) = (settings, folder, binary)
+        (ids, clientPorts, advertisedClients) = (Array(1...settings.size), own, advertised)
+        for id in ids { peerPorts[id] = try await newAddress(of: id) }
+        for id in ids { try writeFile(of: id) }
+        if let megabytes = settings.smallDiskMegabytes, let id = ids.last {
+            disks[id] = SmallDisk.mount(at: dataDirectory(of: id), megabytes: megabytes)
+        }
     }
 
-    /// Runs `body` with a started cluster that has a leader.
-    ///
-    /// - Parameters:
-    ///   - founders: the number of nodes that begin the cluster. The test starts the others.
-    ///   - isBehindForward: whether the nodes name client addresses at which no process listens.
-    ///   - extraConfiguration: YAML lines to add to every node's file.
-    package static func withCluster<Result: Sendable>(
-        of size: Int = 3, founders: Int? = nil, isBehindForward: Bool = false,
-        extraConfiguration: String = "",
-        _ body: (TestCluster) async throws -> Result
+    /// Runs `body` with a cluster whose nodes are not started yet. Ends all processes and removes
+    /// the folder in any case. If `body` throws, the logs are copied to `keep` first.
+    package static func with<Result: Sendable>(
+        _ settings: Settings, keep: URL? = nil, _ body: (TestCluster) async throws -> Result
     ) async throws -> Result {
-        let cluster = try await TestCluster(
-            size: size, founders: founders, isBehindForward: isBehindForward,
-            extraConfiguration: extraConfiguration)
+        let cluster = try await TestCluster(settings)
         do {
-            for id in cluster.founders { try await cluster.start(id) }
-            _ = try await cluster.leader()
             let result = try await body(cluster)
             await cluster.stop()
             return result
         } catch {
+            if let keep { await cluster.keepLogs(in: keep) }
             let logs = await cluster.logs()
             await cluster.stop()
+            if error is AtExit.IsEnding || error is CancellationError { throw error }
             throw ClusterFailure(cause: error, logs: logs)
         }
     }
 
-    /// Starts a cluster for the rest of this process's life. At the exit its nodes are killed and
-    /// its folder is removed.
-    package static func startForProcess(
-        of size: Int = 3, named name: String = "test"
-    ) async throws -> TestCluster {
-        let cluster = try await TestCluster(size: size, name: name, extraConfiguration: "")
-        AtExit.remove(cluster.folder)
-        for id in cluster.ids { try await cluster.start(id) }
-        _ = try await cluster.leader()
-        return cluster
+    /// Runs `body` with a started cluster that has a leader. ``Settings`` explains the parameters.
+    package static func withCluster<Result: Sendable>(
+        of size: Int = 3, founders: Int? = nil, timing: Timing = .patient, hasShim: Bool = false,
+        extraConfiguration: String = "", _ body: (TestCluster) async throws -> Result
+    ) async throws -> Result {
+        var settings = Settings(size: size, timing: timing)
+        (settings.founders, settings.hasShim) = (founders ?? size, hasShim)
+        settings.extraConfiguration = extraConfiguration
+        return try await with(settings) { cluster in
+            try await cluster.begin()
+            return try await body(cluster)
+        }
+    }
+
+    private func stop() async {
+        for client in clients { await client.shutdown() }
+        for process in processes.values { process.kill() }
+        await net.stop()
+        for disk in disks.values { disk.unmount() }
+        try? FileManager.default.removeItem(at: folder)
+    }
+
+    // MARK: Processes
+
+    /// Starts the founders, and waits until all of them are ready.
+    package func begin() async throws {
+        let founders = ids.prefix(settings.founders)
+        // Patient nodes would need half a minute for their first election. So node 1 is quick
+        // until it leads. Then it hands over, and starts again.
+        let hasHelper = settings.timing == .patient && founders.count > 1
+        if hasHelper { timings[1] = .quick }
+        for id in founders.reversed() { try start(id) }
+        for id in founders { try await catchUp(id) }
+        guard hasHelper else { return }
+        timings[1] = nil
+        try await restart(1)
     }
 
     /// Writes the node's file and starts its process. While it has no data, it gets `--bootstrap`
-    /// or `--join`.
+    /// or `--join`. A running node is left alone, because two faults at once may both start it.
     package func start(
         _ id: Int, arguments: [String] = [], environment: [String: String] = [:]
     ) throws {
-        let file = configurationFile(of: id)
-        try configuration(of: id).write(to: file, atomically: true, encoding: .utf8)
-        let first = founders.contains(id) ? "--bootstrap" : "--join"
-        let isFirst = hasData.insert(id).inserted
+        guard !isRunning(id) else { return }
+        try saveFile(of: id)
+        let first =
+            hasData.insert(id).inserted ? [id > settings.founders ? "--join" : "--bootstrap"] : []
         processes[id] = try NodeProcess(
-            binary: BuiltPrograms.latchd,
-            arguments: ["--config", file.path] + (isFirst ? [first] : []) + arguments,
-            log: folder.appendingPathComponent("node\(id).log"), environment: environment)
+            binary: binary,
+            arguments: ["--config", configurationFile(of: id).path]
+                + (joiners.contains(id) ? ["--join"] : first) + arguments,
+            log: folder.appendingPathComponent("node\(id).log"),
+            environment: prepareFaults(of: id).merging(environment) { $1 })
     }
 
-    /// Kills a node for ever, and starts another machine under its number, with another address.
-    ///
-    /// - Returns: The data directory of the dead node.
-    package func replace(_ id: Int) throws -> URL {
-        kill(id)
-        let old = folder.appendingPathComponent("lost-data\(id)")
-        try FileManager.default.moveItem(at: dataDirectory(of: id), to: old)
-        hasData.remove(id)
-        peerPorts[id] = FreePorts.takeOne()
-        try start(id)
-        return old
-    }
-
-    /// Stops a node, and starts it with another peer address. Only its own file names that.
-    ///
-    /// - Returns: The new address.
-    package func move(_ id: Int) async throws -> String {
+    /// Stops a node with SIGTERM, starts it again, and waits until it is ready.
+    package func restart(_ id: Int, arguments: [String] = []) async throws {
+        expectEnd(of: id, with: .asAsked)
         signal(id, SIGTERM)
         _ = try await exitCode(of: id)
-        let port = FreePorts.takeOne()
-        peerPorts[id] = port
-        try start(id)
-        return "127.0.0.1:\(port)"
+        try start(id, arguments: arguments)
+        try await catchUp(id)
     }
 
-    /// Waits until the cluster has these members, and all are up to date.
-    package func settle(
-        voters: Set<UInt32>, spares: Set<UInt32> = [], observers: Set<UInt32> = []
-    ) async throws {
-        _ = try await eventually("voters \(voters), spares \(spares)", within: 30) {
-            let members = try await status(of: leader()).members
-            let isSettled = members.allSatisfy {
-                !$0.hasReplication || $0.replication.lastHeardMs < 2_000
-            }
-            return isSettled
-                && Set(members.filter { $0.role == .voter }.map(\.id)) == voters
-                && Set(members.filter { $0.role == .learner }.map(\.id)) == spares
-                && Set(members.filter { $0.role == .observer }.map(\.id)) == observers
-                ? true : nil
-        }
+    /// Restarts a follower of a patient cluster, so that it alone campaigns after a short silence.
+    package func hasten(_ id: Int) async throws {
+        timings[id] = .quick
+        try await restart(id)
     }
 
-    /// Makes every file name all nodes, not only the founders. A node reads it at its next start.
-    package func listAllNodes() { listsAll = true }
-
-    /// Adds YAML lines to every node's file. A node reads them at its next start.
-    package func addToConfiguration(_ lines: String) { extraConfiguration += lines }
-
-    package nonisolated func configurationFile(of id: Int) -> URL {
-        folder.appendingPathComponent("node\(id).yaml")
+    /// Runs `latchd restore` for a node.
+    package func restore(
+        _ backup: String, on id: Int, isForced: Bool = false, environment: [String: String] = [:]
+    ) async throws -> (code: Int32, text: String) {
+        hasData.insert(id)
+        let words = ["restore", backup, "--config", configurationFile(of: id).path]
+        return try await latchd(words + (isForced ? ["--force"] : []), environment: environment)
+            .result()
     }
 
-    package nonisolated func dataDirectory(of id: Int) -> URL {
-        folder.appendingPathComponent("data\(id)")
+    /// Starts a `latchd` that is none of the nodes, in the folder.
+    package nonisolated func latchd(
+        _ arguments: [String], environment: [String: String] = [:]
+    ) throws -> NodeProcess {
+        try NodeProcess([binary.path] + arguments, in: folder, environment: environment)
     }
-
-    /// The YAML of a node's file.
-    package func configuration(of id: Int) -> String {
-        var text = "cluster: \(name)\nnode: \(id)\ndata: \(dataDirectory(of: id).path)\nmembers:\n"
-        // A file may be old: a node that joins knows some members, and itself.
-        for member in ids where listsAll || founders.contains(member) || member == id {
-            text += "  - {id: \(member), peer: \"127.0.0.1:\(peerPorts[member] ?? 0)\", "
-            // No process listens on the ports 1 to 3.
-            let port = isBehindForward ? member : clientPorts[member] ?? 0
-            text += "client: \"127.0.0.1:\(port)\"}\n"
-        }
-        if isBehindForward {
-            text += "listen: {client: \"127.0.0.1:\(clientPorts[id] ?? 0)\"}\n"
-        }
-        return text + extraConfiguration
-    }
-
-    // MARK: Faults
 
     /// The newest process of a node.
     package func process(_ id: Int) throws -> NodeProcess {
@@ -176,49 +184,124 @@ package actor TestCluster {
         return process
     }
 
-    /// Sends `kill -9`.
-    package func kill(_ id: Int) {
-        processes[id]?.kill()
+    package func isRunning(_ id: Int) -> Bool { processes[id]?.isRunning == true }
+
+    /// Ends nodes like `kill -9`. All of them get the signal before the first wait.
+    package func kill(_ ids: [Int]) {
+        for id in ids {
+            expectEnd(of: id, with: .killed)
+            signal(id, SIGKILL)
+        }
+        for id in ids { processes[id]?.kill() }
     }
 
-    package func signal(_ id: Int, _ signal: Int32) {
-        processes[id]?.send(signal)
-    }
+    package func kill(_ id: Int) { kill([id]) }
+
+    package func signal(_ id: Int, _ signal: Int32) { processes[id]?.send(signal) }
 
     /// Waits for the process to end by itself, and returns its exit code.
-    package func exitCode(of id: Int, within seconds: Double = 10) async throws -> Int32 {
-        try await process(id).exit(within: seconds)
+    package func exitCode(of id: Int) async throws -> Int32 { try await process(id).exit() }
+
+    // MARK: Files
+
+    /// Changes whether a node has certificates, from its next start on.
+    package func set(_ security: Security, on id: Int) { securities[id] = security }
+
+    package nonisolated func configurationFile(of id: Int) -> URL {
+        folder.appendingPathComponent("node\(id).yaml")
     }
 
-    package func stop() {
-        for process in processes.values { process.kill() }
-        try? FileManager.default.removeItem(at: folder)
+    package nonisolated func dataDirectory(of id: Int) -> URL {
+        folder.appendingPathComponent("data\(id)")
+    }
+
+    func saveFile(of id: Int) throws {
+        try configuration(of: id).write(
+            to: configurationFile(of: id), atomically: true, encoding: .utf8)
+    }
+
+    /// The YAML of a node's file. Its paths are relative to the folder.
+    package func configuration(of id: Int) -> String {
+        var text = "cluster: \(settings.name)\nnode: \(id)\ndata: data\(id)\nmembers:\n"
+        for (member, port) in (files[id] ?? [:]).sorted(by: { $0.key < $1.key }) {
+            // No process listens on the ports 1 to 3.
+            let client = settings.isBehindForward ? "127.0.0.1:\(member)" : endpoint(of: member)
+            text += "  - {id: \(member), peer: \"127.0.0.1:\(port)\", client: \"\(client)\"}\n"
+        }
+        if settings.hasNet || settings.isBehindForward {
+            text += "listen: {peer: \"127.0.0.1:\(ownPeers[id] ?? 0)\", "
+            text += "client: \"\(ownEndpoint(of: id))\"}\n"
+        }
+        let security = securities[id] ?? settings.security
+        // The certificates are used where latchctl makes them, so nobody copies them.
+        if security != .plaintext { text += "tls: node-\(id)\n" }
+        if security == .trial { text += "insecure: true\n" }
+        return text + (timings[id] ?? settings.timing).lines + settings.extraConfiguration
+    }
+
+    package func log(of id: Int) -> String { processes[id]?.output ?? "" }
+
+    func logTail(of id: Int, lines: Int) -> [String] {
+        log(of: id).split(separator: "\n").suffix(lines).map(String.init)
     }
 
     /// The last lines of every node's log, for the message of a failure.
     package func logs() -> String {
-        processes.sorted { $0.key < $1.key }.map { id, process in
-            "--- node \(id)\n"
-                + process.output.split(separator: "\n").suffix(25).joined(separator: "\n")
-        }.joined(separator: "\n")
+        processes.keys.sorted().flatMap { ["--- node \($0)"] + logTail(of: $0, lines: 25) }
+            .joined(separator: "\n")
+    }
+
+    package func keepLogs(in keep: URL) {
+        try? FileManager.default.createDirectory(at: keep, withIntermediateDirectories: true)
+        for log in processes.values.map(\.log) {
+            try? FileManager.default.copyItem(
+                at: log, to: keep.appendingPathComponent(log.lastPathComponent))
+        }
     }
 
     // MARK: Looking
 
-    package nonisolated func endpoint(of id: Int) -> String { "127.0.0.1:\(clientPorts[id] ?? 0)" }
+    /// The address for clients. It leads through the net, if there is one.
+    package nonisolated func endpoint(of id: Int) -> String {
+        "127.0.0.1:\(advertisedClients[id] ?? 0)"
+    }
+
+    /// The node's own client port, which no fault affects. For observers.
+    package nonisolated func ownEndpoint(of id: Int) -> String {
+        "127.0.0.1:\(clientPorts[id] ?? 0)"
+    }
+
     package nonisolated var endpoints: [String] { ids.map(endpoint(of:)) }
+    package nonisolated var ownEndpoints: [String] { ids.map(ownEndpoint(of:)) }
+
+    /// Returns a client of some or all nodes, which ends with the cluster. Its calls have a minute.
+    ///
+    /// - Parameter identity: The directory with its certificate. Nil: none.
+    package func client(of nodes: [Int]? = nil, as identity: String? = nil) throws -> LatchCluster {
+        var settings = LatchSettings()
+        settings.timeout = .seconds(60)
+        settings.tls = identity.map { folder.appendingPathComponent($0).path }
+        let client = try LatchCluster(
+            endpoints: (nodes ?? ids).map(endpoint(of:)), settings: settings)
+        clients.append(client)
+        return client
+    }
 
     /// One node's own status.
-    package nonisolated func status(of id: Int) async throws -> Latchd_V1_StatusResponse {
-        try await NodeConnection.with(endpoint: endpoint(of: id)) { try await $0.status() }
+    package func status(of id: Int) async throws -> Latchd_V1_StatusResponse {
+        let isSecure = (securities[id] ?? settings.security) != .plaintext
+        let tls = isSecure ? folder.appendingPathComponent("admin").path : nil
+        return try await NodeConnection.with(endpoint: ownEndpoint(of: id), tls: tls) { @Sendable in
+            try await $0.status(within: 30)
+        }
     }
 
     /// Waits for a node that leads and is ready to serve. Does not ask the `excluded` ones.
     package func leader(
-        within seconds: Double = 20, except excluded: Set<Int> = []
+        within seconds: Double = hangGuard, except excluded: Set<Int> = []
     ) async throws -> Int {
         try await eventually("a leader", within: seconds) {
-            for id in ids where !excluded.contains(id) && processes[id]?.isRunning == true {
+            for id in ids where !excluded.contains(id) && isRunning(id) {
                 guard let status = try? await status(of: id) else { continue }
                 if status.node.role == .leader, status.node.ready { return id }
             }
@@ -228,24 +311,22 @@ package actor TestCluster {
 
     /// Waits until a node is ready and has applied `index`, and returns its status then.
     @discardableResult
-    package func catchUp(
-        _ id: Int, to index: UInt64 = 0, within seconds: Double = 20
-    ) async throws -> Latchd_V1_NodeStatus {
-        try await eventually("node \(id) has applied \(index)", within: seconds) {
+    package func catchUp(_ id: Int, to index: UInt64 = 0) async throws -> Latchd_V1_NodeStatus {
+        try await eventually("node \(id) has applied \(index)") {
             let node = try await status(of: id).node
             return node.ready && node.lastApplied >= index ? node : nil
         }
     }
 
     /// Waits until every running node has applied the same last entry with the same digest.
-    package func agreement(within seconds: Double = 20) async throws {
-        _ = try await eventually("equal state on all nodes", within: seconds) { () -> Bool? in
+    package func agreement(within seconds: Double = hangGuard) async throws {
+        try await until("equal state on all nodes", within: seconds) {
             var seen: Set<[UInt64]> = []
-            for id in ids where processes[id]?.isRunning == true {
+            for id in ids where isRunning(id) {
                 let node = try await status(of: id).node
                 seen.insert([node.lastApplied, node.stateDigest])
             }
-            return seen.count == 1 ? true : nil
+            return seen.count == 1
         }
     }
 }

@@ -1,4 +1,4 @@
-import ClusterHarness
+package import ClusterHarness
 package import Foundation
 import HistoryChecker
 
@@ -6,9 +6,15 @@ import HistoryChecker
 package struct ChaosRun: Sendable {
     /// The settings of a run.
     package struct Plan: Sendable {
-        package var cluster: ChaosCluster.Settings
+        package var cluster: TestCluster.Settings
         package var seed: UInt64
         package var seconds: Double = 60
+        /// The faults go on after their time until so many kinds have occurred.
+        package var leastKinds = 0
+        /// The clients go on after the healing until this is true of their calls, or for a minute.
+        package var isEnough: @Sendable (Recorder.Figures) -> Bool = { _ in true }
+        /// The seconds for 100 calls at the start, and for 500 after the healing.
+        package var patience = 15.0
         package var kinds: [FaultKind] = FaultKind.allCases
         /// The number of cycles of `kill -9` instead of the nemesis. Nil: the nemesis runs.
         package var kills: Int?
@@ -24,7 +30,7 @@ package struct ChaosRun: Sendable {
         /// only the rounding to milliseconds matters.
         package var expiryTolerance: UInt64 = 2_000_000
 
-        package init(cluster: ChaosCluster.Settings, seed: UInt64) {
+        package init(cluster: TestCluster.Settings, seed: UInt64) {
             self.cluster = cluster
             self.seed = seed
         }
@@ -66,12 +72,13 @@ package struct ChaosRun: Sendable {
         let keep = plan.keep.map { $0.appendingPathComponent("seed-\(plan.seed)") }
         var settings = plan.cluster
         if plan.kinds.contains(.fullDisk), plan.kills == nil { settings.smallDiskMegabytes = 64 }
-        return try await ChaosCluster.with(settings, keep: keep) { cluster in
+        return try await TestCluster.with(settings, keep: keep) { cluster in
+            try await cluster.startMissing()
             let (kinds, skipped) = await Self.possible(plan.kinds, on: cluster)
             if plan.kills == nil { for line in skipped { timeline.note(line) } }
             let nemesis = Nemesis(
                 cluster, observer, recorder, timeline, kinds: kinds,
-                electionTimeout: settings.electionTimeoutMilliseconds, seed: plan.seed)
+                electionTimeout: settings.timing.electionTimeout, seed: plan.seed)
             var problems: [String] = []
             let began = ContinuousClock.now
             var cycles = 0
@@ -86,7 +93,9 @@ package struct ChaosRun: Sendable {
             problems += plan.shortfalls(
                 acknowledgedPerSecond: recorder.figures.acknowledgedPerSecond(over: working),
                 skipped: left, leaseEvents: recorder.figures.leaseEvents)
-            let report = judge(nemesis, skipped: left, cycles, working, problems)
+            let report = await onOwnThread { [cycles, working, problems] in
+                judge(nemesis, skipped: left, cycles, working, problems)
+            }
             if !report.isGood, let keep {
                 try save(report, in: keep)
                 await cluster.keepLogs(in: keep)
@@ -96,13 +105,13 @@ package struct ChaosRun: Sendable {
     }
 
     private func work(
-        _ cluster: ChaosCluster, _ nemesis: Nemesis, _ problems: inout [String]
+        _ cluster: TestCluster, _ nemesis: Nemesis, _ problems: inout [String]
     ) async throws -> Int {
-        let endpoints = await cluster.endpoints
+        let endpoints = cluster.endpoints
         return try await ChaosClients.run(
             through: endpoints, recorder: recorder, mix: plan.mix, seed: plan.seed
         ) { _ in
-            _ = try await eventually("the first acknowledged calls") {
+            _ = try await eventually("the first acknowledged calls", within: plan.patience) {
                 recorder.acknowledged > 100 ? true : nil
             }
             timeline.note("clients: at work")
@@ -111,7 +120,8 @@ package struct ChaosRun: Sendable {
                 if let kills = plan.kills {
                     try await nemesis.killCycles(kills) { cycles = $0 }
                 } else {
-                    try await nemesis.run(until: .now + .seconds(plan.seconds))
+                    try await nemesis.run(
+                        until: .now + .seconds(plan.seconds), leastKinds: plan.leastKinds)
                 }
             } catch let error where error is AtExit.IsEnding || error is CancellationError {
                 throw error
@@ -125,15 +135,19 @@ package struct ChaosRun: Sendable {
                 // A node that lost its disk votes again after ten seconds.
                 try await nemesis.waitForPlaces()
                 let before = recorder.acknowledged
-                _ = try await eventually("500 more acknowledged calls after healing") {
+                _ = try await eventually(
+                    "500 more acknowledged calls after healing", within: plan.patience
+                ) {
                     recorder.acknowledged > before + 500 ? true : nil
                 }
             } catch {
                 problems.append("liveness: \(error)")
             }
             // A short run on a slow machine gets more time. The report names any that stay missing.
-            _ = try? await eventually("all events of leases", within: 60) {
-                recorder.figures.leaseEvents.count == LeaseEvent.allCases.count ? true : nil
+            try? await until("all events of leases") {
+                let figures = recorder.figures
+                return figures.leaseEvents.count == LeaseEvent.allCases.count
+                    && plan.isEnough(figures)
             }
             return cycles
         }
@@ -141,7 +155,7 @@ package struct ChaosRun: Sendable {
 
     /// Returns the faults that this machine can cause, and a line for each that it cannot.
     private static func possible(
-        _ kinds: [FaultKind], on cluster: ChaosCluster
+        _ kinds: [FaultKind], on cluster: TestCluster
     ) async -> (kinds: [FaultKind], skipped: [String]) {
         var (possible, skipped): ([FaultKind], [String]) = ([], [])
         let hasSmallDisk = await !cluster.nodesWithSmallDisks.isEmpty
@@ -186,5 +200,12 @@ package struct ChaosRun: Sendable {
                 to: folder.appendingPathComponent(name), atomically: true, encoding: .utf8)
         }
         print("kept in \(folder.path)")
+    }
+}
+
+/// Runs a long computation without blocking one of the few threads that all tasks share.
+func onOwnThread<Result: Sendable>(_ work: @escaping @Sendable () -> Result) async -> Result {
+    await withCheckedContinuation { continuation in
+        Thread.detachNewThread { continuation.resume(returning: work()) }
     }
 }

@@ -1,15 +1,15 @@
 import AtomixAPI
-import ClusterHarness
+package import ClusterHarness
 import HistoryChecker
 import LatchAPI
 
 /// The demands on a cluster after all faults are over (liveness).
 package struct Ending: Sendable {
-    let cluster: ChaosCluster
+    let cluster: TestCluster
     let recorder: Recorder
     let timeline: Timeline
 
-    package init(_ cluster: ChaosCluster, _ recorder: Recorder, _ timeline: Timeline) {
+    package init(_ cluster: TestCluster, _ recorder: Recorder, _ timeline: Timeline) {
         self.cluster = cluster
         self.recorder = recorder
         self.timeline = timeline
@@ -28,7 +28,7 @@ package struct Ending: Sendable {
             }
             timeline.note("ending: every node votes")
             for id in cluster.ids { try await grant(through: id, within: seconds) }
-            try await agreement(within: seconds)
+            try await cluster.agreement(within: seconds)
             timeline.note("ending: every node grants, all states are equal")
         } catch {
             failures.append("liveness: \(error)")
@@ -38,7 +38,7 @@ package struct Ending: Sendable {
     }
 
     private func ready(_ id: Int, within seconds: Double) async throws {
-        let endpoint = await cluster.endpoint(of: id)
+        let endpoint = cluster.endpoint(of: id)
         try await NodeConnection.with(endpoint: endpoint) { connection in
             _ = try await eventually("node \(id) is ready", within: seconds) {
                 try await connection.status().node.ready ? true : nil
@@ -48,7 +48,7 @@ package struct Ending: Sendable {
 
     /// Opens a session on a new latch. The latch must be granted to it.
     private func grant(through id: Int, within seconds: Double) async throws {
-        let endpoint = await cluster.endpoint(of: id)
+        let endpoint = cluster.endpoint(of: id)
         try await NodeConnection.with(endpoint: endpoint) { connection in
             let attempt = AtomixAttempt(connection)
             try await eventually("a grant through node \(id)", within: seconds) {
@@ -81,21 +81,4 @@ package struct Ending: Sendable {
         return ()
     }
 
-    /// Checks that all nodes have applied the same entries and have the same digest.
-    private func agreement(within seconds: Double) async throws {
-        let endpoints = await cluster.ownEndpoints
-        try await NodeConnection.withEach(of: endpoints) { connections in
-            try await eventually("equal state on all nodes", within: seconds) { () -> Void? in
-                var seen: [UInt64: UInt64] = [:]
-                for connection in connections {
-                    let node = try await connection.status().node
-                    if let other = seen[node.lastApplied], other != node.stateDigest {
-                        throw HarnessError("digests differ at index \(node.lastApplied)")
-                    }
-                    seen[node.lastApplied] = node.stateDigest
-                }
-                return seen.count == 1 ? () : nil
-            }
-        }
-    }
 }

@@ -1,3 +1,4 @@
+import ClusterHarness
 import Foundation
 
 // One function for each family of faults. It waits while the fault lasts, and then undoes it.

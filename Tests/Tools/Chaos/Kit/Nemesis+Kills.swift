@@ -29,7 +29,7 @@ extension Nemesis {
     }
 
     private func ready(_ id: Int) async throws {
-        let endpoint = await cluster.ownEndpoint(of: id)
+        let endpoint = cluster.ownEndpoint(of: id)
         try await NodeConnection.with(endpoint: endpoint) { connection in
             _ = try await eventually("node \(id) is ready again", within: 20) {
                 try await connection.status().node.ready ? true : nil

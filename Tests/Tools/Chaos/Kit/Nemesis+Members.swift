@@ -1,5 +1,6 @@
 import ClusterHarness
 import Foundation
+import LatchAPI
 import LatchClient
 import Sockets
 import Synchronization
@@ -44,7 +45,10 @@ extension Nemesis {
         let size = min(7, count + 2)
         let guests = [count + 1, count + 2]
         say(.resize, "\(guests) join, \(size) vote")
-        for id in guests { try await cluster.invite(id) }
+        for id in guests {
+            try await cluster.invite(id)
+            try await cluster.start(id)
+        }
         try await setSize(size)
         try await cluster.members("\(size) nodes vote") { [self] members in
             try await restartMissing()
@@ -95,23 +99,52 @@ extension Nemesis {
             }
         }
         observer.note(digest: summary.stateDigest, at: summary.index, of: "a backup")
-        try await SecondLife.with(cluster) { life in
+        var settings = TestCluster.Settings(size: 2, timing: .quick)
+        (settings.name, settings.latchd, settings.founders) = ("chaos", cluster.binary, 1)
+        try await TestCluster.with(settings) { life in
             let file = life.folder.appendingPathComponent("backup").path
             try Data(bytes.withLock { $0 }).write(to: URL(fileURLWithPath: file))
-            let verified = try await life.run(["verify", file])
+            let (code, verified) = try await life.latchd(["verify", file]).result()
             for text in [
                 "sound", "index \(grouped(summary.index)),",
                 "digest \(shortDigest(summary.stateDigest))",
-            ] where !verified.contains(text) {
+            ] where code != 0 || !verified.contains(text) {
                 throw HarnessError("latchd verify does not say \"\(text)\": \(verified)")
             }
             let tokens = [recorder.highestToken, restoredToken.load(ordering: .relaxed)]
-            let token = try await life.begin(from: file, with: summary)
+            let token = try await begin(life, from: file, with: summary)
             guard token > tokens.max() ?? .max else {
                 throw HarnessError("a restored cluster gives token \(token) after \(tokens)")
             }
             restoredToken.store(token, ordering: .relaxed)
         }
         timeline.note("nemesis: a cluster has begun from the backup at \(summary.index)")
+    }
+
+    /// Restores the backup on the first node of `life`, and lets the second one join.
+    ///
+    /// - Returns: The fencing token of a new grant.
+    private func begin(
+        _ life: TestCluster, from backup: String, with summary: BackupSummary
+    ) async throws -> UInt64 {
+        // A restore needs a clock that is not behind the backup. Its node may have had a fast one.
+        let ahead = Shim.Orders(
+            wallClockOffsetMilliseconds: Self.longestClockStepMilliseconds + 60_000)
+        let orders = life.folder.appendingPathComponent("orders")
+        let clock = try cluster.shim?.environment(ahead, in: orders) ?? [:]
+        let (code, text) = try await life.restore(backup, on: 1, isForced: true, environment: clock)
+        guard code == 0 else { throw HarnessError("latchd restore ended with \(code): \(text)") }
+        try await life.start(1, environment: clock)
+        let first = try await life.catchUp(1)
+        guard first.latches == summary.latches, first.sessions == 0 else {
+            throw HarnessError(
+                "a restored node has \(first.latches) latches and \(first.sessions) sessions, "
+                    + "its backup has \(summary.latches) latches")
+        }
+        let token = try await life.client(of: [1]).withLatch("restored") { $0.fencingToken }
+        try await life.start(2, environment: clock)
+        try await life.catchUp(2)
+        try await life.agreement(within: 30)
+        return token
     }
 }

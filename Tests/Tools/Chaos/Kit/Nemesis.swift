@@ -1,11 +1,11 @@
-import ClusterHarness
+package import ClusterHarness
 import Foundation
 import SeededRandom
 import Synchronization
 
 /// Causes faults one by one, sometimes two at once, and undoes them. The seed determines them.
 package final class Nemesis: Sendable {
-    let cluster: ChaosCluster
+    let cluster: TestCluster
     let observer: Observer
     let recorder: Recorder
     let timeline: Timeline
@@ -18,7 +18,7 @@ package final class Nemesis: Sendable {
     let electionTimeout: Int
 
     package init(
-        _ cluster: ChaosCluster, _ observer: Observer, _ recorder: Recorder,
+        _ cluster: TestCluster, _ observer: Observer, _ recorder: Recorder,
         _ timeline: Timeline, kinds: [FaultKind], electionTimeout: Int, seed: UInt64
     ) {
         self.cluster = cluster
@@ -37,10 +37,11 @@ package final class Nemesis: Sendable {
     package var diskEnds: Int { state.withLock { $0.diskEnds } }
     func countEffect() { state.withLock { $0.diskEnds += 1 } }
 
-    /// Causes all kinds of faults in random order, again and again, until `end`.
-    package func run(until end: ContinuousClock.Instant) async throws {
+    /// Causes all kinds of faults in random order, again and again, until `end`. It goes on after
+    /// that until it has caused `leastKinds` of them.
+    package func run(until end: ContinuousClock.Instant, leastKinds: Int) async throws {
         var plan = shuffledKinds()
-        while ContinuousClock.now < end {
+        while ContinuousClock.now < end || done.count < min(leastKinds, kinds.count) {
             try await wait(milliseconds: random(200...1_200))
             if plan.isEmpty { plan = shuffledKinds() }
             let first = plan.removeLast()

@@ -1,4 +1,4 @@
-import ClusterHarness
+package import ClusterHarness
 import LatchAPI
 import Synchronization
 
@@ -46,10 +46,10 @@ package final class Observer: Sendable {
 
     /// Runs `body` while the observer watches all nodes of `cluster`.
     package func watching<Result: Sendable>(
-        _ cluster: ChaosCluster, recorder: Recorder? = nil, every: Duration = .milliseconds(100),
+        _ cluster: TestCluster, recorder: Recorder? = nil, every: Duration = .milliseconds(100),
         _ body: () async throws -> Result
     ) async throws -> Result {
-        let endpoints = await cluster.ownEndpoints
+        let endpoints = cluster.ownEndpoints
         let looking = Task {
             await withTaskGroup { group in
                 for (position, endpoint) in endpoints.enumerated() {
@@ -79,7 +79,7 @@ package final class Observer: Sendable {
         }
     }
 
-    private func lookAtEnds(of cluster: ChaosCluster, _ recorder: Recorder?) async {
+    private func lookAtEnds(of cluster: TestCluster, _ recorder: Recorder?) async {
         while !Task.isCancelled {
             try? await Task.sleep(for: .milliseconds(500))
             for end in await cluster.unexpectedEnds() { note(violation: end) }

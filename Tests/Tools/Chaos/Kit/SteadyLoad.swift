@@ -7,6 +7,9 @@ import Synchronization
 /// Writers join their latches again and again, and one client passes a latch from session to
 /// session. Another one reads. `HistoryChecker` judges the answers. In addition, no call may be
 /// refused for good.
+///
+/// The clients hurry while the test waits for ``progress(_:)``, so a fault right after it meets
+/// calls under way. At other times they go slowly, and cost little CPU time.
 package final class SteadyLoad: Sendable {
     private struct State {
         var isWriting = true
@@ -14,33 +17,38 @@ package final class SteadyLoad: Sendable {
         var latches: [String] = []
         /// The sessions that must live.
         var sessions: [UInt64: OwnSession] = [:]
-        /// The times at which the writers got their answers.
-        var answered: [ContinuousClock.Instant] = []
+        /// The number of the writers' commands that have an answer.
+        var answered = 0
+        var isAwaited = false
     }
 
-    private static let timeoutMilliseconds = 5_000
+    /// No delay of a busy machine ends a session. The chaos runs have short timeouts.
+    private static let timeoutMilliseconds = 120_000
     /// The checker's work grows with the square of a latch's commands, so the clients move on.
     private static let commandsPerLatch = 100
     private static let (passer, reader, keeper) = (1_000, 2_000, 3_000)
 
     package let namespace = ChaosClients.namespace
     private let clients: ChaosClients
+    private let cluster: TestCluster
     private let state = Mutex(State())
 
-    private init(_ clients: ChaosClients) { self.clients = clients }
+    private init(_ clients: ChaosClients, _ cluster: TestCluster) {
+        (self.clients, self.cluster) = (clients, cluster)
+    }
 
     /// Runs `body` while the clients work. They stop when it returns.
     package static func run(
-        on cluster: TestCluster, writers: Int = 6, seed: UInt64,
+        on cluster: TestCluster, writers: Int = 4, seed: UInt64,
         _ body: (SteadyLoad) async throws -> Void
     ) async throws {
         var mix = ChaosClients.Mix()
         (mix.privateWorkers, mix.sharedLatches, mix.leaseWorkers, mix.sharers) = (0, 0, 0, 0)
-        mix.pause = .milliseconds(5)
+        mix.pause = .milliseconds(10)
         try await ChaosClients.run(
             through: cluster.endpoints, recorder: Recorder(), mix: mix, seed: seed
         ) { clients in
-            let load = SteadyLoad(clients)
+            let load = SteadyLoad(clients, cluster)
             load.state.withLock { $0.busyClients = writers + 1 }
             try await withThrowingTaskGroup(of: Void.self) { group in
                 for writer in 0..<writers { group.addTask { await load.write(as: writer) } }
@@ -64,33 +72,24 @@ package final class SteadyLoad: Sendable {
             + "\(latches.count) latches"
     }
 
-    /// The longest time without an answer to a writer since `start`, until now.
-    package func longestSilence(since start: ContinuousClock.Instant) -> Duration {
-        let moments = [start] + state.withLock { $0.answered.filter { $0 > start } } + [.now]
-        return zip(moments, moments.dropFirst()).map { $1 - $0 }.max() ?? .zero
-    }
-
     /// Waits until `count` more commands of the writers are acknowledged.
-    package func progress(_ count: Int = 50) async throws {
-        let goal = state.withLock { $0.answered.count } + count
-        _ = try await eventually("\(count) more acknowledged commands", within: 20) {
-            state.withLock { $0.answered.count } >= goal ? true : nil
+    package func progress(_ count: Int = 20) async throws {
+        let goal = state.withLock { $0.answered } + count
+        state.withLock { $0.isAwaited = true }
+        defer { state.withLock { $0.isAwaited = false } }
+        try await eventually("\(count) more acknowledged commands", longestPause: .milliseconds(20))
+        {
+            state.withLock { $0.answered } >= goal ? () : nil
         }
     }
 
-    /// Ends all commands after the current ones. The sessions are still kept alive.
-    package func finishWriting() async throws {
-        state.withLock { $0.isWriting = false }
-        _ = try await eventually("the last answers", within: 20) {
-            state.withLock { $0.busyClients } == 0 ? true : nil
-        }
-    }
-
-    /// Reads every latch through every node, renews every session, and returns all broken promises.
-    ///
-    /// Call it after ``finishWriting()``, while every node runs.
+    /// Ends all commands after the current ones, while the sessions are still kept alive. Reads
+    /// every latch through every running node, renews every session, and returns all broken
+    /// promises.
     package func verdict() async throws -> [String] {
-        for node in clients.connections.indices {
+        state.withLock { $0.isWriting = false }
+        try await until("the last answers") { state.withLock { $0.busyClients } == 0 }
+        for node in clients.connections.indices where await cluster.isRunning(node + 1) {
             for latch in latches {
                 _ = try await eventually("a read through node \(node + 1)") {
                     await clients.read(latch, session: nil, client: Self.reader + 1, at: node)
@@ -106,7 +105,8 @@ package final class SteadyLoad: Sendable {
         }
         // Clients and cluster share a clock, so only the rounding to milliseconds matters.
         let budget = Budget(expiryTolerance: 2_000_000)
-        switch HistoryChecker.check(clients.recorder.history, budget: budget) {
+        let history = clients.recorder.history
+        switch await onOwnThread({ HistoryChecker.check(history, budget: budget) }) {
         case .linearizable: return refusals
         case .violation(let report): return refusals + [report.description]
         case .undecided(let reasons, _): return refusals + reasons
@@ -117,6 +117,14 @@ package final class SteadyLoad: Sendable {
 
     private var latches: [String] { state.withLock { $0.latches } }
     private var isWriting: Bool { clients.continues && state.withLock { $0.isWriting } }
+
+    private func pace() async {
+        let end = ContinuousClock.now + .seconds(1)
+        await clients.pause()
+        while isWriting, .now < end, !state.withLock({ $0.isAwaited }) {
+            await clients.pause(times: 5)
+        }
+    }
 
     private func open(_ latch: String, client: Int) async -> OwnSession? {
         let timeout = Self.timeoutMilliseconds
@@ -133,8 +141,8 @@ package final class SteadyLoad: Sendable {
     private func keep(_ session: OwnSession) async {
         var session = session
         while clients.continues, !session.isOver {
-            if session.isDueForRenewal { await clients.renew(&session, client: Self.keeper) }
-            await clients.pause(times: 10)
+            await clients.pause(times: 200)
+            await clients.renew(&session, client: Self.keeper)
         }
     }
 
@@ -148,6 +156,7 @@ package final class SteadyLoad: Sendable {
                 keepers.addTask { [session] in await self.keep(session) }
                 for number in 1...Self.commandsPerLatch where isWriting && !session.isOver {
                     await join("w\(writer)-\(number)", &session, client: writer)
+                    await pace()
                 }
                 generation += 1
             }
@@ -158,7 +167,7 @@ package final class SteadyLoad: Sendable {
     private func join(_ participant: String, _ session: inout OwnSession, client: Int) async {
         let attempts = await clients.perform(.join(participant), &session, client: client)
         guard session.answeredID == session.requestID else { return }
-        state.withLock { $0.answered.append(.now) }
+        state.withLock { $0.answered += 1 }
         guard attempts > 1 else { return }
         // An answer that came through a fault must stay the same, too.
         session.requestID -= 1
@@ -188,22 +197,23 @@ package final class SteadyLoad: Sendable {
                 }
             }
             holder = (heir, keeper)
+            await pace()
         }
         state.withLock { $0.busyClients -= 1 }
         // The last holder lives on until the load ends.
-        while clients.continues { await clients.pause(times: 10) }
+        while clients.continues { await clients.pause(times: 100) }
         holder?.keeper.cancel()
         await holder?.keeper.value
     }
 
     private func read() async {
-        while clients.continues {
+        while isWriting {
             let recent = Array(latches.suffix(7))
             if !recent.isEmpty {
                 let latch = recent[clients.random(below: recent.count)]
                 _ = await clients.read(latch, session: nil, client: Self.reader)
             }
-            await clients.pause()
+            await pace()
         }
     }
 }

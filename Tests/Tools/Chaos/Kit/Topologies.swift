@@ -1,4 +1,4 @@
-import ClusterHarness
+package import ClusterHarness
 package import Foundation
 import HistoryChecker
 
@@ -9,7 +9,7 @@ package enum Topologies {
     package struct Result: Sendable {
         package let name: String
         /// The time from the partition until a leader with a connected quorum acknowledged a new
-        /// command. Nil if that took more than ten seconds.
+        /// command. Nil if that took more than 33 election timeouts.
         package let untilLeader: Duration?
         /// The new terms after the cluster had settled, and the length of the observation.
         package let termChanges: Int
@@ -63,23 +63,24 @@ package enum Topologies {
     }
 
     package static func run(
-        latchd: URL, rounds: Int, topologies: [Topology] = Topology.all,
-        settle: Duration = .seconds(5), prints: Bool = false
+        latchd: URL?, rounds: Int, topologies: [Topology] = Topology.all,
+        timing: TestCluster.Timing = .quick, prints: Bool = false
     ) async throws -> Report {
         var results: [Result] = []
         var problems: [String] = []
-        var timeout = Duration.zero
+        let timeout = Duration.milliseconds(timing.electionTimeout)
         for size in Set(topologies.map(\.size)).sorted() {
-            let settings = ChaosCluster.Settings(latchd: latchd, size: size)
-            timeout = .milliseconds(settings.electionTimeoutMilliseconds)
+            var settings = TestCluster.Settings.chaos(latchd: latchd, size: size)
+            settings.timing = timing
             let timeline = Timeline(prints: prints)
             let observer = Observer(timeline)
-            try await ChaosCluster.with(settings) { cluster in
-                try await observer.watching(cluster, every: .milliseconds(20)) {
+            try await TestCluster.with(settings) { cluster in
+                try await cluster.startMissing()
+                try await observer.watching(cluster, every: timeout / 15) {
                     for _ in 0..<rounds {
                         for topology in topologies where topology.size == size {
                             results.append(
-                                try await one(topology, cluster, observer, timeline, settle))
+                                try await one(topology, cluster, observer, timeline, timeout))
                         }
                     }
                 }
@@ -90,8 +91,8 @@ package enum Topologies {
     }
 
     private static func one(
-        _ topology: Topology, _ cluster: ChaosCluster, _ observer: Observer, _ timeline: Timeline,
-        _ settle: Duration
+        _ topology: Topology, _ cluster: TestCluster, _ observer: Observer, _ timeline: Timeline,
+        _ timeout: Duration
     ) async throws -> Result {
         let leader = try await calm(cluster, observer)
         let order = [leader] + cluster.ids.filter { $0 != leader }
@@ -99,15 +100,17 @@ package enum Topologies {
         let start = ContinuousClock.now
         let imposing = Task { try await impose(topology, order, cluster.net, since: start) }
         cluster.net.set(.silent, on: topology.silent(order, 0))
-        let served = try? await eventually("a leader that serves", within: 10) {
+        let served = try? await eventually(
+            "a leader that serves", within: timeout * 33 / .seconds(1), longestPause: timeout / 30
+        ) {
             try await serves(topology, order, cluster, observer)
         }
         let untilLeader = served.map { $0 - start }
         timeline.note("topology: served after \(untilLeader.map { "\($0)" } ?? "never")")
         // The term may still change for one more timeout after the first leader.
-        try await Task.sleep(for: .milliseconds(700))
+        try await Task.sleep(for: timeout * 7 / 3)
         let (began, before) = (ContinuousClock.now, observer.highestTerm)
-        try await Task.sleep(for: settle)
+        try await Task.sleep(for: .seconds(5))
         let changes = Int(observer.highestTerm - before)
         imposing.cancel()
         _ = try? await imposing.value
@@ -118,7 +121,7 @@ package enum Topologies {
     }
 
     /// Waits until every node is ready and the same leader has led for one second.
-    private static func calm(_ cluster: ChaosCluster, _ observer: Observer) async throws -> Int {
+    private static func calm(_ cluster: TestCluster, _ observer: Observer) async throws -> Int {
         let ending = Ending(cluster, Recorder(), Timeline())
         let failures = await ending.demand()
         guard failures.isEmpty else { throw HarnessError(failures.joined(separator: "; ")) }
@@ -147,15 +150,16 @@ package enum Topologies {
     /// Returns the time at which a leader with a connected quorum acknowledged a new session.
     /// Returns nil if there is none yet.
     private static func serves(
-        _ topology: Topology, _ order: [Int], _ cluster: ChaosCluster, _ observer: Observer
+        _ topology: Topology, _ order: [Int], _ cluster: TestCluster, _ observer: Observer
     ) async throws -> ContinuousClock.Instant? {
         guard let leader = observer.leader,
             topology.flaps
                 || Topology.canLead(leader, of: order, silent: topology.silent(order, 0))
         else { return nil }
-        let endpoint = await cluster.ownEndpoint(of: leader)
+        let endpoint = cluster.ownEndpoint(of: leader)
         return try await NodeConnection.with(endpoint: endpoint) { connection in
-            let attempt = AtomixAttempt(connection, timeout: .milliseconds(500))
+            let attempt = AtomixAttempt(
+                connection, timeout: .milliseconds(cluster.settings.timing.electionTimeout * 5 / 3))
             let header = ChaosClients.header("topology")
             _ = try await attempt.create(header, milliseconds: 1_000)
             return ContinuousClock.now

@@ -1,3 +1,5 @@
+import ClusterHarness
+
 /// A partial partition: the silent directions, relative to the leader at its beginning.
 package struct Topology: Sendable {
     package let name: String

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Chaos
+import ClusterHarness
 import Foundation
 
 /// Runs real `latchd` processes under faults and load, and reports a verdict.
@@ -70,7 +71,7 @@ struct LatchChaos: AsyncParsableCommand {
         }
         let seed = seed ?? UInt64.random(in: 0..<1_000_000)
         var plan = ChaosRun.Plan(
-            cluster: ChaosCluster.Settings(latchd: binary, size: nodes), seed: seed)
+            cluster: .chaos(latchd: binary, size: nodes), seed: seed)
         plan.seconds = minutes * 60
         plan.kinds = try chosenFaults()
         plan.kills = kills

@@ -8,98 +8,35 @@ import LocalMachine
 import Sockets
 import Testing
 
-/// Three nodes and their certificates in one folder.
-actor SecureCluster {
-    private let folder: URL
-    private let endpoints: [String]
-    private let peerPorts: [Int]
-    private var nodes: [NodeProcess] = []
-
-    /// Runs `body`, and ends the nodes after it.
-    static func with(_ body: (SecureCluster) async throws -> Void) async throws {
-        let cluster = try SecureCluster()
-        do {
-            try await body(cluster)
-        } catch {
-            throw ClusterFailure(cause: error, logs: await cluster.end())
-        }
-        _ = await cluster.end()
+// Three nodes and their certificates in one folder.
+extension TestCluster {
+    /// Runs `body` before any certificate is made, and before any node is started.
+    static func withCertificates(
+        timing: Timing = .patient, _ body: (TestCluster) async throws -> Void
+    ) async throws {
+        var settings = Settings(timing: timing)
+        (settings.name, settings.security) = ("Secure", .certificates)
+        try await with(settings, body)
     }
 
-    private init() throws {
-        folder = FileManager.default.temporaryDirectory
-            .appendingPathComponent("latchd-secure-\(UUID().uuidString)")
-        try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
-        let ports = FreePorts.take(6)
-        peerPorts = Array(ports.prefix(3))
-        endpoints = ports.suffix(3).map { "127.0.0.1:\($0)" }
-        for id in 1...3 { try configure(id) }
-    }
-
-    /// Writes the configuration of a node.
-    ///
-    /// - Parameter security: Its lines about certificates. Nil: those of a secure node.
-    private nonisolated func configure(_ id: Int, _ security: String? = nil) throws {
-        let members = (1...3).map { id in
-            "  - {id: \(id), peer: \"127.0.0.1:\(peerPorts[id - 1])\", client: \"\(endpoints[id - 1])\"}\n"
-        }
-        // The certificates are used where latchctl makes them, so nobody copies them.
-        let text =
-            "cluster: Secure\nnode: \(id)\ndata: data\(id)\n\(security ?? "tls: node-\(id)\n")members:\n"
-            + members.joined()
-        try text.write(
-            to: folder.appendingPathComponent("node\(id).yaml"), atomically: true, encoding: .utf8)
-    }
-
-    private func end() -> String {
-        for node in nodes { node.kill() }
-        let logs = nodes.map { String($0.output.suffix(3_000)) }.joined(separator: "\n---\n")
-        try? FileManager.default.removeItem(at: folder)
-        return logs
-    }
-
-    /// Makes the certificates of all nodes and of some clients, starts the nodes, and waits for a
-    /// leader.
-    func start(with clients: [String] = []) async throws {
+    /// Makes the certificates of all nodes and of some clients, and starts the nodes.
+    func begin(with clients: [String]) async throws {
         for words in [["cluster", "node1.yaml"]] + clients.map({ ["client", $0] }) {
             let made = try await latchctl(["cert"] + words)
             #expect(made.code == 0, "\(made.text)")
         }
-        for id in 1...3 { try start(id) }
-        try await settle(as: "admin")
+        try await begin()
     }
 
-    /// Starts the nodes without certificates.
-    func startInPlaintext() async throws {
-        for id in 1...3 {
-            try configure(id, "")
+    /// Kills some nodes, and starts them with another security.
+    func change(_ ids: [Int], to security: Security) async throws {
+        kill(ids)
+        for id in ids {
+            set(security, on: id)
             try start(id)
         }
-        try await settle(as: nil)
+        for id in ids { try await catchUp(id) }
     }
-
-    /// Stops some nodes, and starts them with certificates.
-    ///
-    /// - Parameter isTrial: Whether they serve strangers too.
-    func secure(_ ids: ClosedRange<Int>, isTrial: Bool) async throws {
-        for id in ids {
-            nodes[id - 1].kill()
-            try configure(id, "tls: node-\(id)\n" + (isTrial ? "insecure: true\n" : ""))
-        }
-        for id in ids {
-            nodes[id - 1] = try latchd(["--config", "node\(id).yaml"], log: "node\(id)")
-        }
-        try await settle(as: "admin")
-    }
-
-    /// Waits until all nodes are ready.
-    private func settle(as identity: String?) async throws {
-        _ = try await eventually("a leader", within: 30) {
-            try await latchctl(["status"], as: identity).code == 0 ? true : nil
-        }
-    }
-
-    func log(of id: Int) -> String { nodes[id - 1].output }
 
     /// Runs `latchctl access` as the administrator.
     func access(_ words: String...) async throws -> String {
@@ -108,57 +45,31 @@ actor SecureCluster {
         return result.text
     }
 
-    func start(_ id: Int) throws {
-        nodes.append(try latchd(["--bootstrap", "--config", "node\(id).yaml"], log: "node\(id)"))
-    }
-
-    private func latchd(_ words: [String], log: String) throws -> NodeProcess {
-        try NodeProcess(
-            binary: BuiltPrograms.latchd, arguments: words,
-            log: folder.appendingPathComponent("\(log).log"), folder: folder)
-    }
-
     /// Stops all nodes, and begins the cluster anew from a backup, with node 1 alone.
     ///
     /// - Returns: The output of `latchd restore`.
     func restore(_ backup: String) async throws -> String {
-        for node in nodes { node.kill() }
-        let tool = try latchd(["restore", backup, "--config", "node1.yaml"], log: "restore")
-        #expect(try await tool.exit() == 0)
-        nodes[0] = try latchd(["--config", "node1.yaml"], log: "restored")
-        return tool.output
+        kill(ids)
+        let restored = try await restore(backup, on: 1)
+        #expect(restored.code == 0, "\(restored.text)")
+        try start(1)
+        try await catchUp(1)
+        return restored.text
     }
 
     /// Starts another machine: a node that joins the cluster, or one in the place of a node that is
-    /// killed here for ever. Its file knows node 1 and itself.
+    /// killed here for ever.
     func join(_ id: Int) async throws {
-        if nodes.indices.contains(id - 1) {
-            nodes.remove(at: id - 1).kill()
-            try FileManager.default.removeItem(at: folder.appendingPathComponent("data\(id)"))
-        }
-        let ports = FreePorts.take(2)
-        let text = """
-            cluster: Secure
-            node: \(id)
-            data: data\(id)
-            tls: node-\(id)
-            members:
-              - {id: 1, peer: "127.0.0.1:\(peerPorts[0])", client: "\(endpoints[0])"}
-              - {id: \(id), peer: "127.0.0.1:\(ports[0])", client: "127.0.0.1:\(ports[1])"}
-
-            """
-        try text.write(
-            to: folder.appendingPathComponent("node\(id).yaml"), atomically: true, encoding: .utf8)
+        if ids.contains(id) { try await loseDisk(of: id) } else { try await invite(id) }
         // It makes only what is missing.
         let made = try await latchctl(["cert", "cluster", "node\(id).yaml"])
         #expect(made.code == 0, "\(made.text)")
-        let words = ["--join", "--config", "node\(id).yaml"]
-        nodes.insert(try latchd(words, log: "node\(id)"), at: id - 1)
+        try start(id)
     }
 
     /// Waits until latchctl shows all these lines about the members.
     func expectMembers(_ lines: [String]) async throws {
-        _ = try await eventually("\(lines)", within: 40) {
+        _ = try await eventually("\(lines)") {
             let text = try await latchctl(["members"], as: "admin").text
             let rows = text.split(separator: "\n").map { row in
                 row.split(separator: " ").filter { !$0.contains(":") }.joined(separator: " ")
@@ -172,22 +83,15 @@ actor SecureCluster {
     func latchctl(
         _ words: [String], as identity: String? = nil
     ) async throws -> (code: Int32, text: String) {
-        let process = try NodeProcess(
-            binary: BuiltPrograms.latchctl, arguments: words,
-            log: folder.appendingPathComponent("\(UUID().uuidString).log"),
-            environment: [
-                "LATCHCTL_ENDPOINTS": endpoints.joined(separator: ","),
-                "LATCHCTL_TLS": identity ?? "",
-            ], folder: folder)
-        return (try await process.exit(), process.output)
+        try await Tool(self).start(words, as: identity).result()
     }
 
     /// Lets a thousand strangers a second connect to a node's port for peers.
     func flood(_ id: UInt32, for seconds: Int) async throws {
         let authority = try FileBytes.read(folder.path + "/ca/ca.crt", atMost: 1 << 16)
         try await StrangerFlood.run(
-            for: seconds, against: peerPorts[Int(id) - 1], of: "secure", trusting: authority)
-        #expect(nodes[Int(id) - 1].output.contains("too many connections from 127.0.0.1"))
+            for: seconds, against: peerPorts[Int(id)] ?? 0, of: "secure", trusting: authority)
+        #expect(log(of: Int(id)).contains("too many connections from 127.0.0.1"))
     }
 
     /// Makes a directory with the certificate of an administrator, by another authority.
@@ -205,7 +109,7 @@ actor SecureCluster {
 
     /// The resident bytes of a node.
     func memory(of id: UInt32) throws -> Int {
-        let path = "/proc/\(nodes[Int(id) - 1].pid)/statm"
+        let path = "/proc/\(try process(Int(id)).pid)/statm"
         let words = try String(contentsOfFile: path, encoding: .utf8).split(separator: " ")
         return try #require(words.dropFirst().first.flatMap { Int($0) }) * 4_096
     }
@@ -255,7 +159,7 @@ actor SecureCluster {
                 try await caller.latch("a")
                 try await body()
                 let end = await #expect(throws: (any Error).self) {
-                    try await old.waitForEnd(within: 30)
+                    try await old.waitForEnd()
                 }
                 #expect(end.map { "\($0)".contains("the server ends the connection") } == true)
                 try await caller.events(requestID: stream) { new in
@@ -267,22 +171,14 @@ actor SecureCluster {
         }
     }
 
-    /// - Parameter identity: The directory with its certificate. Nil: none.
-    nonisolated func client(as identity: String?) throws -> LatchCluster {
-        var settings = LatchSettings()
-        settings.tls = identity.map { folder.appendingPathComponent($0).path }
-        return try LatchCluster(endpoints: endpoints, settings: settings)
-    }
-
     /// Changes the certificates for the `time`th time, and waits until all nodes use the new ones.
     func rotate(_ words: [String], time: Int) async throws {
         // Only --finish asks the nodes. With --force it does not.
         let result = try await latchctl(words)
         #expect(result.code == 0, "\(result.text)")
-        _ = try await eventually("new certificates on all nodes", within: 25) {
+        try await until("new certificates on all nodes") {
             let news = "new certificates are in use"
-            return nodes.allSatisfy { $0.output.components(separatedBy: news).count > time }
-                ? true : nil
+            return ids.allSatisfy { log(of: $0).components(separatedBy: news).count > time }
         }
         let fresh = try await latchctl(["get", "payments/primary"], as: "admin")
         #expect(fresh.code == 0, "\(fresh.text)")

@@ -5,39 +5,25 @@ package import Foundation
 package struct Shim: Sendable {
     package let library: URL
 
-    /// Compiles the library. Returns nil without a working C compiler.
-    package static func compile(in folder: URL) -> Shim? {
-        let source = folder.appendingPathComponent("shim.c")
-        let library = folder.appendingPathComponent("shim.so")
-        guard (try? text.write(to: source, atomically: true, encoding: .utf8)) != nil else {
+    /// Compiles the library. Returns nil without a working C compiler, and if `binary` does not
+    /// load it. Static and privileged binaries do not.
+    static func compile(in folder: URL, for binary: URL) async -> Shim? {
+        let shim = Shim(library: folder.appendingPathComponent("shim.so"))
+        let probe = folder.appendingPathComponent("probe")
+        do {
+            try text.write(
+                to: folder.appendingPathComponent("shim.c"), atomically: true, encoding: .utf8)
+            let words = ["cc", "-O1", "-shared", "-fPIC", "-o", "shim.so", "shim.c", "-ldl"]
+            _ = try await NodeProcess(words, in: folder).exit()
+            let environment = try shim.environment(Orders(), in: probe)
+            _ = try await NodeProcess(
+                [binary.path, "--version"], in: folder, environment: environment
+            )
+            .exit()
+        } catch {
             return nil
         }
-        let compiler = Process()
-        compiler.executableURL = URL(fileURLWithPath: "/usr/bin/env")
-        compiler.arguments = [
-            "cc", "-O1", "-shared", "-fPIC", "-o", library.path, source.path, "-ldl",
-        ]
-        compiler.standardOutput = FileHandle.nullDevice
-        compiler.standardError = FileHandle.nullDevice
-        guard (try? compiler.run()) != nil else { return nil }
-        compiler.waitUntilExit()
-        guard compiler.terminationStatus == 0 else { return nil }
-        return Shim(library: library)
-    }
-
-    /// Returns whether `binary` loads the library. Static and privileged binaries do not.
-    func isLoaded(by binary: URL) -> Bool {
-        let orders = library.deletingLastPathComponent().appendingPathComponent("probe")
-        let probe = Process()
-        probe.executableURL = binary
-        probe.arguments = ["--version"]
-        probe.environment = ProcessInfo.processInfo.environment
-            .merging(environment(orders: orders)) { _, new in new }
-        probe.standardOutput = FileHandle.nullDevice
-        probe.standardError = FileHandle.nullDevice
-        guard (try? probe.run()) != nil else { return false }
-        probe.waitUntilExit()
-        return FileManager.default.fileExists(atPath: orders.path + ".loaded")
+        return FileManager.default.fileExists(atPath: probe.path + ".loaded") ? shim : nil
     }
 
     /// Returns whether a sync of the process with these orders has failed since the last
@@ -55,16 +41,20 @@ package struct Shim: Sendable {
         package var syncDelayMilliseconds = 0
         /// Whether the next fsync or fdatasync fails with EIO.
         package var failsSync = false
-        package var wallClockOffsetMilliseconds = 0
+        package var wallClockOffsetMilliseconds: Int
 
-        package init() {}
+        package init(wallClockOffsetMilliseconds: Int = 0) {
+            self.wallClockOffsetMilliseconds = wallClockOffsetMilliseconds
+        }
 
         var line: String {
             "\(syncDelayMilliseconds) \(failsSync ? 1 : 0) \(wallClockOffsetMilliseconds)\n"
         }
     }
 
-    package func environment(orders file: URL) -> [String: String] {
+    /// Writes the orders, and returns the variables of a process that follows them.
+    package func environment(_ orders: Orders, in file: URL) throws -> [String: String] {
+        try write(orders, to: file)
         // LD_PRELOAD cannot contain a space. LD_LIBRARY_PATH can, so it has the folder's name.
         let own = library.deletingLastPathComponent().path
         let others = ProcessInfo.processInfo.environment["LD_LIBRARY_PATH"].map { ":" + $0 } ?? ""
@@ -76,7 +66,7 @@ package struct Shim: Sendable {
     }
 
     /// Writes the orders atomically, because the process may read the file at the same time.
-    package func write(_ orders: Orders, to file: URL) throws {
+    func write(_ orders: Orders, to file: URL) throws {
         try orders.line.write(to: file, atomically: true, encoding: .utf8)
     }
 

@@ -1,4 +1,3 @@
-import ClusterHarness
 import Foundation
 
 /// A file system of a few megabytes that a test can fill. It is a tmpfs, which only root may mount.

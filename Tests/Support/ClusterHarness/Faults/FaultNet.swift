@@ -1,4 +1,3 @@
-import ClusterHarness
 import NIOCore
 import NIOPosix
 import SeededRandom
