@@ -24,6 +24,9 @@ from trial import CHECKS, Trial
 # The checks that run alone keep this order.
 PARTS = ("clients", "shapes", "semantics", "services", "refusals", "rights", "failover", "latches")
 SYSTEMS = {"etcd": Etcd, "latchd": Latchd}
+# `make verify` sets it. Without it, the short form uses etcd only as the reference of the differential test.
+IS_LONG = "LATCH_LONG" in os.environ
+SHORT_COUNT = 2 if IS_LONG else 1
 
 
 def parse_options():
@@ -35,7 +38,7 @@ def parse_options():
     add("--system", choices=SYSTEMS, help="only this server; the differential test then compares it with itself")
     add("--certificates", choices=("yes", "no"), help="only with, or only without them")
     add("--seed", type=int, default=1, help="the first seed of the differential test (default %(default)s)")
-    add("--seeds", type=int, help="the number of its seeds (default 20, and 2 with --short)")
+    add("--seeds", type=int, help="the number of its seeds (default 20, and 1 or 2 with --short)")
     options = parser.parse_args()
     known = {"differential", *PARTS, *(one.run.__name__ for one in CHECKS)}
     if unknown := set(options.names) - known:
@@ -79,8 +82,8 @@ def run_checks(server, options):
 
 
 def run_differential(first, second, options):
-    seeds = range(options.seed, options.seed + (options.seeds or (2 if options.short else 20)))
-    flaws = itertools.islice(differential.FLAWS, 2 if options.short else None)
+    seeds = range(options.seed, options.seed + (options.seeds or (SHORT_COUNT if options.short else 20)))
+    flaws = itertools.islice(differential.FLAWS, SHORT_COUNT if options.short else None)
     return [
         *(attempt(f"differential: {second.title} answers seed {seed} as {first.title} does",
                   partial(differential.compare, first, second, seed)) for seed in seeds),
@@ -100,7 +103,7 @@ def main():
             # It comes first, because it reads all keys.
             if not secure and (not options.names or "differential" in options.names):
                 results += run_differential(servers[0], servers[-1], options)
-            for server in servers:
+            for server in servers if IS_LONG or not options.short else servers[-1:]:
                 results += run_checks(server, options)
     print(f"{results.count(True)} passed, {results.count(False)} failed")
     return 0 if results and all(results) else 1

@@ -5,14 +5,15 @@ import sys
 
 from servers import HERE, NODES
 from trial import BUILD, check, equal, until
+from wire import PATIENCE
 
 
 @check(short=True)
 def etcdctl_lock(t):
     """waiters get the lock in their order, after Ctrl-C at once and after kill -9 by the TTL"""
     client, programs = t.client(), []
-    for count in range(1, 4):
-        programs.append(t.etcdctl("lock", "--ttl", "4", t.name))
+    for count, ttl in enumerate((300, 4, 300), 1):
+        programs.append(t.etcdctl("lock", "--ttl", ttl, t.name))
         keys = [kv.key.decode() for kv in t.await_queue(client, t.key, count)]
     first, second, third = programs
     equal(first.line(), keys[0])
@@ -29,7 +30,8 @@ def etcdctl_lock(t):
 @check(short=True)
 def etcdctl_command(t):
     """the command of `etcdctl lock` gets its key, and a revision that grows"""
-    runs = [t.etcdctl("lock", t.name, "printenv", "ETCD_LOCK_KEY", "ETCD_LOCK_REV").finish() for _ in range(2)]
+    words = "lock", "--ttl", 300, t.name, "printenv", "ETCD_LOCK_KEY", "ETCD_LOCK_REV"
+    runs = [t.etcdctl(*words).finish() for _ in range(2)]
     assert all(key.startswith(t.name + "/") for key, _ in runs), runs
     assert 0 < int(runs[0][1]) < int(runs[1][1]), runs
 
@@ -78,7 +80,7 @@ def etcdctl_cluster(t):
     health = json.loads(t.etcdctl("endpoint", "health", "-w", "json").finish()[0])
     equal([one["health"] for one in health], [True] * 3)
     equal(t.etcdctl("alarm", "list").finish(), [])
-    equal(t.etcdctl("--user", "somebody:secret", "lock", t.name, "echo", "held").finish(), ["held"])
+    equal(t.etcdctl("--user", "somebody:secret", "lock", "--ttl", 300, t.name, "echo", "held").finish(), ["held"])
 
 
 @check(secure=True)
@@ -96,7 +98,8 @@ def readme(t):
     [lines] = re.findall(r"(?s)```sh\n(etcdctl --endpoints .*?)```", (HERE.parents[2] / "README.md").read_text())
     for node in NODES:
         lines = lines.replace(f"127.0.0.1:740{node}", t.server.address(node))
-    output = t.start("bash", "-ec", lines, environment=t.server.environment()).finish()
+    limits = (f"ETCDCTL_{kind}_TIMEOUT={PATIENCE}s" for kind in ("DIAL", "COMMAND"))
+    output = t.start("env", *limits, "bash", "-ec", lines, environment=t.server.environment()).finish()
     assert output[0] == "mine" and "nightly-report" in "".join(output[1:]), output
 
 

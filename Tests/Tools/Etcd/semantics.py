@@ -31,11 +31,17 @@ def own_revision(t):
 def expiry(t):
     """a lease of 1 s gets 2 s, and all its keys then go in one revision; latchd waits a second longer"""
     client = t.client()
-    watch, began = t.client(2).watch(**under(t.key)), time.monotonic()
-    granted = client.LeaseGrant(TTL=1)
-    client.Txn(success=[put(t.key + name, granted.ID) for name in (b"a", b"b")])
+    watch = t.client(2).watch(**under(t.key))
+
+    def put_keys():
+        began, granted = time.monotonic(), client.LeaseGrant(TTL=1)
+        # On a busy machine the lease may have ended already.
+        code, _ = outcome(client.Txn, success=[put(t.key + name, granted.ID) for name in (b"a", b"b")])
+        return code == "OK" and (began, granted)
+
+    began, granted = until("two keys", put_keys)
     assert granted.TTL == 2 and granted.ID > 0, granted
-    assert 0 <= client.LeaseTimeToLive(ID=granted.ID).TTL <= 2
+    assert 0 <= client.LeaseTimeToLive(ID=granted.ID).TTL <= 2 or time.monotonic() - began >= 2
     watch.events(2)
     gone = watch.next().events
     assert time.monotonic() - began >= (3 if t.server.is_latchd else 2), time.monotonic() - began

@@ -1,5 +1,5 @@
 """The Lock and Election services: what happens to a waiting call."""
-from trial import check, equal, until
+from trial import check, equal, in_time, until
 from wire import PATIENCE, outcome
 
 NO_LEASE = ("NOT_FOUND", "etcdserver: requested lease not found")
@@ -9,6 +9,14 @@ def held(t):
     """Returns a client, and the key with which it holds the lock of the check."""
     client = t.client()
     return client, client.Lock(name=t.key, lease=client.grant()).key
+
+
+def is_queued(t, client, leases, is_over):
+    """Returns whether all leases were seen in the queue before their time was over."""
+    def look():
+        return "seen" if set(leases) <= {kv.lease for kv in client.queue(t.key)} else is_over()
+
+    return until("the waiters", look) == "seen"
 
 
 @check(short=True)
@@ -31,9 +39,14 @@ def cancelled_call(t):
         t.await_queue(client, t.key, 2)
         waiting.cancel()
         t.await_queue(client, t.key, 1)
-    watch = client.watch(key=t.key + b"/", range_end=t.key + b"0")
-    assert outcome(client.Lock, name=t.key, lease=client.grant(), timeout=2)[0] != "OK"
-    equal([event.type for event in watch.events(2)], [0, 1])
+
+    def wait_with_deadline(seconds):
+        lease = client.grant()
+        call = client.begin("Lock", name=t.key, lease=lease, timeout=seconds)
+        return is_queued(t, client, [lease], call.done) and call
+
+    assert outcome(in_time(wait_with_deadline).result, PATIENCE)[0] != "OK"
+    t.await_queue(client, t.key, 1)
     with t.server.connect(2) as other:
         waiting = other.begin("Lock", name=t.key, lease=client.grant())
         t.await_queue(client, t.key, 2)
@@ -66,12 +79,17 @@ def waiter_without_lease(t):
     revoked = client.grant()
     calls = [t.client(2).begin("Lock", name=t.key, lease=revoked)]
     t.await_queue(client, t.key, 2)
-    calls += [client.begin(method, name=t.key, lease=client.grant(2)) for method in ("Lock", "Campaign")]
-    t.await_queue(client, t.key, 4)
+
+    def wait_with_short_leases(ttl):
+        leases = client.grant(ttl), client.grant(ttl)
+        calls.extend(client.begin(method, name=t.key, lease=lease) for method, lease in zip(("Lock", "Campaign"), leases))
+        return is_queued(t, client, leases, lambda: client.LeaseTimeToLive(ID=leases[0]).TTL < 0)
+
+    in_time(wait_with_short_leases)
     client.LeaseRevoke(ID=revoked)
     t.await_queue(client, t.key, 1)
     client.Unlock(key=key)
-    equal([outcome(call.result, PATIENCE) for call in calls], [NO_LEASE] * 3)
+    equal([outcome(call.result, PATIENCE) for call in calls], [NO_LEASE] * len(calls))
     equal([outcome(call, name=t.key, lease=revoked) for call in (client.Lock, client.Campaign)], [NO_LEASE] * 2)
 
 

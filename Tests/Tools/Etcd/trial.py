@@ -46,6 +46,13 @@ def until(what, condition):
     return wait_for(what, PATIENCE, condition)
 
 
+def in_time(attempt):
+    """Runs a setup that must end within the seconds that it gets. If it returns nothing, it gets more."""
+    found = next(filter(None, map(attempt, (2, 6, 18))), None)
+    assert found, f"{attempt.__name__} was never in time"
+    return found
+
+
 class Program:
     """A running client, which prints lines."""
 

@@ -141,10 +141,10 @@ class Client:
         path, request, response = METHODS[method]
         return self.channel.unary_unary(path, request.SerializeToString, response.FromString), request(**fields)
 
-    def begin(self, method, **fields):
-        """Starts a unary call without a time limit, and returns its future."""
+    def begin(self, method, timeout=None, **fields):
+        """Starts a unary call, and returns its future."""
         stub, request = self.prepare(method, fields)
-        return stub.future(request, metadata=self.metadata)
+        return stub.future(request, timeout=timeout, metadata=self.metadata)
 
     def stream(self, method):
         self.streams.append(Stream(self, method))
