@@ -223,7 +223,8 @@ let package = Package(
             name: "PlainTextTests", dependencies: ["PlainText", "SeededRandom"],
             swiftSettings: strict),
         .testTarget(
-            name: "RaftCoreTests", dependencies: ["RaftCore", "BinaryCoding", "RaftSimulation"],
+            name: "RaftCoreTests",
+            dependencies: ["RaftCore", "BinaryCoding", "RaftSimulation", "SeededRandom"],
             exclude: ["Scenarios"],
             swiftSettings: strict),
         .testTarget(
@@ -238,7 +239,8 @@ let package = Package(
             ],
             swiftSettings: strict),
         .testTarget(
-            name: "PowerCutTests", dependencies: ["FaultyDisk", "RaftStorage", "RaftCore"],
+            name: "PowerCutTests",
+            dependencies: ["FaultyDisk", "RaftStorage", "RaftCore", "SeededRandom"],
             swiftSettings: strict),
         .testTarget(
             name: "HistoryCheckerTests", dependencies: ["HistoryChecker", "SeededRandom"],
@@ -263,7 +265,7 @@ let package = Package(
             name: "GRPCEdgeTests",
             dependencies: [
                 "CertificateAuthority", "GRPCEdge", "Sockets", "CNGHTTP2", "CZlib", "LocalMachine",
-                nioCore, nioPosix,
+                "SeededRandom", nioCore, nioPosix,
             ],
             swiftSettings: strict),
         .testTarget(
@@ -272,7 +274,7 @@ let package = Package(
                 "CertificateAuthority", "BinaryCoding", "RaftCore", "LatchMachine", "RaftStorage",
                 "PeerTransport",
                 "LatchNode", "GRPCEdge", "AtomixAPI", "LatchAPI", "LatchService", "latchd",
-                "EtcdService", "Sockets", nioCore, protobuf, logging,
+                "EtcdService", "SeededRandom", "Sockets", nioCore, protobuf, logging,
                 product("NIOEmbedded", "swift-nio"),
             ],
             swiftSettings: strict),
@@ -315,7 +317,7 @@ let package = Package(
         .testTarget(
             name: "CommandGuardTests",
             dependencies: [
-                "CommandGuard", "LatchClient", "LocalMachine",
+                "CommandGuard", "LatchClient", "LocalMachine", "SeededRandom",
                 // It is run, not imported.
                 "latchctl",
             ],

@@ -1,4 +1,5 @@
 import Foundation
+import SeededRandom
 import Testing
 
 /// Runs the committed cases of `Tests/Tools/Fuzz/Corpus` without a fuzzer.
@@ -47,7 +48,7 @@ struct ReplayTests {
     @Test("every seed, cut anywhere and with bytes changed", arguments: FuzzTarget.allCases)
     func seeds(target: FuzzTarget) throws {
         for (number, seed) in target.seeds.enumerated() {
-            for variant in Self.variants(of: seed, atMost: 60) {
+            for variant in Self.variants(of: seed, atMost: effort(short: 8, long: 60)) {
                 do throws(FuzzFinding) {
                     try target.run(variant)
                 } catch {

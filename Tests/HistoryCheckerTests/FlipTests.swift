@@ -4,11 +4,13 @@ import Testing
 
 @Suite("The checker against brute force")
 struct FlipTests {
+    static let seeds: UInt64 = effort(short: 500, long: 3_000)
+
     @Test(
         "the checker and brute force accept the history of a correct latch",
         arguments: GeneratedHistory.Extras.allCases)
     func goodOnes(_ extras: GeneratedHistory.Extras) {
-        for seed in 1...1_500 as ClosedRange<UInt64> {
+        for seed in 1...Self.seeds / 2 {
             let history = GeneratedHistory.make(seed: seed, extras)
             #expect(BruteForce(history).isGood(), "seed \(seed)\n\(HistoryText.encode(history))")
             if case .linearizable = HistoryChecker.check(history) { continue }
@@ -23,7 +25,7 @@ struct FlipTests {
         var bad = 0
         var missed: [UInt64] = []
         var accused: [UInt64] = []
-        for seed in 1...3_000 as ClosedRange<UInt64> {
+        for seed in 1...Self.seeds {
             let history = Self.flipped(seed, extras)
             let isBad = !BruteForce(history).isGood()
             let isFound = HistoryChecker.check(history).isViolation
@@ -33,7 +35,7 @@ struct FlipTests {
             if !isBad, isFound { accused.append(seed) }
         }
         print("\(extras): \(bad) bad flips, missed: \(missed), accused: \(accused)")
-        #expect(bad > 500)
+        #expect(bad > Self.seeds / 6)
         #expect(missed.count * 1_000 <= bad, "missed: seeds \(missed)")
         #expect(accused.isEmpty, "accused: seeds \(accused)")
     }

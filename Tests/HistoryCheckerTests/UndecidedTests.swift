@@ -59,7 +59,7 @@ struct UndecidedTests {
         ])
     func nobodyIsAccused(_ budget: Budget) {
         var undecided = 0
-        for seed in 1...1_500 as ClosedRange<UInt64> {
+        for seed in 1...FlipTests.seeds / 2 {
             let history = FlipTests.flipped(
                 seed, GeneratedHistory.Extras.allCases[Int(seed % 4)])
             switch HistoryChecker.check(history, budget: budget) {

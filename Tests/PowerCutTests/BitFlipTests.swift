@@ -1,6 +1,7 @@
 import FaultyDisk
 import RaftCore
 import RaftStorage
+import SeededRandom
 import Testing
 
 @Suite("Flipped bits on a disk at rest", .serialized)
@@ -24,7 +25,7 @@ struct BitFlipTests {
         let undamaged = Life.run(on: image, hasOpened: true, seed: 1)
         let expected = try #require(undamaged.states.first)
         var found = 0
-        let wanted = setting("LATCH_FLIPS") ?? 600
+        let wanted = setting("LATCH_FLIPS") ?? effort(short: 150, long: 600)
         for number in 0..<wanted {
             let file = Self.files[number % Self.files.count]
             let byte = random.next(below: try #require(image.size(of: file)))

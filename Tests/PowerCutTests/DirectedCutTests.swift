@@ -6,11 +6,6 @@ import Testing
 
 @Suite("Power cuts at every disk operation of directed lives", .serialized)
 struct DirectedCutTests {
-    /// With `LATCH_CUTS`, each operation is cut with every ``Survival``, and each following opening
-    /// is cut at all its operations. Otherwise each cut uses a third of the kinds, in turn, and
-    /// only the opening after every 20th operation is cut.
-    private let isLong = setting("LATCH_CUTS") != nil
-
     @Test(
         "a cut at every operation, and at every operation of some openings, loses nothing (D21)",
         arguments: Stories.allCases)
@@ -19,10 +14,10 @@ struct DirectedCutTests {
         #expect(life.refusal == nil && life.failures.isEmpty && life.hasEnded)
         #expect(life.cuts.count == life.operations.count, "each operation is a cut")
         var recoveries = 0
-        for cut in life.cuts {
+        for cut in life.cuts where isTried(cut.operation) {
             for (number, survival) in Survival.allCases.enumerated() {
-                guard isLong || number % 3 == cut.operation % 3 else { continue }
-                let isCutAgain = isLong || (cut.operation % 20 == 0 && number < 3)
+                guard isExhaustive || number % 3 == cut.operation % 3 else { continue }
+                let isCutAgain = isExhaustive || (cut.operation % 20 == 0 && number < 3)
                 let verdict = Verdict(
                     after: cut, states: life.states, survival: survival,
                     seed: UInt64(cut.operation), sample: isCutAgain ? .max : 0)

@@ -7,9 +7,6 @@ import Testing
 /// One operation fails and the process stops. Then another process opens the files.
 @Suite("A disk that fails once, at every operation of directed lives", .serialized)
 struct FailureTests {
-    /// With `LATCH_CUTS`, every fault happens at every operation. Otherwise the faults take turns.
-    private let isLong = setting("LATCH_CUTS") != nil
-
     @Test(
         "a failure is reported once, ends all acknowledgements, and loses nothing acknowledged (D1, D3, D4)",
         arguments: Stories.allCases)
@@ -18,9 +15,9 @@ struct FailureTests {
         let operations = undisturbed.operations
         let lastReported = lastBeforeClosing(undisturbed)
         let faults: [DiskFault] = [.error(EIO), .error(ENOSPC), .halfWayError(ENOSPC)]
-        for operation in 1...max(1, operations.count) {
+        for operation in 1...max(1, operations.count) where isTried(operation) {
             for (number, fault) in faults.enumerated() {
-                guard isLong || operation % faults.count == number else { continue }
+                guard isExhaustive || operation % faults.count == number else { continue }
                 let life = story.run(faults: [operation: fault])
                 let place = "\(story.rawValue), \(fault) at \(operation)"
                 expectStopped(life, place)
@@ -62,12 +59,12 @@ struct FailureTests {
             let life = story.run(readFaults: [read: EIO])
             expectStopped(life, "\(story.rawValue), read \(read)")
             guard let found = life.states.first, !story.beginsEmpty else { continue }
-            #expect(found == expectedBeginning, "\(story.rawValue), read \(read)")
+            #expect(found == Self.beginning, "\(story.rawValue), read \(read)")
         }
     }
 
     /// The state after ``Stories/beginning()``.
-    private let expectedBeginning = Stories.vote.run().states.first
+    private static let beginning = Stories.vote.run().states.first
 
     /// The last operation before everything was acknowledged. Later, while the storage closes, a
     /// failure may stay unreported.
@@ -89,7 +86,7 @@ struct FailureTests {
             operation: 0, image: life.image, acknowledged: life.acknowledged,
             queued: life.queued, hasOpened: life.hasOpened)
         let states = life.states.isEmpty && life.hasOpened ? expectedStates : life.states
-        for survival in isLong ? Survival.allCases : [.nothing, .sectors] {
+        for survival in isExhaustive ? Survival.allCases : [.nothing, .sectors] {
             let verdict = Verdict(after: cut, states: states, survival: survival, seed: 3)
             if let complaint = verdict.complaint {
                 report(complaint, "\(place), then \(survival)", life)
@@ -109,5 +106,5 @@ struct FailureTests {
     }
 
     /// A failed opening does not change the state.
-    private var expectedStates: [PersistentState] { expectedBeginning.map { [$0] } ?? [] }
+    private var expectedStates: [PersistentState] { Self.beginning.map { [$0] } ?? [] }
 }

@@ -3,6 +3,7 @@ import FaultyDisk
 import Foundation
 import RaftCore
 import RaftStorage
+import SeededRandom
 import Synchronization
 import Testing
 
@@ -153,7 +154,7 @@ struct KillTests {
     /// - Parameter remains: The files with which the story begins. Nil: none.
     private func killEach(of told: Told, on remains: String?) async throws {
         let count = told.operations
-        let wanted = min(count, setting("LATCH_KILLS") ?? count)
+        let wanted = min(count, setting("LATCH_KILLS") ?? effort(short: 8, long: count))
         let states = Self.states(from: told.found, beginsEmpty: remains == nil)
         for number in 0..<wanted {
             try await kill(at: 1 + number * count / wanted, on: remains, states: states)

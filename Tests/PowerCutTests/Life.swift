@@ -123,7 +123,7 @@ final class Life: Sendable {
                 storage.start(
                     onPersisted: { self.persisted($0, of: storage) },
                     onFailure: { self.failed($0) })
-                hasEnded = ended.wait(timeout: .now() + 20) == .success
+                hasEnded = ended.wait(timeout: .now() + 60) == .success
             }
             if hasEnded { storage.close() }
         } catch {

@@ -2,15 +2,13 @@ import FaultyDisk
 import Foundation
 import RaftCore
 import RaftStorage
+import SeededRandom
 import Testing
 
 /// A sync fails and the process ends. The next process reads data from the kernel's cache that the
 /// disk does not have. Later syncs succeed without writing it (D2). Then the power is cut.
 @Suite("A restart after a failed sync, on a cache that lies", .serialized)
 struct LyingCacheTests {
-    /// With `LATCH_CUTS`, every ``Survival`` is tried at every cut. Otherwise the kinds take turns.
-    private let isLong = setting("LATCH_CUTS") != nil
-
     @Test(
         "the acknowledged state of the restarted server survives, or its loss is reported (D2)",
         arguments: Stories.allCases)
@@ -23,7 +21,8 @@ struct LyingCacheTests {
         for sync in syncs {
             let first = story.run(faults: [sync: .error(EIO)])
             let second = Life.run(
-                on: first.image, hasOpened: first.hasOpened, seed: 6, sample: isLong ? .max : 20,
+                on: first.image, hasOpened: first.hasOpened, seed: 6,
+                sample: isExhaustive ? .max : effort(short: 6, long: 20),
                 script: Self.script)
             guard second.refusal == nil else {
                 shut += 1
@@ -31,7 +30,7 @@ struct LyingCacheTests {
             }
             for (number, cut) in second.cuts.enumerated() {
                 for (turn, survival) in Survival.allCases.enumerated() {
-                    guard isLong || number % Survival.allCases.count == turn else { continue }
+                    guard isExhaustive || number % Survival.allCases.count == turn else { continue }
                     judged += 1
                     if !judge(cut, survival, first, second, "\(story.rawValue), sync \(sync)") {
                         refused += 1

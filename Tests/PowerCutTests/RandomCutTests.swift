@@ -2,12 +2,20 @@ import FaultyDisk
 import Foundation
 import RaftCore
 import RaftStorage
+import SeededRandom
 import Testing
 
 /// Returns a number from the environment.
 func setting(_ name: String) -> Int? {
     ProcessInfo.processInfo.environment[name].flatMap { Int($0) }
 }
+
+/// Whether every kind of cut or fault is tried at every operation. Otherwise the kinds take turns.
+let isExhaustive = setting("LATCH_CUTS") != nil
+
+/// Whether a directed test tries the operation with this number. The short form takes every
+/// seventh, because seven has no common divisor with the numbers of kinds.
+func isTried(_ number: Int) -> Bool { isExhaustive || effort(short: number % 7 == 6, long: true) }
 
 @Suite("Power cuts at any disk operation of random lives", .serialized)
 struct RandomCutTests {
@@ -21,7 +29,7 @@ struct RandomCutTests {
             #expect(lives.story == nil, "\(lives.story.map(String.init(describing:)) ?? "")")
             return
         }
-        let wanted = setting("LATCH_CUTS") ?? 500
+        let wanted = setting("LATCH_CUTS") ?? effort(short: 150, long: 500)
         let start = ContinuousClock.now
         var cuts = 0
         var seed: UInt64 = 0

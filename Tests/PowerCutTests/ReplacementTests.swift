@@ -87,7 +87,7 @@ struct ReplacementTests {
         of moments: [DiskImage], allowed: [PersistentState], kept: DiskImage, depth: Int = 0
     ) throws {
         var random = SeededGenerator(seed: UInt64(moments.count))
-        for (number, moment) in moments.enumerated() {
+        for (number, moment) in moments.enumerated() where isTried(number) {
             for (kind, survival) in Survival.allCases.enumerated()
             where depth == 0 || (number + kind).isMultiple(of: 3) {
                 let survivors = moment.survivors(of: survival, random: &random)
@@ -115,7 +115,7 @@ struct ReplacementTests {
         let life = Self.replace(DiskImage())
         #expect(try life.value.get() == nil)
         var random = SeededGenerator(seed: 1)
-        for (number, moment) in life.moments.enumerated() {
+        for (number, moment) in life.moments.enumerated() where isTried(number) {
             for (kind, survival) in Survival.allCases.enumerated()
             where (number + kind).isMultiple(of: 3) {
                 let survivors = moment.survivors(of: survival, random: &random)

@@ -64,10 +64,10 @@ struct SmallPartsTests {
     @Test("the generator gives the published numbers of SplitMix64")
     func generator() {
         var generator = SeededGenerator(seed: 1_234_567)
-        #expect(
-            [generator.next(), generator.next(), generator.next()] == [
-                6_457_827_717_110_365_317, 3_203_168_211_198_807_973, 9_817_491_932_198_370_423,
-            ])
+        let published: [UInt64] = [
+            6_457_827_717_110_365_317, 3_203_168_211_198_807_973, 9_817_491_932_198_370_423,
+        ]
+        for number in published { #expect(generator.next() == number) }
     }
 
     @Test("draws stay within their bounds and reach both ends")

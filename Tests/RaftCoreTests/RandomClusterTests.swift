@@ -1,4 +1,5 @@
 import RaftCore
+import SeededRandom
 import Testing
 
 /// A small simulation of the core alone. `RaftSimulation` runs whole nodes.
@@ -15,7 +16,7 @@ struct RandomClusterTests {
 
     @Test(
         "lossy networks, slow disks and crashes never make two servers apply different entries",
-        arguments: 0..<40)
+        arguments: 0..<effort(short: 8, long: 40))
     func safetyThenLiveness(seed: Int) throws {
         let size = [1, 3, 3, 5][seed % 4]
         try run(try TestCluster(size: size, seed: UInt64(seed), settings: Self.settings), seed)
@@ -24,7 +25,7 @@ struct RandomClusterTests {
     /// No server relies on another one's timeouts. They only decide how soon an election comes.
     @Test(
         "servers with different timeouts elect one leader a term and read nothing old (O9)",
-        arguments: 0..<20)
+        arguments: 0..<effort(short: 6, long: 20))
     func mixedTimeouts(seed: Int) throws {
         let size = [3, 5][seed % 2]
         var own: [ServerID: RaftSettings] = [:]

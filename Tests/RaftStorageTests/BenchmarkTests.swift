@@ -52,8 +52,7 @@ struct BenchmarkTests {
     @Test("storage, from persist to acknowledgement", arguments: [1, 64])
     func storage(count: Int) throws {
         let directory = try TemporaryDirectory()
-        let (storage, _) = try RaftStorage.open(
-            directory: directory.data, identity: identity, options: bootstrapping())
+        let storage = try openStorage(directory)
         let done = DispatchSemaphore(value: 0)
         storage.start(onPersisted: { _ in done.signal() }, onFailure: { print($0) })
         storage.persist(persist(1) { $0.vote = vote(1) })
@@ -148,14 +147,11 @@ struct BenchmarkTests {
     @Test("a snapshot of 20 MB, and opening a database with it and 100,000 entries")
     func largeSnapshot() throws {
         let directory = try TemporaryDirectory()
-        let (storage, _) = try RaftStorage.open(
-            directory: directory.data, identity: identity, options: bootstrapping())
+        let storage = try openStorage(directory)
         let done = DispatchSemaphore(value: 0)
         storage.start(onPersisted: { _ in done.signal() }, onFailure: { print($0) })
         storage.persist(
-            persist(1) {
-                $0.vote = vote(1); $0.append = entries(1...100_000, bytes: 60)
-            })
+            firstStep(vote(1), entries(1...100_000, bytes: 60)))
         done.wait()
         let large = (1...5 as ClosedRange<UInt64>).map { snapshot($0, bytes: 20 << 20) }
         measure("snapshot of 20 MB in one transaction", rounds: 5) { round in

@@ -16,8 +16,7 @@ struct CrashTests {
         let options = bootstrapping {
             $0.checkpointPages = 6; $0.maximumRunBytes = 500
         }
-        let (storage, _) = try RaftStorage.open(
-            directory: directory.data, identity: identity, options: options)
+        let storage = try openStorage(directory, options)
         var random = SplitMix(seed: seed)
         var model = Model()
         var expected: [UInt64: PersistentState] = [:]
@@ -84,7 +83,7 @@ struct CrashTests {
                     if id == 1 { $0.vote = vote(1) }
                     $0.append = [entry(id)]
                 })
-            while newest.load(ordering: .relaxed) + 20 < id { sched_yield() }
+            while newest.load(ordering: .relaxed) + 20 < id { usleep(100) }
             if newest.load(ordering: .relaxed) >= count { kill(getpid(), SIGKILL) }
         }
     }
@@ -92,16 +91,10 @@ struct CrashTests {
     @Test("an opening that is cut short before it is marked can be repeated (D21)")
     func openedAndDropped() throws {
         let directory = try TemporaryDirectory()
-        try write(
-            [
-                persist(1) {
-                    $0.vote = vote(2); $0.append = entries(1...3)
-                }
-            ], to: directory)
+        try write([firstStep(vote(2), entries(1...3))], to: directory)
         for _ in 0..<3 {
             // The storage is neither started nor closed, as if the process had ended here.
-            _ = try RaftStorage.open(
-                directory: directory.data, identity: identity, options: StorageOptions())
+            _ = try openStorage(directory, StorageOptions())
         }
         #expect(try read(directory).entries == entries(1...3))
     }
@@ -115,13 +108,8 @@ struct WriteFailureTests {
     func full() throws {
         let directory = try TemporaryDirectory()
         let options = bootstrapping { $0.maximumDatabasePages = 40 }
-        let (storage, _) = try RaftStorage.open(
-            directory: directory.data, identity: identity, options: options)
-        let reports = Reports()
-        reports.start(storage)
-        let sound = persist(1) {
-            $0.vote = vote(1); $0.append = entries(1...10)
-        }
+        let (storage, reports) = try startStorage(directory, options)
+        let sound = firstStep(vote(1), entries(1...10))
         storage.persist(sound)
         try reports.wait(for: 1)
         storage.persist(
@@ -191,7 +179,7 @@ struct WriteFailureTests {
                 })
             // Otherwise all steps could be one transaction, which fails before anything is
             // acknowledged.
-            while newest.load(ordering: .relaxed) + 20 < id { sched_yield() }
+            while newest.load(ordering: .relaxed) + 20 < id { usleep(100) }
         }
         storage.close()
         exit(1)

@@ -20,9 +20,7 @@ struct DamageTests {
         let directory = try TemporaryDirectory()
         var model = Model()
         let steps = [
-            persist(1) {
-                $0.vote = vote(1); $0.append = entries(1...30, bytes: 60)
-            },
+            firstStep(vote(1), entries(1...30, bytes: 60)),
             persist(2) {
                 $0.snapshot = snapshot(20, bytes: 5_000); $0.purgeThrough = LogIndex(10)
             },
@@ -32,10 +30,7 @@ struct DamageTests {
         ]
         try write(steps, to: directory, options: bootstrapping { $0.snapshotChunkBytes = 2_000 })
         for step in steps { model.apply(step) }
-        let (storage, _) = try RaftStorage.open(
-            directory: directory.data, identity: identity, options: StorageOptions())
-        let reports = Reports()
-        reports.start(storage)
+        let (storage, reports) = try startStorage(directory, StorageOptions())
         for id in 1...6 as ClosedRange<UInt64> {
             let step = persist(id) {
                 if id == 3 { $0.vote = vote(3, for: 1) }
@@ -112,7 +107,9 @@ struct DamageTests {
         var random = SplitMix(seed: 7)
         var refused = 0
         let size = fileSize(image.directory.data + "/" + file)
-        let places = offsets(of: size, about: 150) + (file.hasSuffix("e") ? Array(0..<100) : [])
+        let places =
+            offsets(of: size, about: effort(short: 40, long: 150))
+            + (file.hasSuffix("e") ? Array(0..<100) : [])
         for offset in places {
             let mask = UInt8(1 << random.next(below: 8))
             if try isRefused(
@@ -132,7 +129,7 @@ struct DamageTests {
     func cutShort(file: String) throws {
         let image = try image()
         let size = fileSize(image.directory.data + "/" + file)
-        for length in stride(from: 0, to: size, by: max(1, size / 80)) {
+        for length in stride(from: 0, to: size, by: max(1, size / effort(short: 20, long: 80))) {
             let refused = try isRefused(image, "\(file) cut to \(length)") { copy in
                 truncate(copy.data + "/" + file, off_t(length))
             }

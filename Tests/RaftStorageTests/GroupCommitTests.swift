@@ -1,6 +1,7 @@
 import Foundation
 import RaftCore
 import RaftStorage
+import SeededRandom
 import Synchronization
 import Testing
 
@@ -9,8 +10,7 @@ struct GroupCommitTests {
     @Test("steps queued during a write become one transaction with one acknowledgement")
     func oneTransaction() throws {
         let directory = try TemporaryDirectory()
-        let (storage, _) = try RaftStorage.open(
-            directory: directory.data, identity: identity, options: bootstrapping())
+        let storage = try openStorage(directory)
         let reports = Reports()
         let entered = DispatchSemaphore(value: 0)
         let gate = DispatchSemaphore(value: 0)
@@ -38,10 +38,7 @@ struct GroupCommitTests {
     @Test("acknowledged ids ascend, and there are never more than there were steps")
     func idsAscend() throws {
         let directory = try TemporaryDirectory()
-        let (storage, _) = try RaftStorage.open(
-            directory: directory.data, identity: identity, options: bootstrapping())
-        let reports = Reports()
-        reports.start(storage)
+        let (storage, reports) = try startStorage(directory)
         storage.persist(persist(1) { $0.vote = vote(1) })
         for id in 2...2_000 as ClosedRange<UInt64> {
             storage.persist(persist(id) { $0.append = [entry(id - 1)] })
@@ -55,10 +52,7 @@ struct GroupCommitTests {
     @Test("close writes and acknowledges what is queued, twice is once, later steps are dropped")
     func closeDrains() throws {
         let directory = try TemporaryDirectory()
-        let (storage, _) = try RaftStorage.open(
-            directory: directory.data, identity: identity, options: bootstrapping())
-        let reports = Reports()
-        reports.start(storage)
+        let (storage, reports) = try startStorage(directory)
         storage.persist(persist(1) { $0.vote = vote(1) })
         for id in 2...300 as ClosedRange<UInt64> {
             storage.persist(persist(id) { $0.append = [entry(id - 1)] })
@@ -74,8 +68,7 @@ struct GroupCommitTests {
     @Test("a storage that was never started writes what is queued when it is closed")
     func closeWithoutStart() throws {
         let directory = try TemporaryDirectory()
-        let (storage, _) = try RaftStorage.open(
-            directory: directory.data, identity: identity, options: bootstrapping())
+        let storage = try openStorage(directory)
         storage.persist(persist(1) { $0.vote = vote(4) })
         storage.close()
         #expect(try read(directory).currentTerm == Term(4))
@@ -84,8 +77,7 @@ struct GroupCommitTests {
     @Test("close from inside an acknowledgement does not wait for itself")
     func closeFromCallback() throws {
         let directory = try TemporaryDirectory()
-        let (storage, _) = try RaftStorage.open(
-            directory: directory.data, identity: identity, options: bootstrapping())
+        let storage = try openStorage(directory)
         let reports = Reports()
         reports.start(storage, alsoOnPersisted: { _ in storage.close() })
         storage.persist(persist(1) { $0.vote = vote(4) })
@@ -94,11 +86,10 @@ struct GroupCommitTests {
         #expect(try read(directory).currentTerm == Term(4))
     }
 
-    @Test("a hundred thousand small steps keep the write-ahead log bounded (D19)")
+    @Test("thousands of small transactions keep the write-ahead log bounded (D19)")
     func writeAheadLogIsBounded() throws {
         let directory = try TemporaryDirectory()
-        let (storage, _) = try RaftStorage.open(
-            directory: directory.data, identity: identity, options: bootstrapping())
+        let storage = try openStorage(directory)
         let reports = Reports()
         let largest = Mutex(0)
         reports.start(
@@ -108,11 +99,14 @@ struct GroupCommitTests {
                 largest.withLock { $0 = max($0, size) }
             })
         storage.persist(persist(1) { $0.vote = vote(1) })
-        for id in 2...100_001 as ClosedRange<UInt64> {
+        // Without checkpoints, the transactions of both forms would exceed the bound.
+        let last: UInt64 = effort(short: 3_001, long: 100_001)
+        let batch: UInt64 = effort(short: 1, long: 50)
+        for id in 2...last {
             storage.persist(persist(id) { $0.append = [entry(id - 1, bytes: 60)] })
-            if id % 50 == 0 { try reports.wait(for: id - 49) }
+            if id % batch == 0 { try reports.wait(for: id + 1 - batch) }
         }
-        try reports.wait(for: 100_001)
+        try reports.wait(for: last)
         #expect(largest.withLock { $0 } < 20 << 20)
         storage.close()
         #expect(fileSize(directory.writeAheadLog) == 0)
@@ -122,10 +116,7 @@ struct GroupCommitTests {
     func writeAheadLogShrinks() throws {
         let directory = try TemporaryDirectory()
         let options = bootstrapping { $0.maximumWALBytes = 1 << 20 }
-        let (storage, _) = try RaftStorage.open(
-            directory: directory.data, identity: identity, options: options)
-        let reports = Reports()
-        reports.start(storage)
+        let (storage, reports) = try startStorage(directory, options)
         storage.persist(
             persist(1) {
                 $0.vote = vote(1)

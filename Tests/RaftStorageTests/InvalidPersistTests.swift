@@ -27,10 +27,7 @@ struct InvalidPersistTests {
     @Test("refused, reported once, nothing of it written", arguments: steps)
     func refused(name: String, step: Persist) throws {
         let directory = try TemporaryDirectory()
-        let (storage, _) = try RaftStorage.open(
-            directory: directory.data, identity: identity, options: bootstrapping())
-        let reports = Reports()
-        reports.start(storage)
+        let (storage, reports) = try startStorage(directory)
         let first = persist(1) {
             $0.vote = vote(5, for: 2)
             $0.append = entries(1...10)
@@ -57,12 +54,7 @@ struct InvalidPersistTests {
     @Test("a truncation below a snapshot that came in the same step is sound (§7, step 6)")
     func truncationUnderNewSnapshot() throws {
         let directory = try TemporaryDirectory()
-        try write(
-            [
-                persist(1) {
-                    $0.vote = vote(1); $0.append = entries(1...10)
-                }
-            ], to: directory)
+        try write([firstStep(vote(1), entries(1...10))], to: directory)
         try write(
             [
                 persist(1) {

@@ -119,8 +119,7 @@ struct RefusalTests {
             for file in files { #expect(try mode(file) == 0o600, "\(file)") }
             storage.close()
         }
-        let (storage, _) = try RaftStorage.open(
-            directory: directory.data, identity: identity, options: StorageOptions())
+        let storage = try openStorage(directory, StorageOptions())
         #expect(storage.narrowed == [])
         storage.close()
     }
@@ -255,8 +254,7 @@ struct RefusalTests {
     @Test("a second opening is refused while the first lasts, and names the process (D17)")
     func locked() throws {
         let directory = try TemporaryDirectory()
-        let (storage, _) = try RaftStorage.open(
-            directory: directory.data, identity: identity, options: bootstrapping())
+        let storage = try openStorage(directory)
         #expect(
             refusal(directory) == .directoryLocked(path: directory.data, holder: "\(getpid())"))
         storage.close()
@@ -271,8 +269,7 @@ struct RefusalTests {
         #expect(refusal(directory) == .databaseLocked(path: directory.database))
         try tool.execute("ROLLBACK")
         try tool.close()
-        let (storage, _) = try RaftStorage.open(
-            directory: directory.data, identity: identity, options: StorageOptions())
+        let storage = try openStorage(directory, StorageOptions())
         #expect(throws: SQLiteError.self) {
             try Database(path: directory.database).integer("SELECT current_term FROM state")
         }
@@ -344,11 +341,7 @@ struct RefusalTests {
 
     @Test("a missing run in the middle of the log is a gap")
     func gap() throws {
-        let directory = try prepared([
-            persist(1) {
-                $0.vote = vote(1); $0.append = entries(1...4)
-            }
-        ])
+        let directory = try prepared([firstStep(vote(1), entries(1...4))])
         try write([persist(1) { $0.append = entries(5...8) }], to: directory)
         try write([persist(1) { $0.append = entries(9...12) }], to: directory)
         try edit(directory, "DELETE FROM log WHERE first_index = 5")
@@ -359,11 +352,7 @@ struct RefusalTests {
     /// checksum fits its content.
     @Test("a row of the log with the content of another one as long is refused (D13)")
     func staleRun() throws {
-        let directory = try prepared([
-            persist(1) {
-                $0.vote = vote(1); $0.append = entries(1...4)
-            }
-        ])
+        let directory = try prepared([firstStep(vote(1), entries(1...4))])
         try write([persist(1) { $0.append = entries(5...8) }], to: directory)
         try edit(
             directory,

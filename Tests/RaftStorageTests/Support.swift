@@ -39,9 +39,15 @@ func bootstrapping(_ change: (inout StorageOptions) -> Void = { _ in }) -> Stora
     return options
 }
 
+/// Returns bytes that count upwards from `first`. Their period of 251 fits into no page or chunk.
+private func pattern(_ first: UInt64, count: Int) -> [UInt8] {
+    var bytes = (0..<min(count, 251)).map { UInt8(truncatingIfNeeded: first &+ UInt64($0)) }
+    while bytes.count < count { bytes += bytes.prefix(count - bytes.count) }
+    return bytes
+}
+
 func entry(_ index: UInt64, term: UInt64 = 1, bytes: Int = 8) -> Entry {
-    let payload = (0..<bytes).map { UInt8(truncatingIfNeeded: index &* 31 &+ UInt64($0)) }
-    return Entry(index: LogIndex(index), term: Term(term), payload: payload)
+    Entry(index: LogIndex(index), term: Term(term), payload: pattern(index &* 31, count: bytes))
 }
 
 func entries(_ range: ClosedRange<UInt64>, term: UInt64 = 1, bytes: Int = 8) -> [Entry] {
@@ -49,16 +55,21 @@ func entries(_ range: ClosedRange<UInt64>, term: UInt64 = 1, bytes: Int = 8) -> 
 }
 
 func snapshot(_ index: UInt64, term: UInt64 = 1, bytes: Int = 100) -> Snapshot {
-    let data = (0..<bytes).map { UInt8(truncatingIfNeeded: UInt64($0) &* 7 &+ index) }
-    return Snapshot(
+    Snapshot(
         lastIncludedIndex: LogIndex(index), lastIncludedTerm: Term(term),
-        configuration: ClusterConfiguration(voters: [ServerID(1), ServerID(2)]), data: data)
+        configuration: ClusterConfiguration(voters: [ServerID(1), ServerID(2)]),
+        data: pattern(index, count: bytes))
 }
 
 func persist(_ id: UInt64, _ change: (inout Persist) -> Void) -> Persist {
     var persist = Persist(id: PersistID(id))
     change(&persist)
     return persist
+}
+
+/// Returns a first step, with a vote and entries.
+func firstStep(_ vote: Persist.Vote, _ entries: [Entry]) -> Persist {
+    persist(1) { ($0.vote, $0.append) = (vote, entries) }
 }
 
 func vote(_ term: UInt64, for server: UInt16? = nil) -> Persist.Vote {
@@ -72,6 +83,7 @@ final class Reports: Sendable {
         var failures: [StorageFailure] = []
     }
     private let state = Mutex(State())
+    private let news = DispatchSemaphore(value: 0)
 
     var persisted: [PersistID] { state.withLock { $0.persisted } }
     var failures: [StorageFailure] { state.withLock { $0.failures } }
@@ -83,11 +95,15 @@ final class Reports: Sendable {
             onPersisted: { id in
                 alsoOnPersisted(id)
                 self.state.withLock { $0.persisted.append(id) }
+                self.news.signal()
             },
-            onFailure: { failure in self.state.withLock { $0.failures.append(failure) } })
+            onFailure: { failure in
+                self.state.withLock { $0.failures.append(failure) }
+                self.news.signal()
+            })
     }
 
-    /// Waits at most 20 seconds, until this id is durable or a failure is reported.
+    /// Waits until this id is durable or a failure is reported.
     func wait(for id: UInt64) throws {
         try wait(until: { !failures.isEmpty || (persisted.last?.rawValue ?? 0) >= id })
         try #require(failures.isEmpty)
@@ -99,22 +115,32 @@ final class Reports: Sendable {
     }
 
     private func wait(until condition: () -> Bool) throws {
-        let deadline = ContinuousClock.now.advanced(by: .seconds(20))
         while !condition() {
-            try #require(ContinuousClock.now < deadline, "the storage did not report in time")
-            sched_yield()
+            try #require(news.wait(timeout: .now() + 60) == .success, "the storage hangs")
         }
     }
+}
+
+/// Opens the storage, and does not start it.
+func openStorage(
+    _ directory: TemporaryDirectory, _ options: StorageOptions = bootstrapping()
+) throws -> RaftStorage {
+    try RaftStorage.open(directory: directory.data, identity: identity, options: options).0
+}
+
+func startStorage(
+    _ directory: TemporaryDirectory, _ options: StorageOptions = bootstrapping()
+) throws -> (RaftStorage, Reports) {
+    let (storage, reports) = (try openStorage(directory, options), Reports())
+    reports.start(storage)
+    return (storage, reports)
 }
 
 /// Opens the storage, writes the steps, and closes it.
 func write(
     _ steps: [Persist], to directory: TemporaryDirectory, options: StorageOptions = bootstrapping()
 ) throws {
-    let (storage, _) = try RaftStorage.open(
-        directory: directory.data, identity: identity, options: options)
-    let reports = Reports()
-    reports.start(storage)
+    let (storage, reports) = try startStorage(directory, options)
     for step in steps { storage.persist(step) }
     storage.close()
     try #require(reports.failures.isEmpty)

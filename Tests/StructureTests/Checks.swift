@@ -212,8 +212,13 @@ enum Checks {
     private static func matches(
         _ pattern: String, in file: SourceFile, raw: Bool = false
     ) -> [(line: Int, word: String)] {
-        guard let expression = try? NSRegularExpression(pattern: pattern) else { return [] }
+        guard
+            let expression = try? NSRegularExpression(pattern: pattern, options: .anchorsMatchLines)
+        else { return [] }
         let text = raw ? file.text : file.code
+        // Most files have no match, and one search is cheaper than one for each line.
+        guard expression.firstMatch(in: text, range: NSRange(text.startIndex..., in: text)) != nil
+        else { return [] }
         return text.split(separator: "\n", omittingEmptySubsequences: false).enumerated()
             .flatMap { offset, line -> [(line: Int, word: String)] in
                 let line = String(line)

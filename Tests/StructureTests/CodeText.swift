@@ -17,7 +17,8 @@ enum CodeText {
         init(source: [Unicode.Scalar]) { self.source = source }
 
         private func starts(with text: String) -> Bool {
-            source[index...].starts(with: text.unicodeScalars)
+            source[index] == text.unicodeScalars.first
+                && source[index...].starts(with: text.unicodeScalars)
         }
 
         /// Passes over `count` scalars and keeps only the line feeds among them.
@@ -29,14 +30,15 @@ enum CodeText {
 
         mutating func run() {
             while index < source.count {
-                if starts(with: "//") {
+                let next = source[index]
+                if next == "/", starts(with: "//") {
                     while index < source.count, source[index] != "\n" { index += 1 }
-                } else if starts(with: "/*") {
+                } else if next == "/", starts(with: "/*") {
                     blockComment()
-                } else if source[index] == "\"" || source[index] == "#" {
+                } else if next == "\"" || next == "#" {
                     literal()
                 } else {
-                    output.append(source[index])
+                    output.append(next)
                     index += 1
                 }
             }

@@ -13,6 +13,7 @@ extension SeededGenerator {
     }
 
     package mutating func bytes(_ count: Int) -> [UInt8] {
-        (0..<count).map { _ in UInt8(truncatingIfNeeded: next()) }
+        let words: [UInt64] = (0..<(count + 7) / 8).map { _ in next() }
+        return words.withUnsafeBytes { Array(UnsafeRawBufferPointer(rebasing: $0[..<count])) }
     }
 }
