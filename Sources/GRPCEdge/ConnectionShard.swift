@@ -60,7 +60,7 @@ final class ConnectionShard: @unchecked Sendable {
     }
 
     private func startClock() {
-        guard clock == nil else { return }
+        guard clock == nil, shared.settings.sweepsByTimer else { return }
         let interval = TimeAmount.milliseconds(Int64(Liveness.sweepMilliseconds(shared.settings)))
         clock = loop.scheduleRepeatedTask(initialDelay: interval, delay: interval) { _ in
             for connection in Array(self.members.values) { connection.sweep() }

@@ -1,11 +1,17 @@
-import GRPCEdge
+import NIOCore
+import SeededRandom
+import Synchronization
 import Testing
+
+@testable import GRPCEdge
 
 extension GRPCEdgeTests {
     /// While one client abuses the port, the server serves others, and its memory stays bounded.
     @Suite struct Abuse {
         enum Flood: String, CaseIterable, Sendable {
-            case rapidReset, settings, ping, emptyData, windowUpdate, continuation, largeHeaders
+            /// CVE-2023-44487, CVE-2019-9515, CVE-2019-9512, CVE-2019-9518 and VU#421644.
+            case rapidReset, settings, ping, emptyData, continuation
+            case windowUpdate, largeHeaders
             /// MadeYouReset (CVE-2025-8671): the client makes the server reset its calls, with a
             /// body longer than announced or with a window that is too large.
             case bodyTooLong, windowTooLarge
@@ -22,8 +28,7 @@ extension GRPCEdgeTests {
                 let stream = UInt32(2 * number + 1)
                 switch self {
                 case .rapidReset:
-                    return RawPeer.open("/t.T/Hold", stream: stream)
-                        + RawPeer.frame(3, flags: 0, stream: stream, [0, 0, 0, 8])
+                    return RawPeer.open("/t.T/Hold", stream: stream) + RawPeer.cancel(stream)
                 case .resetRefused:
                     return RawPeer.open("/t.T/Nothing", stream: stream) + RawPeer.cancel(stream)
                 case .resetUnread:
@@ -36,7 +41,7 @@ extension GRPCEdgeTests {
                 case .settings:
                     return RawPeer.frame(4, flags: 0, stream: 0, [0, 1, 0, 0, 16, 0])
                 case .ping:
-                    return RawPeer.frame(6, flags: 0, stream: 0, [1, 2, 3, 4, 5, 6, 7, 8])
+                    return RawPeer.ping
                 case .emptyData:
                     return number == 0
                         ? RawPeer.open("/t.T/Chat", stream: 1)
@@ -55,8 +60,7 @@ extension GRPCEdgeTests {
                     return RawPeer.frame(1, flags: 4, stream: stream, Self.shortBlock)
                         + RawPeer.frame(0, flags: 0, stream: stream, [0, 0])
                 case .windowTooLarge:
-                    return RawPeer.open("/t.T/Hold", stream: stream)
-                        + RawPeer.frame(0, flags: 1, stream: stream, [0, 0, 0, 0, 0])
+                    return RawPeer.call("/t.T/Hold", stream: stream)
                         + RawPeer.frame(8, flags: 0, stream: stream, [0x7F, 0xFF, 0xFF, 0xFF])
                 }
             }
@@ -99,17 +103,29 @@ extension GRPCEdgeTests {
                 for burst in 0..<60 {
                     let isTaken = peer.send(flood.burst(burst * count, count: count))
                     // The call of the honest client waits behind the frames of the flood.
-                    #expect(try honest.call("/t.T/Echo", [2]).messages == [[2]])
+                    try honest.expectEcho()
                     guard isTaken else { break }
                 }
                 try peer.waitForClose()
                 #expect(flood.endings.contains(peer.goAwayCodes), "\(peer.goAwayCodes)")
                 #expect(test.service.hostileReasons.count == 1)
+                try eventually("the server let go") { test.server.openConnections == 1 }
                 // The connection of the honest client is still open, and a new one is accepted.
-                #expect(try honest.call("/t.T/Echo", [3]).messages == [[3]])
+                try honest.expectEcho()
                 try test.expectServes()
                 #expect(test.service.opened == test.service.cancelled)
                 #expect(residentBytes() - before < 64 << 20)
+            }
+        }
+
+        @Test("a flood ends also if its answers are not read", arguments: [Flood.ping, .settings])
+        func unreadFlood(_ flood: Flood) async throws {
+            try await withPeer { test, peer in
+                let burst = flood.burst(0, count: 1_000)
+                for _ in 0..<200 where !peer.socket.isClosed { peer.send(burst, reads: false) }
+                try eventually("it is noticed") { test.service.hostileReasons.count == 1 }
+                try eventually("the server let go") { test.server.openConnections == 0 }
+                try test.expectServes()
             }
         }
 
@@ -124,15 +140,10 @@ extension GRPCEdgeTests {
                 peer.send(RawPeer.frame(4, flags: 0, stream: 0, [0, 4, 0, 0, 0, 0]))
                 for number in 0..<200 {
                     let stream = UInt32(2 * number + 1)
-                    peer.send(
-                        RawPeer.open("/t.T/Flood", stream: stream)
-                            + RawPeer.frame(0, flags: 1, stream: stream, [0, 0, 0, 0, 0]))
+                    peer.send(RawPeer.call("/t.T/Flood", stream: stream))
                 }
                 // 200 calls need 120 MB. Above 8 MB the server resets them.
-                try eventually("calls are reset") {
-                    peer.receive()
-                    return test.service.cancelled > 100
-                }
+                try peer.run("calls are reset") { test.service.cancelled > 100 }
                 #expect(residentBytes() - before < 64 << 20)
                 try test.expectServes()
             }
@@ -140,10 +151,7 @@ extension GRPCEdgeTests {
 
         @Test("a finished answer is dropped in time if its client opens no window")
         func unreadEnd() async throws {
-            try await withServer {
-                $0.requestTimeoutMilliseconds = 200
-            } _: { test in
-                let peer = try RawPeer(port: test.port)
+            try await withPeer { test, peer in
                 try peer.waitForSettings()
                 // After this acknowledgement, the window of a request is 1 MiB. The window for all
                 // answers stays at 64 KiB.
@@ -158,21 +166,16 @@ extension GRPCEdgeTests {
                     }
                     peer.send(bytes)
                 }
-                try eventually("each of the three is reset") {
-                    peer.receive()
-                    return peer.resetCodes.count == 3
-                }
+                try test.outwaitReader(peer)
+                try peer.run("each of the three is reset") { peer.resetCodes.count == 3 }
                 #expect(Set(peer.resetCodes) == [RawPeer.enhanceYourCalm])
                 // The connection stays open, and has room for small answers again.
                 let more = RawPeer.frame(8, flags: 0, stream: 0, [0, 1, 0, 0])
-                let answers = peer.frameTypes.filter { $0 == 0 }.count
+                let answers = peer.count(ofType: 0)
                 peer.send(
                     more + RawPeer.open("/t.T/Echo", stream: 7)
                         + RawPeer.frame(0, flags: 1, stream: 7, [0, 0, 0, 0, 1, 5]))
-                try eventually("an answer") {
-                    peer.receive()
-                    return peer.frameTypes.filter { $0 == 0 }.count > answers
-                }
+                try peer.run("an answer") { peer.count(ofType: 0) > answers }
                 #expect(peer.goAwayCodes.isEmpty)
                 try test.expectServes()
             }
@@ -180,19 +183,14 @@ extension GRPCEdgeTests {
 
         @Test("messages do not wait for ever for a client that reads no answers")
         func unreadAnswers() async throws {
-            try await withServer {
-                $0.requestTimeoutMilliseconds = 200
-            } _: { test in
-                let peer = try RawPeer(port: test.port)
+            try await withPeer { test, peer in
                 let message: [UInt8] = [0, 0, 0, 0, 16] + [UInt8](repeating: 3, count: 16)
                 let body = Array(repeatElement(message, count: 700).joined())
                 var bytes = RawPeer.open("/t.T/Echoes", stream: 1)
                 for _ in 0..<4 { bytes += RawPeer.frame(0, flags: 0, stream: 1, body) }
                 peer.send(bytes)
-                try eventually("the call is reset") {
-                    peer.receive()
-                    return !peer.resetCodes.isEmpty
-                }
+                try test.outwaitReader(peer)
+                try peer.run("the call is reset") { !peer.resetCodes.isEmpty }
                 #expect(peer.resetCodes == [RawPeer.enhanceYourCalm])
                 #expect(test.service.cancelled == 1)
                 #expect(peer.goAwayCodes.isEmpty)
@@ -236,7 +234,7 @@ extension GRPCEdgeTests {
         func idleConnections() async throws {
             // Both ends are in this process, so each connection uses two descriptors.
             let limit = try raiseDescriptorLimit(to: 20_400)
-            let count = min(10_000, (limit - 400) / 2)
+            let count = min(effort(short: 2_000, long: 10_000), (limit - 400) / 2)
             try #require(count >= 1_000, "ulimit -n is \(limit): that shows nothing")
             try await withServer {
                 $0.maximumConnections = 20_000
@@ -244,15 +242,12 @@ extension GRPCEdgeTests {
             } _: { test in
                 let before = residentBytes()
                 let idle = try (0..<count).map { _ in try RawPeer(port: test.port) }
-                try eventually("all are open", within: .seconds(30)) {
-                    test.server.openConnections == count
-                }
+                try eventually("all are open") { test.server.openConnections == count }
                 try test.expectServes()
                 let each = (residentBytes() - before) / count
                 // Most of this is the 64 KiB that NIO keeps for the next read.
                 #expect(each < 128 << 10, "\(each) bytes a connection, both ends, of \(count)")
                 #expect(idle.count == count)
-                print("\(count) idle connections, \(each) bytes each for both ends")
             }
         }
 
@@ -288,11 +283,11 @@ extension GRPCEdgeTests {
         func storm() async throws {
             try await withServer { test in
                 let honest = try HTTP2Client(port: test.port)
-                for round in 0..<30 {
+                for _ in 0..<30 {
                     let dials = try (0..<100).map { _ in
                         try RawPeer(port: test.port, greets: false)
                     }
-                    #expect(try honest.call("/t.T/Echo", [4]).messages == [[4]], "round \(round)")
+                    try honest.expectEcho()
                     #expect(dials.count == 100)
                 }
                 try eventually("all are gone") { test.server.openConnections == 1 }
@@ -306,21 +301,22 @@ extension GRPCEdgeTests {
             try await withServer { test in
                 let honest = try HTTP2Client(port: test.port)
                 _ = try honest.call("/t.T/Echo")
+                let failures = FailureCounter()
+                let listener = test.server.phase.withLock { phase -> (any Channel)? in
+                    if case .serving(let channel) = phase { channel } else { nil }
+                }
+                try await listener?.pipeline.addHandler(failures, position: .first).get()
                 let waiting: RawPeer = try withoutDescriptors(spare: 1) {
+                    let began = ContinuousClock.now
                     // This connection takes the last descriptor. The kernel completes it, but the
                     // server cannot accept it.
                     let waiting = try RawPeer(port: test.port)
-                    let began = processorMilliseconds()
-                    let end = ContinuousClock.now + .milliseconds(400)
-                    var calls = 0
-                    while ContinuousClock.now < end {
-                        #expect(try honest.call("/t.T/Echo", [5]).messages == [[5]])
-                        calls += 1
-                        _ = poll(milliseconds: 20)
+                    try eventually("the third attempt to accept") {
+                        try honest.expectEcho()
+                        return failures.count.load(ordering: .relaxed) >= 3
                     }
-                    #expect(calls > 5)
-                    // A busy loop would have used all 400 ms.
-                    #expect(processorMilliseconds() - began < 200)
+                    // A busy loop would not have paused for 100 ms after each attempt.
+                    #expect(began.duration(to: .now) >= .milliseconds(200))
                     return waiting
                 }
                 try eventually("it is accepted") { test.server.openConnections == 2 }
@@ -328,5 +324,28 @@ extension GRPCEdgeTests {
                 try test.expectServes()
             }
         }
+    }
+}
+
+/// Counts the failed attempts of a listener to accept a connection.
+private final class FailureCounter: ChannelInboundHandler, Sendable {
+    typealias InboundIn = any Channel
+
+    let count = Atomic(0)
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        count.add(1, ordering: .relaxed)
+        context.fireErrorCaught(error)
+    }
+}
+
+extension TestServer {
+    /// Lets the 30 s pass in which a client must read its answers.
+    fileprivate func outwaitReader(_ peer: RawPeer) throws {
+        try peer.catchUp()
+        try sweep(29)
+        try peer.catchUp()
+        #expect(peer.resetCodes.isEmpty)
+        try sweep(3)
     }
 }

@@ -6,8 +6,7 @@ extension GRPCEdgeTests {
     @Suite struct BidirectionalCalls {
         @Test("Messages arrive one by one and in order, however frames divide them")
         func order() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { test, client in
                 let chat = client.open("/t.T/Chat")
                 let sent = (0..<200).map { [UInt8](repeating: UInt8($0), count: $0) }
                 let bytes: [UInt8] = sent.flatMap { message -> [UInt8] in
@@ -24,23 +23,21 @@ extension GRPCEdgeTests {
                 try client.run("all echoes") { client.answers[chat]?.messages.count == 200 }
                 #expect(client.answers[chat]?.messages == sent)
                 #expect(client.answers[chat]?.isClosed == false)
-                client.end(chat)
-                #expect(try client.finish(chat).grpcStatus == 0)
+                #expect(try client.complete(chat).grpcStatus == 0)
                 #expect(test.service.halfClosed == 1)
             }
         }
 
         @Test("A held call delivers nothing; half close comes after the last message")
         func held() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { test, client in
                 let paced = client.open("/t.T/Paced")
                 for size in 1...5 { client.send([UInt8](repeating: 1, count: size), on: paced) }
                 client.end(paced)
                 for count in 1...5 {
                     try client.run("message \(count)") { test.service.received.count == count }
                     // The connection still serves other calls.
-                    #expect(try client.call("/t.T/Echo", [4]).messages == [[4]])
+                    try client.expectEcho()
                     #expect(test.service.received.count == count)
                     test.service.releasePaced()
                 }
@@ -52,8 +49,7 @@ extension GRPCEdgeTests {
 
         @Test("Many messages that wait are delivered one by one as the call is released")
         func heldMany() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { test, client in
                 let paced = client.open("/t.T/Paced")
                 let sizes = (0..<600).map { $0 * 7 % 601 }
                 for size in sizes { client.send([UInt8](repeating: 1, count: size), on: paced) }
@@ -69,8 +65,7 @@ extension GRPCEdgeTests {
 
         @Test("A held call receives no more than its window, and continues where it stopped")
         func heldWindow() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { test, client in
                 let paced = client.open("/t.T/Paced")
                 let message = [UInt8](repeating: 1, count: 256 << 10)
                 for _ in 0..<16 { client.send(message, on: paced) }
@@ -92,8 +87,7 @@ extension GRPCEdgeTests {
 
         @Test("A flooding client that reads no answers is stopped, and continues when it reads")
         func unreadAnswers() async throws {
-            try await withServer { test in
-                let peer = try RawPeer(port: test.port)
+            try await withPeer { test, peer in
                 try peer.waitForSettings()
                 // After this acknowledgement, the window of a stream is 1 MiB.
                 var bytes = RawPeer.frame(4, flags: 1, stream: 0, [])
@@ -104,10 +98,10 @@ extension GRPCEdgeTests {
                     bytes += RawPeer.frame(0, flags: 0, stream: 1, body)
                 }
                 // The peer has announced no window, so at most 64 KiB of answers leave.
-                let sent = peer.send(bytes, reads: false)
+                #expect(peer.send(bytes, reads: false))
+                try peer.catchUp()
                 try test.expectServes()
                 let received = test.service.received.count
-                #expect(sent)
                 // There are 64 KiB in the window, 64 KiB in the queue of the call, and some more on
                 // their way.
                 #expect(received <= 200)
@@ -117,9 +111,8 @@ extension GRPCEdgeTests {
                 let moreForAll = RawPeer.frame(8, flags: 0, stream: 0, [0, 1, 0, 0])
                 for round in 1...3 {
                     peer.send(more + moreForAll)
-                    try eventually("round \(round)") {
-                        peer.receive()
-                        return test.service.received.count >= received + round * 60
+                    try peer.run("round \(round)") {
+                        test.service.received.count >= received + round * 60
                     }
                 }
                 try test.expectServes()
@@ -128,8 +121,7 @@ extension GRPCEdgeTests {
 
         @Test("Sending beyond the window of a held call is a protocol error: closed")
         func beyondTheWindow() async throws {
-            try await withServer { test in
-                let peer = try RawPeer(port: test.port)
+            try await withPeer { test, peer in
                 peer.send(RawPeer.open("/t.T/Paced", stream: 1))
                 let message: [UInt8] = [0, 0, 0, 0, 255] + [UInt8](repeating: 3, count: 255)
                 let body = Array(repeatElement(message, count: 60).joined())
@@ -137,9 +129,8 @@ extension GRPCEdgeTests {
                 for _ in 0..<200 {
                     guard peer.send(frame) else { break }
                 }
-                try eventually("the stream or the connection ends") {
-                    peer.receive()
-                    return peer.frameTypes.contains(3) || peer.frameTypes.contains(7)
+                try peer.run("the stream or the connection ends") {
+                    peer.count(ofType: 3) + peer.count(ofType: 7) > 0
                 }
                 #expect(test.service.received == [255])
                 try test.expectServes()
@@ -150,8 +141,7 @@ extension GRPCEdgeTests {
             "All held streams together use at most the window of their connection, and no other one"
         )
         func manyHeld() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { test, client in
                 let message = [UInt8](repeating: 1, count: 300 << 10)
                 let calls = (0..<12).map { _ in client.open("/t.T/Paced") }
                 for call in calls { for _ in 0..<4 { client.send(message, on: call) } }
@@ -171,35 +161,30 @@ extension GRPCEdgeTests {
 
         @Test("A message that does not end in time is DEADLINE_EXCEEDED; a quiet call is not")
         func incompleteMessage() async throws {
-            try await withServer {
-                $0.requestTimeoutMilliseconds = 200
-            } _: { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { test, client in
                 let quiet = client.open("/t.T/Chat")
-                client.send([1], on: quiet)
-                try client.run("an echo") { client.answers[quiet]?.messages == [[1]] }
+                try client.chat([1], on: quiet)
                 let partial = client.open("/t.T/Chat")
                 client.sendRaw([0, 0, 0, 0, 9, 1, 2], on: partial)
+                try client.expectEcho()
+                try test.sweep(31)
                 #expect(try client.finish(partial).grpcStatus == 4)
                 #expect(test.service.cancelled == 1)
-                client.send([2], on: quiet)
-                try client.run("an echo") { client.answers[quiet]?.messages == [[1], [2]] }
-                client.end(quiet)
-                #expect(try client.finish(quiet).grpcStatus == 0)
+                try client.chat([2], on: quiet)
+                #expect(try client.complete(quiet).grpcStatus == 0)
             }
         }
 
         @Test("The service of a held call learns of a cancel, and gets no message after it")
         func cancelWhileHeld() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { test, client in
                 let paced = client.open("/t.T/Paced")
                 for _ in 0..<10 { client.send([1, 2], on: paced) }
                 try client.run("the first") { test.service.received.count == 1 }
                 client.reset(paced)
                 try client.run("it is cancelled") { test.service.cancelled == 1 }
                 test.service.releasePaced()
-                #expect(try client.call("/t.T/Echo", [4]).messages == [[4]])
+                try client.expectEcho()
                 #expect(test.service.received.count == 1)
                 #expect(test.service.halfClosed == 0)
             }
@@ -207,17 +192,13 @@ extension GRPCEdgeTests {
 
         @Test("During a drain an open call continues both ways until the client half-closes")
         func drain() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { test, client in
                 let chat = client.open("/t.T/Chat")
-                client.send([1], on: chat)
-                try client.run("an echo") { client.answers[chat]?.messages == [[1]] }
-                let ended = Task { await test.server.shutdown(drainTimeout: .seconds(10)) }
+                try client.chat([1], on: chat)
+                let ended = Task { await test.server.shutdown(drainTimeout: .hours(1)) }
                 try client.run("GOAWAY") { client.goAways >= 1 }
-                client.send([2], on: chat)
-                try client.run("an echo") { client.answers[chat]?.messages == [[1], [2]] }
-                client.end(chat)
-                #expect(try client.finish(chat).grpcStatus == 0)
+                try client.chat([2], on: chat)
+                #expect(try client.complete(chat).grpcStatus == 0)
                 try client.waitForClose()
                 await ended.value
             }
@@ -225,11 +206,9 @@ extension GRPCEdgeTests {
 
         @Test("A drain is bounded: an open bidirectional call is answered UNAVAILABLE")
         func drainCut() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { test, client in
                 let chat = client.open("/t.T/Chat")
-                client.send([1], on: chat)
-                try client.run("an echo") { client.answers[chat]?.messages == [[1]] }
+                try client.chat([1], on: chat)
                 let ended = Task { await test.server.shutdown(drainTimeout: .milliseconds(200)) }
                 #expect(try client.finish(chat).grpcStatus == 14)
                 await ended.value

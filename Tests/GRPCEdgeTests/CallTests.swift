@@ -6,8 +6,7 @@ extension GRPCEdgeTests {
     @Suite struct Calls {
         @Test("A unary call is answered with one message and status OK")
         func unary() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { _, client in
                 let answer = try client.call("/t.T/Echo", [1, 2, 3])
                 #expect(answer.fields[":status"] == "200")
                 #expect(answer.fields["content-type"] == "application/grpc")
@@ -20,8 +19,7 @@ extension GRPCEdgeTests {
 
         @Test("A reply that hops from another thread arrives like an immediate one")
         func late() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { _, client in
                 let ids = (0..<50).map { client.start("/t.T/Late", [UInt8($0)]) }
                 for (number, id) in ids.enumerated() {
                     #expect(try client.finish(id).messages == [[UInt8(number)]])
@@ -55,11 +53,15 @@ extension GRPCEdgeTests {
 
         @Test("A server stream delivers each message when it is sent, then ends")
         func serverStreaming() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { test, client in
                 let id = client.start("/t.T/Ticks", [])
                 try client.run("the first tick") { client.answers[id]?.messages.count == 1 }
+                try client.expectEcho()
                 #expect(client.answers[id]?.isClosed == false)
+                test.service.withHeld { call in
+                    for text in ["tick 2", "tick 3"] { call.send(TestService.framed(text)) }
+                    call.finish()
+                }
                 let answer = try client.finish(id)
                 let texts = answer.messages.map { String(decoding: $0, as: UTF8.self) }
                 #expect(texts == ["tick 1", "tick 2", "tick 3"])
@@ -69,8 +71,7 @@ extension GRPCEdgeTests {
 
         @Test("A bidirectional call echoes message by message until the client half-closes")
         func bidirectional() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { test, client in
                 let id = client.open("/t.T/Chat")
                 try client.run("the call opens") { test.service.opened == 1 }
                 for round in 1...3 {
@@ -82,8 +83,7 @@ extension GRPCEdgeTests {
                 try client.run("two echoes") { client.answers[id]?.messages.count == 5 }
                 client.sendRaw([0, 1, 9], on: id)
                 try client.run("echo") { client.answers[id]?.messages.count == 6 }
-                client.end(id)
-                let answer = try client.finish(id)
+                let answer = try client.complete(id)
                 #expect(answer.messages == [[1], [2], [3], [7], [8], [9]])
                 #expect(answer.grpcStatus == 0)
                 #expect(test.service.halfClosed == 1)
@@ -94,8 +94,7 @@ extension GRPCEdgeTests {
         @Test(
             "A bidirectional call that the server ends first is wholly closed (RFC 9113 §8.1)")
         func serverEndsFirst() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { _, client in
                 let id = client.open("/t.T/Chat")
                 client.send(Array("bye".utf8), on: id)
                 let answer = try client.finish(id)
@@ -106,10 +105,9 @@ extension GRPCEdgeTests {
 
         @Test("3,000 calls in flight on one connection are all answered")
         func manyInFlight() async throws {
-            try await withServer {
+            try await withClient {
                 $0.maximumConcurrentStreams = 4096
-            } _: { test in
-                let client = try HTTP2Client(port: test.port)
+            } _: { test, client in
                 let ids = (0..<3000).map { _ in client.start("/t.T/Hold", [1]) }
                 try client.run("all are open") { test.service.opened == 3000 }
                 test.service.releaseHeld()
@@ -120,16 +118,14 @@ extension GRPCEdgeTests {
 
         @Test("3 MB go both ways, also 16 calls at once on a connection")
         func large() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { _, client in
                 let message = (0..<3_000_000).map { UInt8(truncatingIfNeeded: $0 &* 31) }
                 #expect(try client.call("/t.T/Echo", message).messages == [message])
                 let ids = (0..<16).map { _ in client.start("/t.T/Late", message) }
                 for id in ids { #expect(try client.finish(id).messages == [message]) }
                 let chat = client.open("/t.T/Chat")
                 client.send(message, on: chat)
-                client.end(chat)
-                #expect(try client.finish(chat).messages == [message])
+                #expect(try client.complete(chat).messages == [message])
             }
         }
     }

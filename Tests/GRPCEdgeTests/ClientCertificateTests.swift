@@ -1,10 +1,13 @@
 import CertificateAuthority
-import GRPCEdge
+import Dispatch
 import LocalMachine
 import NIOCore
 import NIOPosix
-import Sockets
+import SeededRandom
 import Testing
+
+@testable import GRPCEdge
+@testable import Sockets
 
 extension GRPCEdgeTests {
     /// Each test names its attack in `Docs/Security.md`.
@@ -43,33 +46,40 @@ extension GRPCEdgeTests {
             try await withServer {
                 $0.credentials = node
                 $0.handshakeTimeoutMilliseconds = 300
+                $0.sweepsByTimer = true
             } _: { test in
                 let peer = try RawPeer(port: test.port, greets: false)
-                // The begin of a TLS record with 512 bytes.
-                var rest: [UInt8] = [22, 3, 1, 2, 0, 1, 0, 1, 252, 3, 3]
-                rest += Array(repeating: 7, count: 400)
-                try eventually("it is closed") {
-                    if !rest.isEmpty { peer.send([rest.removeFirst()]) }
-                    _ = peer.socket.readSome()
+                // The begin of a TLS record with 16 KiB.
+                peer.send([22, 3, 1, 64, 0, 1, 0, 63, 252, 3, 3])
+                var count = 0
+                try peer.run("it is closed") {
+                    // The record never becomes complete.
+                    if count < 16_000, peer.send([7]) { count += 1 }
                     return peer.socket.isClosed
                 }
-                #expect(!rest.isEmpty)
+                #expect(count < 16_000)
+                #expect(test.service.hostileReasons == ["no HTTP/2 preface in time"])
             }
         }
 
-        @Test("hundreds of handshakes at once delay no caller (attack 13)")
+        @Test("a caller is served while a flood of handshakes waits (attack 13)")
         func flood() async throws {
             // Such a certificate arrives in several reads.
             var files = try credentials(.client("flood"), by: authority).current.files
             for _ in 0..<8 { files.certificate += authority.certificate }
             let own = try Credentials(files)
             let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
-            let greetings = (0..<300).map { _ in group.next().makePromise(of: Void.self) }
+            let greetings = (0..<effort(short: 60, long: 300)).map { _ in
+                group.next().makePromise(of: Void.self)
+            }
             try await withServer {
                 $0.credentials = node
             } _: { test in
                 let caller = try HTTP2Client(port: test.port)
                 _ = try caller.call("/t.T/Echo")
+                // All threads for handshakes are busy until the caller has its answer.
+                let (threads, gate) = (HandshakeThreads.forClients, DispatchSemaphore(value: 0))
+                for _ in 0..<System.coreCount { threads.threads.submit { _ in gate.wait() } }
                 let dials = greetings.map { greeting in
                     ClientBootstrap(group: group).channelInitializer { channel in
                         channel.eventLoop.makeCompletedFuture {
@@ -81,12 +91,11 @@ extension GRPCEdgeTests {
                     }
                     .connect(host: "127.0.0.1", port: test.port)
                 }
-                var slowest = Duration.zero
-                for _ in 0..<100 {
-                    slowest = try max(
-                        slowest, ContinuousClock().measure { _ = try caller.call("/t.T/Echo") })
+                do {
+                    defer { for _ in 0..<System.coreCount { gate.signal() } }
+                    try eventually("all handshakes wait") { threads.newCount == greetings.count }
+                    #expect(try caller.call("/t.T/Echo").grpcStatus == 16)
                 }
-                #expect(slowest < .milliseconds(500))
                 for greeting in greetings { try await greeting.futureResult.get() }
                 for dial in dials { try? await dial.get().close() }
             }

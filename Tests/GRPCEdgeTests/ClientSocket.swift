@@ -28,17 +28,8 @@ final class ClientSocket {
         #endif
         descriptor = socket(AF_INET, stream, 0)
         guard descriptor >= 0 else { throw ClientFailure.system("socket", errno) }
-        var address = sockaddr_in()
-        address.sin_family = sa_family_t(AF_INET)
-        address.sin_port = in_port_t(port).bigEndian
-        address.sin_addr.s_addr = UInt32(0x7F00_0001).bigEndian
-        if let source { try bindTo(source) }
-        let result = withUnsafePointer(to: &address) { pointer in
-            pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                connect(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
-            }
-        }
-        guard result == 0 else { throw ClientFailure.system("connect", errno) }
+        if let source { try use("bind", bind, host: source, port: 0) }
+        try use("connect", connect, host: 1, port: port)
         _ = fcntl(descriptor, F_SETFL, fcntl(descriptor, F_GETFL) | O_NONBLOCK)
         var one: Int32 = 1
         setsockopt(
@@ -47,21 +38,26 @@ final class ClientSocket {
 
     deinit { _ = close(descriptor) }
 
-    private func bindTo(_ source: UInt32) throws {
+    /// Makes a system call with the address 127.0.0.`host`.
+    private func use(
+        _ name: String, _ call: (Int32, UnsafePointer<sockaddr>, socklen_t) -> Int32,
+        host: UInt32, port: Int
+    ) throws {
         var address = sockaddr_in()
         address.sin_family = sa_family_t(AF_INET)
-        address.sin_addr.s_addr = (UInt32(0x7F00_0000) + source).bigEndian
+        address.sin_port = in_port_t(port).bigEndian
+        address.sin_addr.s_addr = (UInt32(0x7F00_0000) + host).bigEndian
         let result = withUnsafePointer(to: &address) { pointer in
             pointer.withMemoryRebound(to: sockaddr.self, capacity: 1) {
-                bind(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
+                call(descriptor, $0, socklen_t(MemoryLayout<sockaddr_in>.size))
             }
         }
-        guard result == 0 else { throw ClientFailure.system("bind", errno) }
+        guard result == 0 else { throw ClientFailure.system(name, errno) }
     }
 
-    /// Waits at most `milliseconds` until the socket can be read, or also written.
-    func wait(toWrite: Bool, milliseconds: Int32) {
-        let events = Int16(POLLIN) | (toWrite ? Int16(POLLOUT) : 0)
+    /// Waits at most `milliseconds` until the socket can be read or written.
+    func wait(toWrite: Bool, toRead: Bool = true, milliseconds: Int32) {
+        let events = (toRead ? Int16(POLLIN) : 0) | (toWrite ? Int16(POLLOUT) : 0)
         var entry = pollfd(fd: descriptor, events: events, revents: 0)
         _ = poll(&entry, 1, milliseconds)
     }
@@ -82,23 +78,25 @@ final class ClientSocket {
     /// Reads the bytes that are there now.
     func readSome() -> [UInt8] {
         guard !isReadOver else { return [] }
-        var buffer = [UInt8](repeating: 0, count: 64 << 10)
-        let count = recv(descriptor, &buffer, buffer.count, 0)
-        if count == 0 || (count < 0 && errno != EAGAIN && errno != EWOULDBLOCK) {
-            isClosed = true
-            isReadOver = true
+        return [UInt8](unsafeUninitializedCapacity: 64 << 10) { buffer, filled in
+            let count = recv(descriptor, buffer.baseAddress, buffer.count, 0)
+            if count == 0 || (count < 0 && errno != EAGAIN && errno != EWOULDBLOCK) {
+                isClosed = true
+                isReadOver = true
+            }
+            filled = max(count, 0)
         }
-        return Array(buffer.prefix(max(count, 0)))
     }
 }
 
-/// Polls `condition` until it is true. Throws if it is still false after `timeout`.
-func eventually(
-    _ what: String, within timeout: Duration = .seconds(10), _ condition: () throws -> Bool
-) throws {
-    let end = ContinuousClock.now + timeout
+/// The guard against a hang. No test depends on this time.
+let patience = Duration.seconds(60)
+
+/// Polls `condition` until it is true.
+func eventually(_ what: String, _ condition: () throws -> Bool) throws {
+    let end = ContinuousClock.now + patience
     while try !condition() {
         guard ContinuousClock.now < end else { throw ClientFailure.timedOut(what) }
-        _ = poll(nil, 0, 2)
+        _ = poll(nil, 0, 1)
     }
 }

@@ -11,14 +11,13 @@ extension GRPCEdgeTests {
     @Suite struct Endings {
         @Test("Each of 150 simultaneous cancels reaches onCancel, and the connection stays open")
         func cancel() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { test, client in
                 let ids = (0..<150).map { _ in client.start("/t.T/Hold", [1]) }
                 try client.run("all are open") { test.service.opened == 150 }
                 for id in ids { client.reset(id) }
                 try client.run("all are cancelled") { test.service.cancelled == 150 }
                 test.service.releaseHeld()
-                #expect(try client.call("/t.T/Echo", [4]).messages == [[4]])
+                try client.expectEcho()
                 #expect(test.service.cancelled == 150)
             }
         }
@@ -41,8 +40,7 @@ extension GRPCEdgeTests {
 
         @Test("At the deadline a call is answered DEADLINE_EXCEEDED and its service is told")
         func deadline() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { test, client in
                 let start = ContinuousClock.now
                 let answer = try client.call("/t.T/Hold", [1], [("grpc-timeout", "100m")])
                 #expect(answer.grpcStatus == 4)
@@ -53,28 +51,28 @@ extension GRPCEdgeTests {
                 #expect(test.service.cancelled == 2)
                 let stalled = client.open("/t.T/Hold", [("grpc-timeout", "50m")])
                 #expect(try client.finish(stalled).grpcStatus == 4)
-                #expect(try client.call("/t.T/Echo", [4], [("grpc-timeout", "9S")]).grpcStatus == 0)
+                #expect(try client.call("/t.T/Echo", [4], [("grpc-timeout", "9H")]).grpcStatus == 0)
                 #expect(try client.call("/t.T/Echo", [4], [("grpc-timeout", "x")]).grpcStatus == 13)
             }
         }
 
         @Test("A drain ends open streams in order, refuses new calls, and closes")
         func drain() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
-                let idle = try HTTP2Client(port: test.port)
-                _ = try idle.call("/t.T/Echo")
+            try await withClient { test, client in
+                let idle = try RawPeer(port: test.port)
+                try idle.catchUp()
                 let ticks = client.start("/t.T/Ticks", [])
                 try client.run("the first tick") { client.answers[ticks]?.messages.count == 1 }
-                let ended = Task { await test.server.shutdown(drainTimeout: .seconds(10)) }
+                let ended = Task { await test.server.shutdown(drainTimeout: .hours(1)) }
+                try client.run("GOAWAY") { client.goAways >= 1 }
+                test.service.releaseHeld()
                 let answer = try client.finish(ticks)
-                #expect(answer.messages.count == 3)
+                #expect(answer.messages.count == 2)
                 #expect(answer.grpcStatus == 0)
                 try client.waitForClose()
                 try idle.waitForClose()
-                #expect(client.goAways >= 1)
                 // The server sends a notice and, one round trip later, the final GOAWAY.
-                #expect(idle.goAways == 2)
+                #expect(idle.goAwayCodes == [0, 0])
                 await ended.value
                 #expect(throws: ClientFailure.self) { try HTTP2Client(port: test.port) }
             }
@@ -84,8 +82,7 @@ extension GRPCEdgeTests {
             "A drain is bounded: calls that are still open get UNAVAILABLE, and their services are told"
         )
         func drainCut() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { test, client in
                 let id = client.start("/t.T/Hold", [1])
                 try client.run("it is open") { test.service.opened == 1 }
                 let ended = Task { await test.server.shutdown(drainTimeout: .milliseconds(200)) }
@@ -125,10 +122,9 @@ extension GRPCEdgeTests {
 
         @Test("A sender that watches bufferedBytes continues when its reader has caught up")
         func writable() async throws {
-            try await withServer {
+            try await withClient {
                 $0.maximumBufferedBytesPerCall = 1 << 20
-            } _: { test in
-                let client = try HTTP2Client(port: test.port)
+            } _: { test, client in
                 let answer = try client.finish(client.start("/t.T/Flood", []))
                 #expect(answer.grpcStatus == 0)
                 #expect(test.service.writable == 5)
@@ -139,24 +135,25 @@ extension GRPCEdgeTests {
 
         @Test("A call that queues more than the cap for a slow reader is cancelled")
         func overflow() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { test, client in
                 let answer = try client.finish(client.start("/t.T/Overflow", []))
                 #expect(answer.errorCode == 11)
                 #expect(test.service.cancelled == 1)
-                #expect(try client.call("/t.T/Echo", [4]).messages == [[4]])
+                try client.expectEcho()
             }
         }
 
         @Test("An idle client that answers pings stays connected; a silent one is closed (AC7)")
         func pings() async throws {
-            try await withServer {
-                $0.pingIntervalSeconds = 1
-            } _: { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { test, client in
                 let silent = try RawPeer(port: test.port)
-                try client.run("three pings") { client.pings == 3 }
-                #expect(try client.call("/t.T/Echo", [4]).messages == [[4]])
+                try silent.catchUp()
+                try client.expectEcho()
+                for count in 1...3 {
+                    try test.sweep(30)
+                    try client.run("a ping") { client.pings == count }
+                    try client.expectEcho()
+                }
                 try silent.waitForClose()
                 let silences = test.service.events.count { event in
                     if case .silentPeer = event { return true }
@@ -168,20 +165,16 @@ extension GRPCEdgeTests {
 
         @Test("Frames around real work are free: two pings a message never add up to a flood")
         func honestChatter() async throws {
-            try await withServer {
+            try await withPeer {
                 $0.maximumIdleFrames = 100
-            } _: { test in
-                let peer = try RawPeer(port: test.port)
+            } _: { test, peer in
                 peer.send(RawPeer.open("/t.T/Chat", stream: 1))
                 let message = RawPeer.frame(0, flags: 0, stream: 1, [0, 0, 0, 0, 1, 7])
-                let ping = RawPeer.frame(6, flags: 0, stream: 0, [1, 2, 3, 4, 5, 6, 7, 8])
+
                 // Send them in steps: more than 1,000 pings in one read would exceed another limit.
                 for step in 1...20 {
-                    for _ in 0..<100 { #expect(peer.send(message + ping + ping)) }
-                    try eventually("the pings are answered") {
-                        peer.receive()
-                        return peer.frameTypes.count { $0 == 6 } == 200 * step
-                    }
+                    for _ in 0..<100 { #expect(peer.send(message + RawPeer.ping + RawPeer.ping)) }
+                    try peer.run("the pings are answered") { peer.count(ofType: 6) == 200 * step }
                 }
                 #expect(test.service.hostileReasons.isEmpty)
             }
@@ -193,6 +186,7 @@ extension GRPCEdgeTests {
             try await withServer {
                 $0.maximumConnections = 2
             } _: { test in
+                let began = ContinuousClock.now
                 let first = try HTTP2Client(port: test.port)
                 _ = try first.call("/t.T/Echo")
                 try {
@@ -205,7 +199,7 @@ extension GRPCEdgeTests {
                 try test.expectServes()
                 let events = test.service.events
                 #expect(events.contains(.connectionRefused(limit: 2)))
-                #expect(events.count < 30)
+                #expect(events.count <= mostEvents(since: began))
 
                 // A reload changes the limit while the server runs. The first client stays.
                 try eventually("only the first is there") { test.server.openConnections == 1 }

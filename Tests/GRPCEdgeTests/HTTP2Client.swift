@@ -1,4 +1,5 @@
 import CNGHTTP2
+import Testing
 
 /// A small gRPC client on one thread that follows the rules. It uses the client session of nghttp2.
 final class HTTP2Client {
@@ -134,8 +135,8 @@ final class HTTP2Client {
     }
 
     /// Waits for the end of a stream.
-    func finish(_ id: Int32, within timeout: Duration = .seconds(20)) throws -> Answer {
-        try run("stream \(id) ends", within: timeout) { answers[id]?.isClosed ?? true }
+    func finish(_ id: Int32) throws -> Answer {
+        try run("stream \(id) ends") { answers[id]?.isClosed ?? true }
         return answers[id] ?? Answer()
     }
 
@@ -148,17 +149,15 @@ final class HTTP2Client {
     // MARK: - The loop
 
     /// Sends and receives until `condition` is true.
-    func run(
-        _ what: String, within timeout: Duration = .seconds(20), until condition: () -> Bool
-    ) throws {
-        let end = ContinuousClock.now + timeout
+    func run(_ what: String, until condition: () -> Bool) throws {
+        let end = ContinuousClock.now + patience
         while true {
             write()
             if condition() { return }
-            guard ContinuousClock.now < end, !socket.isClosed else {
+            guard ContinuousClock.now < end, !socket.isReadOver else {
                 throw ClientFailure.timedOut(what)
             }
-            socket.wait(toWrite: outputOffset < output.count, milliseconds: 20)
+            socket.wait(toWrite: outputOffset < output.count, milliseconds: 1)
             let bytes = socket.readSome()
             guard !bytes.isEmpty else { continue }
             let result = nghttp2_session_mem_recv(session, bytes, bytes.count)
@@ -167,13 +166,25 @@ final class HTTP2Client {
     }
 
     /// Continues until the server has closed the connection.
-    func waitForClose() throws {
-        try eventually("the server closes") {
-            write()
-            let bytes = socket.readSome()
-            if !bytes.isEmpty { _ = nghttp2_session_mem_recv(session, bytes, bytes.count) }
-            return socket.isClosed
-        }
+    func waitForClose() throws { try run("the server closes") { socket.isReadOver } }
+
+    /// Makes a call, and checks its answer. The server has then read all that was sent before.
+    func expectEcho(sourceLocation: SourceLocation = #_sourceLocation) throws {
+        #expect(try call("/t.T/Echo", [4]).messages == [[4]], sourceLocation: sourceLocation)
+    }
+
+    /// Sends a message on a call of Chat, and waits until it has come back.
+    func chat(_ message: [UInt8], on id: Int32) throws {
+        let expected = (answers[id]?.messages ?? []) + [message]
+        send(message, on: id)
+        try run("an echo") { answers[id]?.messages == expected }
+    }
+
+    /// Sends the last bytes of a request, and waits for the end of its stream.
+    func complete(_ id: Int32, with bytes: [UInt8] = []) throws -> Answer {
+        sendRaw(bytes, on: id)
+        end(id)
+        return try finish(id)
     }
 
     /// Writes the waiting frames to the socket, as far as it takes them.

@@ -1,5 +1,6 @@
 import CZlib
 import NIOCore
+import SeededRandom
 import Testing
 
 @testable import GRPCEdge
@@ -34,17 +35,17 @@ extension GRPCEdgeTests {
     /// Stock clients and proxies do all of this. `Abuse` has the other side of each limit.
     @Suite struct OrdinaryClients {
         private func expectWelcome(_ client: HTTP2Client, _ test: TestServer) throws {
-            #expect(try client.call("/t.T/Echo", [4]).messages == [[4]])
+            try client.expectEcho()
             #expect(client.goAways == 0 && test.service.hostileReasons == [])
         }
 
         @Test("streams may be cancelled after their first answer, more than libnghttp2 allows")
         func answeredStreams() async throws {
-            try await withServer {
+            try await withClient {
                 $0.maximumResets = 0
-            } _: { test in
-                let client = try HTTP2Client(port: test.port)
-                for _ in 0..<120 {
+            } _: { test, client in
+                let rounds: Int = effort(short: 30, long: 120)
+                for _ in 0..<rounds {
                     let ids = (0..<100).map { _ in client.open("/t.T/Chat") }
                     for id in ids { client.send([1], on: id) }
                     try client.run("the echoes") {
@@ -53,16 +54,15 @@ extension GRPCEdgeTests {
                     for id in ids { client.reset(id) }
                 }
                 try expectWelcome(client, test)
-                #expect(test.service.cancelled == 12_000)
+                #expect(test.service.cancelled == rounds * 100)
             }
         }
 
         @Test("calls that have waited in vain may all be cancelled")
         func waitingCalls() async throws {
-            try await withServer {
+            try await withClient {
                 $0.maximumResets = 0
-            } _: { test in
-                let client = try HTTP2Client(port: test.port)
+            } _: { test, client in
                 let ids = (0..<100).map { _ in client.start("/t.T/Hold", []) }
                 try client.run("they wait") { test.service.opened == 100 }
                 _ = try client.call("/t.T/Hold", [], [("grpc-timeout", "25m")])
@@ -86,17 +86,13 @@ extension GRPCEdgeTests {
 
         @Test("a proxy may cancel a call at once for each answered one, and cancel finished calls")
         func mixture() async throws {
-            try await withServer {
+            try await withPeer {
                 $0.maximumResets = 2
-            } _: { test in
-                let peer = try RawPeer(port: test.port)
+            } _: { test, peer in
                 for round in 1...50 as ClosedRange<UInt32> {
                     let (served, dropped) = (4 * round + 1, 4 * round + 3)
                     peer.send(RawPeer.call("/t.T/Echo", stream: served))
-                    try eventually("the answer") {
-                        peer.receive()
-                        return peer.frameTypes.count { $0 == 1 } == 2 * round
-                    }
+                    try peer.run("the answer") { peer.count(ofType: 1) == 2 * round }
                     peer.send(
                         RawPeer.cancel(served) + RawPeer.call("/t.T/Hold", stream: dropped)
                             + RawPeer.cancel(dropped))
@@ -108,10 +104,9 @@ extension GRPCEdgeTests {
 
         @Test("a call is served beside 3,000 that wait, as far as the server has memory for them")
         func manyCalls() async throws {
-            try await withServer {
+            try await withClient {
                 $0.maximumBufferedRequestBytes = 5 << 20
-            } _: { test in
-                let client = try HTTP2Client(port: test.port)
+            } _: { test, client in
                 var ids = (0..<3_000).map { _ in client.open("/t.T/Chat") }
                 try expectWelcome(client, test)
                 // One address has 4.5 MiB: 2,304 calls beyond the first 1,024.
@@ -127,19 +122,15 @@ extension GRPCEdgeTests {
 
         @Test("a reader may return its window in steps of 4 KiB")
         func smallWindowUpdates() async throws {
-            try await withServer {
+            try await withPeer {
                 $0.maximumIdleFrames = 100
-            } _: { test in
-                let peer = try RawPeer(port: test.port)
+            } _: { test, peer in
                 peer.send(RawPeer.open("/t.T/Chat", stream: 1))
                 let message = FramedMessage(prefixing: [UInt8](repeating: 1, count: 16_379)).bytes
                 let step = [0, 1].flatMap { RawPeer.frame(8, flags: 0, stream: $0, [0, 0, 16, 0]) }
                 for round in 1...60 {
                     peer.send(RawPeer.frame(0, flags: 0, stream: 1, message))
-                    try eventually("the echo") {
-                        peer.receive()
-                        return peer.received.count > round << 14
-                    }
+                    try peer.run("the echo") { peer.received.count > round << 14 }
                     peer.send(step + step + step + step)
                 }
                 #expect(test.service.hostileReasons == [])
@@ -148,16 +139,13 @@ extension GRPCEdgeTests {
 
         @Test("a client that sends anything lives, also if its answer to a ping is late")
         func latePong() async throws {
-            try await withServer {
-                $0.pingIntervalSeconds = 1
-            } _: { test in
-                let peer = try RawPeer(port: test.port)
+            try await withPeer { test, peer in
+                try peer.catchUp()
                 for count in 1...2 {
-                    try eventually("a ping") {
-                        peer.receive()
-                        return peer.frameTypes.count { $0 == 6 } == count
-                    }
-                    peer.send(RawPeer.frame(8, flags: 0, stream: 0, [0, 0, 0, 1]))
+                    try test.sweep(30)
+                    // The client's own pings have their answers in between.
+                    try peer.run("a ping") { peer.count(ofType: 6) == 2 * count }
+                    try peer.catchUp()
                 }
                 #expect(test.service.events == [])
             }
@@ -165,23 +153,20 @@ extension GRPCEdgeTests {
 
         @Test("each message may be compressed or not", arguments: ["gzip", "deflate"])
         func compression(encoding: String) async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { test, client in
                 let varied = (0..<40_000).flatMap { Array("\($0 &* 7_919)".utf8) }
                 let messages = [[], [1], varied, [UInt8](repeating: 2, count: 4 << 20)]
                 let chat = client.open("/t.T/Chat", [("grpc-encoding", encoding)])
                 for message in messages {
                     let body = compressedMessage(message, isGzip: encoding == "gzip")
                     let id = client.open("/t.T/Echo", [("grpc-encoding", encoding)])
-                    client.sendRaw(body, on: id)
-                    client.end(id)
-                    let isEchoed = try client.finish(id).messages == [message]
+                    let isEchoed = try client.complete(id, with: body).messages == [message]
                     #expect(isEchoed, "\(message.count) bytes")
                     client.send([9], on: chat)
                     client.sendRaw(body, on: chat)
                 }
-                client.end(chat)
-                let areEchoed = try client.finish(chat).messages == messages.flatMap { [[9], $0] }
+                let areEchoed =
+                    try client.complete(chat).messages == messages.flatMap { [[9], $0] }
                 #expect(areEchoed)
                 try expectWelcome(client, test)
             }

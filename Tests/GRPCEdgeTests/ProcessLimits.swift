@@ -6,10 +6,8 @@ import Darwin
 
 #if canImport(Glibc)
 private let descriptorResource = __rlimit_resource_t(RLIMIT_NOFILE.rawValue)
-private let thisProcess = __rusage_who_t(RUSAGE_SELF.rawValue)
 #else
 private let descriptorResource = RLIMIT_NOFILE
-private let thisProcess = RUSAGE_SELF
 #endif
 
 /// Raises this process's limit of descriptors to `wanted`, or as far as the system allows. Returns
@@ -43,15 +41,6 @@ func withoutDescriptors<Result>(spare: Int, _ body: () throws -> Result) throws 
     return try body()
 }
 
-/// The processor time of this process so far, in milliseconds.
-func processorMilliseconds() -> Int {
-    var usage = rusage()
-    guard getrusage(thisProcess, &usage) == 0 else { return 0 }
-    let seconds = usage.ru_utime.tv_sec + usage.ru_stime.tv_sec
-    let microseconds = Int(usage.ru_utime.tv_usec) + Int(usage.ru_stime.tv_usec)
-    return seconds * 1_000 + microseconds / 1_000
-}
-
 /// The memory that this process uses, in bytes. 0 if the system does not report it.
 func residentBytes() -> Int {
     guard let file = fopen("/proc/self/statm", "r") else { return 0 }
@@ -62,6 +51,3 @@ func residentBytes() -> Int {
     let fields = text.split(separator: " ")
     return (fields.count > 1 ? Int(fields[1]) ?? 0 : 0) * Int(sysconf(Int32(_SC_PAGESIZE)))
 }
-
-/// Waits without an event loop.
-func poll(milliseconds: Int32) -> Int32 { poll(nil, 0, milliseconds) }

@@ -165,11 +165,11 @@ import Testing
 
     @Test("Ten events pass at once, then five a second, and the rest is counted")
     func eventGate() {
-        let seen = Counter()
+        let (seen, began) = (Counter(), ContinuousClock.now)
         let gate = EventGate { _ in seen.value += 1 }
         for _ in 0..<1000 { gate.report(.connectionRefused(limit: 1)) }
         #expect(seen.value >= 10)
-        #expect(seen.value <= 40)
+        #expect(seen.value <= mostEvents(since: began))
     }
 
     /// A counter for one thread.

@@ -12,19 +12,24 @@ final class RawPeer {
     }
 
     /// Writes `bytes`, and reads in between if `reads` is true. Stops when all bytes are written,
-    /// the server closes, or the socket takes nothing for two seconds.
+    /// the server closes, or the socket takes nothing for the time `stall`.
     @discardableResult
-    func send(_ bytes: [UInt8], reads: Bool = true) -> Bool {
+    func send(_ bytes: [UInt8], reads: Bool = true, stall: Duration = patience) -> Bool {
         var offset = 0
-        var stalled = 0
-        while offset < bytes.count, !socket.isClosed, stalled < 40 {
+        var end = ContinuousClock.now + stall
+        while offset < bytes.count, !socket.isClosed {
             let count = bytes.withUnsafeBytes {
                 socket.writeSome(UnsafeRawBufferPointer(rebasing: $0[offset...]))
             }
             offset += count
-            if reads { received += socket.readSome() }
-            stalled = count == 0 ? stalled + 1 : 0
-            if count == 0 { socket.wait(toWrite: true, milliseconds: 50) }
+            if reads { receive() }
+            if count > 0 {
+                end = .now + stall
+            } else if ContinuousClock.now < end {
+                socket.wait(toWrite: true, toRead: reads, milliseconds: 50)
+            } else {
+                break
+            }
         }
         return offset == bytes.count
     }
@@ -34,24 +39,29 @@ final class RawPeer {
         received += socket.readSome()
     }
 
-    /// Reads until the server's SETTINGS frame has arrived (RFC 9113 §3.4).
-    func waitForSettings() throws {
-        try eventually("the server's SETTINGS") {
+    /// Reads until `condition` is true.
+    func run(_ what: String, until condition: () throws -> Bool) throws {
+        try eventually(what) {
             receive()
-            return frameTypes.contains(4)
+            return try condition()
         }
     }
+
+    /// Reads until the server's SETTINGS frame has arrived (RFC 9113 §3.4).
+    func waitForSettings() throws { try run("the server's SETTINGS") { count(ofType: 4) > 0 } }
 
     /// Reads until the server has closed.
-    func waitForClose(within timeout: Duration = .seconds(10)) throws {
-        try eventually("the server closes", within: timeout) {
-            received += socket.readSome()
-            return socket.isReadOver
-        }
+    func waitForClose() throws { try run("the server closes") { socket.isReadOver } }
+
+    /// Waits until the server has read all that was sent before.
+    func catchUp() throws {
+        let before = count(ofType: 6)
+        send(Self.ping)
+        try run("the answer to a ping") { count(ofType: 6) > before }
     }
 
-    /// The types of the frames received so far.
-    var frameTypes: [UInt8] { frames.map(\.type) }
+    /// The number of frames of a type that were received so far.
+    func count(ofType type: UInt8) -> Int { frames.count { $0.type == type } }
 
     /// The error codes of the GOAWAY frames received so far (RFC 9113 §6.8).
     var goAwayCodes: [UInt32] {
@@ -66,6 +76,8 @@ final class RawPeer {
             frame.payload.prefix(4).reduce(0) { $0 << 8 | UInt32($1) }
         }
     }
+
+    static let ping = frame(6, flags: 0, stream: 0, [1, 2, 3, 4, 5, 6, 7, 8])
 
     /// The code for a peer that asks for too much (RFC 9113 §7).
     static let enhanceYourCalm: UInt32 = 0xB

@@ -8,12 +8,11 @@ extension GRPCEdgeTests {
     @Suite struct Refusals {
         @Test("A request larger than the limit is refused with RESOURCE_EXHAUSTED")
         func oversized() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { test, client in
                 let answer = try client.call("/t.T/Echo", [UInt8](repeating: 1, count: 5_000_000))
                 #expect(answer.grpcStatus == 8)
                 #expect(answer.errorCode == 0)
-                #expect(try client.call("/t.T/Echo", [4]).messages == [[4]])
+                try client.expectEcho()
                 let chat = client.open("/t.T/Chat")
                 client.send([UInt8](repeating: 1, count: 5_000_000), on: chat)
                 #expect(try client.finish(chat).grpcStatus == 8)
@@ -23,10 +22,9 @@ extension GRPCEdgeTests {
 
         @Test("Incomplete requests share one budget of memory; beyond it: RESOURCE_EXHAUSTED")
         func budget() async throws {
-            try await withServer {
+            try await withClient {
                 $0.maximumBufferedRequestBytes = 1 << 20
-            } _: { test in
-                let client = try HTTP2Client(port: test.port)
+            } _: { _, client in
                 let part = [0, 0, 16, 0, 0] + [UInt8](repeating: 1, count: 700_000)
                 let first = client.open("/t.T/Echo")
                 client.sendRaw(part, on: first)
@@ -39,7 +37,7 @@ extension GRPCEdgeTests {
                 let refused = client.answers[first]?.isClosed == true ? first : second
                 #expect(client.answers[refused]?.grpcStatus == 8)
                 client.reset(refused == first ? second : first)
-                #expect(try client.call("/t.T/Echo", [4]).messages == [[4]])
+                try client.expectEcho()
             }
         }
 
@@ -61,13 +59,10 @@ extension GRPCEdgeTests {
                 ("gzip", compressedMessage([UInt8](repeating: 0, count: 4 << 20 + 1)), 8),
             ] as [(String?, [UInt8], Int)])
         func compressed(encoding: String?, body: [UInt8], status: Int) async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { _, client in
                 for path in ["/t.T/Echo", "/t.T/Chat"] {
                     let id = client.open(path, encoding.map { [("grpc-encoding", $0)] } ?? [])
-                    client.sendRaw(body, on: id)
-                    client.end(id)
-                    let answer = try client.finish(id)
+                    let answer = try client.complete(id, with: body)
                     #expect(answer.grpcStatus == status && answer.messages.isEmpty)
                     let accepted = status == 12 ? "identity,deflate,gzip" : nil
                     #expect(answer.fields["grpc-accept-encoding"] == accepted)
@@ -82,32 +77,25 @@ extension GRPCEdgeTests {
                 [0, 0, 0, 0, 1, 7, 0, 0, 0, 0, 1, 8], [2, 0, 0, 0, 1, 7],
             ] as [[UInt8]])
         func badFraming(body: [UInt8]) async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { test, client in
                 let whole = client.open("/t.T/Hold")
-                client.sendRaw(body, on: whole)
-                client.end(whole)
-                #expect(try client.finish(whole).grpcStatus == 13)
+                #expect(try client.complete(whole, with: body).grpcStatus == 13)
                 // Send the same bytes again, each in its own DATA frame.
                 let split = client.open("/t.T/Hold")
                 for byte in body {
                     client.sendRaw([byte], on: split)
                     client.write()
                 }
-                client.end(split)
-                #expect(try client.finish(split).grpcStatus == 13)
+                #expect(try client.complete(split).grpcStatus == 13)
                 #expect(test.service.opened == 0)
             }
         }
 
         @Test("A bidirectional request that ends inside a message is INTERNAL")
         func truncatedChat() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { test, client in
                 let id = client.open("/t.T/Chat")
-                client.sendRaw([0, 0, 0, 0, 9, 1], on: id)
-                client.end(id)
-                #expect(try client.finish(id).grpcStatus == 13)
+                #expect(try client.complete(id, with: [0, 0, 0, 0, 9, 1]).grpcStatus == 13)
                 #expect(test.service.cancelled == 1)
                 #expect(test.service.halfClosed == 0)
             }
@@ -115,32 +103,27 @@ extension GRPCEdgeTests {
 
         @Test("A request that is not gRPC gets an HTTP status: 415 or 405")
         func notGRPC() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { _, client in
                 let base = [(":scheme", "http"), (":path", "/t.T/Echo"), (":authority", "test")]
                 for type in ["text/plain", "application/grpcx", "application"] {
                     let id = client.openRaw(
                         [(":method", "POST")] + base + [("content-type", type), ("te", "trailers")])
-                    client.end(id)
-                    #expect(try client.finish(id).fields[":status"] == "415")
+                    #expect(try client.complete(id).fields[":status"] == "415")
                 }
                 let id = client.openRaw([(":method", "GET")] + base)
-                client.end(id)
-                #expect(try client.finish(id).fields[":status"] == "405")
+                #expect(try client.complete(id).fields[":status"] == "405")
             }
         }
 
         @Test("Any :authority is served; other malformed header fields reset the stream")
         func malformedFields() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { _, client in
                 let pseudo = [(":method", "POST"), (":scheme", "http"), (":path", "/t.T/Echo")]
                 let regular = [("content-type", "application/grpc"), ("te", "trailers")]
                 func call(_ fields: [(String, String)]) throws -> HTTP2Client.Answer {
                     let id = client.openRaw(fields)
                     client.send([5], on: id)
-                    client.end(id)
-                    return try client.finish(id)
+                    return try client.complete(id)
                 }
                 for authority in ["http://127.0.0.1:1", "#initially=[a:1;b:2]"] {
                     #expect(
@@ -162,20 +145,17 @@ extension GRPCEdgeTests {
 
         @Test("application/grpc+proto is gRPC; a request without 'te: trailers' is INTERNAL")
         func contentTypeAndTE() async throws {
-            try await withServer { test in
-                let client = try HTTP2Client(port: test.port)
+            try await withClient { _, client in
                 let base = [
                     (":method", "POST"), (":scheme", "http"), (":path", "/t.T/Echo"),
                     (":authority", "test"), ("content-type", "application/grpc+proto"),
                 ]
                 let good = client.openRaw(base + [("te", "trailers")])
                 client.send([5], on: good)
-                client.end(good)
-                #expect(try client.finish(good).messages == [[5]])
+                #expect(try client.complete(good).messages == [[5]])
                 let bad = client.openRaw(base)
                 client.send([5], on: bad)
-                client.end(bad)
-                #expect(try client.finish(bad).grpcStatus == 13)
+                #expect(try client.complete(bad).grpcStatus == 13)
             }
         }
 

@@ -1,10 +1,12 @@
-import GRPCEdge
 import NIOCore
 import NIOPosix
 import Synchronization
 import Testing
 
-/// All tests with sockets. They run one after another, because they measure time and load.
+@testable import GRPCEdge
+
+/// All tests with sockets. They run one after another, because they measure the memory of the
+/// process, and use up its descriptors.
 @Suite(.serialized) struct GRPCEdgeTests {}
 
 /// The observations of the test methods.
@@ -24,7 +26,7 @@ final class TestService: Sendable {
     var cancelled: Int { state.withLock { $0.cancelled } }
     var opened: Int { state.withLock { $0.opened } }
     var halfClosed: Int { state.withLock { $0.halfClosed } }
-    /// The sizes of the messages that Paced received.
+    /// The sizes of the messages that bidirectional calls received.
     var received: [Int] { state.withLock { $0.received } }
     var writable: Int { state.withLock { $0.writable } }
     var events: [EdgeEvent] { state.withLock { $0.events } }
@@ -49,17 +51,16 @@ final class TestService: Sendable {
         FramedMessage(prefixing: Array(text.utf8))
     }
 
-    /// Answers all held calls from outside of their loops, with one task for each loop.
-    func releaseHeld() {
-        let calls = state.withLock { state in
-            defer { state.held = [] }
-            return state.held
-        }
-        let byLoop = Dictionary(grouping: calls) { ObjectIdentifier($0.loop) }
-        for calls in byLoop.values {
-            calls.first?.loop.execute { for call in calls { call.reply(Self.framed("late")) } }
-        }
+    /// Runs `body` on the loop of each held call.
+    func withHeld(_ body: @escaping @Sendable (Call) -> Void) {
+        for call in state.withLock({ $0.held }) { call.loop.execute { body(call) } }
     }
+
+    /// Answers all calls of Hold.
+    func releaseHeld() { withHeld { $0.reply(Self.framed("late")) } }
+
+    /// Lets each call of Paced take one more message.
+    func releasePaced() { withHeld { $0.release() } }
 
     var methods: [Method] {
         [
@@ -82,16 +83,31 @@ final class TestService: Sendable {
                 call.reply(Self.framed("x"), trailers: [("latchd-token", "17")])
             },
             Method("/t.T/Hold", kind: .unary) { call, _ in self.hold(call) },
-            Method("/t.T/Ticks", kind: .serverStreaming) { call, _ in Self.tick(call, 1) },
+            Method("/t.T/Ticks", kind: .serverStreaming) { call, _ in
+                self.hold(call)
+                call.send(Self.framed("tick 1"))
+            },
             Method("/t.T/Flood", kind: .serverStreaming) { call, _ in self.flood(call) },
             Method("/t.T/Overflow", kind: .serverStreaming) { call, _ in
                 call.onCancel = { self.change { $0.cancelled += 1 } }
                 let message = FramedMessage(framed: [UInt8](repeating: 7, count: 1 << 20))
                 for _ in 0..<64 { call.send(message) }
             },
-            Method("/t.T/Chat", kind: .bidirectional) { call, _ in self.chat(call) },
-            Method("/t.T/Paced", kind: .bidirectional) { call, _ in self.pace(call) },
-            Method("/t.T/Echoes", kind: .bidirectional) { call, _ in self.echo(call) },
+            Method("/t.T/Chat", kind: .bidirectional) { call, _ in
+                self.converse(call) { message in
+                    if message == Array("bye".utf8) { return call.finish() }
+                    call.send(FramedMessage(prefixing: message))
+                }
+            },
+            // It takes one message, and then none until it is released.
+            Method("/t.T/Paced", kind: .bidirectional) { call, _ in
+                self.converse(call) { _ in call.hold() }
+            },
+            // It answers each message with 1 KiB.
+            Method("/t.T/Echoes", kind: .bidirectional) { call, _ in
+                let answer = FramedMessage(prefixing: [UInt8](repeating: 7, count: 1 << 10))
+                self.converse(call) { _ in call.send(answer) }
+            },
         ]
     }
 
@@ -101,12 +117,6 @@ final class TestService: Sendable {
             state.opened += 1
             state.held.append(call)
         }
-    }
-
-    private static func tick(_ call: Call, _ number: Int) {
-        guard number <= 3 else { return call.finish() }
-        call.send(framed("tick \(number)"))
-        call.loop.scheduleTask(in: .milliseconds(30)) { tick(call, number + 1) }
     }
 
     /// Keeps the queue of a reader filled, but never more than half of the limit.
@@ -121,50 +131,13 @@ final class TestService: Sendable {
         while call.isOpen, call.bufferedBytes <= 600 << 10 { call.send(message) }
     }
 
-    /// Takes one message, and then none until it is released.
-    private func pace(_ call: Call) {
-        change { state in
-            state.opened += 1
-            state.held.append(call)
-        }
-        call.onCancel = { self.change { $0.cancelled += 1 } }
+    /// Opens a bidirectional call that ends when its client half-closes.
+    private func converse(_ call: Call, _ answer: @escaping @Sendable ([UInt8]) -> Void) {
+        hold(call)
         call.onMessage = { message in
             let count = message.count
             self.change { $0.received.append(count) }
-            call.hold()
-        }
-        call.onHalfClose = {
-            self.change { $0.halfClosed += 1 }
-            call.finish()
-        }
-    }
-
-    /// Lets each call of Paced take one more message.
-    func releasePaced() {
-        for call in state.withLock({ $0.held }) { call.loop.execute { call.release() } }
-    }
-
-    /// Answers each message with 1 KiB.
-    private func echo(_ call: Call) {
-        let answer = FramedMessage(prefixing: [UInt8](repeating: 7, count: 1 << 10))
-        call.onCancel = { self.change { $0.cancelled += 1 } }
-        call.onMessage = { message in
-            let count = message.count
-            self.change { $0.received.append(count) }
-            call.send(answer)
-        }
-        call.onHalfClose = {
-            self.change { $0.halfClosed += 1 }
-            call.finish()
-        }
-    }
-
-    private func chat(_ call: Call) {
-        change { $0.opened += 1 }
-        call.onCancel = { self.change { $0.cancelled += 1 } }
-        call.onMessage = { message in
-            if message.elementsEqual("bye".utf8) { return call.finish() }
-            call.send(FramedMessage(prefixing: Array(message)))
+            answer(Array(message))
         }
         call.onHalfClose = {
             self.change { $0.halfClosed += 1 }
@@ -173,11 +146,28 @@ final class TestService: Sendable {
     }
 }
 
-/// A server on a free port.
+/// A server on a free port. Its time limits run only when the test sweeps.
 struct TestServer {
     let server: GRPCServer
     let service: TestService
     let port: Int
+
+    /// The number of connections that a sweep reaches.
+    func members() throws -> Int {
+        try server.shards.values.reduce(0) { sum, shard in
+            try sum + shard.loop.submit { shard.members.count }.wait()
+        }
+    }
+
+    /// Lets time pass. With the default limits, a sweep stands for a second.
+    func sweep(_ count: Int = 1) throws {
+        for _ in 0..<count {
+            for shard in server.shards.values {
+                try shard.loop.submit { for one in Array(shard.members.values) { one.sweep() } }
+                    .wait()
+            }
+        }
+    }
 
     /// Checks that the server serves a new connection.
     func expectServes() throws {
@@ -193,6 +183,7 @@ func withServer(
     _ body: (TestServer) async throws -> Void
 ) async throws {
     var settings = EdgeSettings()
+    settings.sweepsByTimer = false
     adjust(&settings)
     let service = TestService()
     let server = GRPCServer(
@@ -205,6 +196,28 @@ func withServer(
         await server.shutdown(drainTimeout: .zero)
         throw error
     }
-    await server.shutdown(drainTimeout: .milliseconds(500))
+    await server.shutdown(drainTimeout: .zero)
     #expect(server.openConnections == 0)
+}
+
+/// Runs `body` with a server and a client of it.
+func withClient(
+    _ adjust: (inout EdgeSettings) -> Void = { _ in },
+    _ body: (TestServer, HTTP2Client) async throws -> Void
+) async throws {
+    try await withServer(adjust) { try await body($0, HTTP2Client(port: $0.port)) }
+}
+
+/// Runs `body` with a server and a peer that has greeted it.
+func withPeer(
+    _ adjust: (inout EdgeSettings) -> Void = { _ in },
+    _ body: (TestServer, RawPeer) async throws -> Void
+) async throws {
+    try await withServer(adjust) { try await body($0, RawPeer(port: $0.port)) }
+}
+
+/// The most events that a server may have reported since `start`: ten at once, and then five a
+/// second, each with a count of those left out.
+func mostEvents(since start: ContinuousClock.Instant) -> Int {
+    10 + 2 * Int(start.duration(to: .now) / .milliseconds(200))
 }

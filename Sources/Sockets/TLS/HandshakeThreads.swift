@@ -17,8 +17,11 @@ package final class HandshakeThreads: Sendable {
         var new = CircularBuffer<@Sendable () -> Void>()
     }
 
-    private let threads: NIOThreadPool
+    let threads: NIOThreadPool
     private let waiting = Mutex(Waiting())
+
+    /// The number of handshakes that wait for their first step.
+    var newCount: Int { waiting.withLock { $0.new.count } }
 
     private init(_ count: Int) {
         threads = NIOThreadPool(numberOfThreads: count)
