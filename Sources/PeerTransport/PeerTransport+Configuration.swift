@@ -77,6 +77,9 @@ extension PeerTransport {
         package var maximumUnauthenticatedConnections = 64
         /// The same limit for one IP address (N17).
         package var maximumUnauthenticatedConnectionsPerAddress = 16
+        /// Tests raise these two, so that a busy machine reaches no time limit.
+        var ticksPerLinkTimeout: UInt64 = 4
+        var longestAttemptMilliseconds: UInt64 = 1_000
 
         package init(
             clusterID: UInt64, clusterName: String, serverID: ServerID, peers: [Peer],
@@ -105,7 +108,7 @@ extension PeerTransport.Configuration {
     /// peer could not keep the link up. After a lost packet, a new attempt beats the system's
     /// retry.
     var attemptTimeout: TimeAmount {
-        .bounded(milliseconds: min(max(linkTimeoutMilliseconds, 500), 1_000))
+        .bounded(milliseconds: min(max(linkTimeoutMilliseconds, 500), longestAttemptMilliseconds))
     }
 
     var backOff: BackOff {
@@ -117,13 +120,13 @@ extension PeerTransport.Configuration {
     /// The time between ticks: a quarter of the link timeout. So the fourth tick without received
     /// bytes is in the last quarter.
     var tickInterval: TimeAmount {
-        .bounded(milliseconds: max(1, linkTimeoutMilliseconds / 4))
+        .bounded(milliseconds: max(1, linkTimeoutMilliseconds / ticksPerLinkTimeout))
     }
 
     /// Returns the number of ticks without received bytes after which a link is dead.
     func silentTicks(for kind: ConnectionKind) -> Int {
         switch kind {
-        case .main: 4
+        case .main: Int(ticksPerLinkTimeout)
         case .snapshot: ticks(in: snapshotLinkTimeoutMilliseconds)
         }
     }

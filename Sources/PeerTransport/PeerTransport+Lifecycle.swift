@@ -104,7 +104,7 @@ extension PeerTransport {
         for peer in peers { mainLinks[peer.id]?.dial() }
     }
 
-    private func tick() {
+    func tick() {
         if let epoch = configuration.credentials?.current.epoch, epoch != credentialsEpoch {
             credentialsEpoch = epoch
             renewConnections()

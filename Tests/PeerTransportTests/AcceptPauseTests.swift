@@ -19,8 +19,7 @@ struct AcceptPauseTests {
 
     @Test("an established link continues, and a new one waits for the end of the pause (P6)")
     func pauses() async throws {
-        // The link is silent while the test waits, on a busy machine for a long time.
-        try await withOne(configure: { $0.linkTimeoutMilliseconds = 60_000 }) { one, port in
+        try await withOne { one, port in
             let established = try await RawPeer.connect(toPort: port)
             let seal = try #require(try await established.shakeHands(hello()))
             let began = ContinuousClock.now
@@ -66,7 +65,7 @@ struct AcceptPauseTests {
             let isReading = try await isReading(one, afterFailingWith: error)
             #expect(!isReading)
             await one.transport.shutdown()
-            await nothingMayHappen(for: Self.pause * 2)
+            try await one.letPass(TimeAmount(Self.pause))
             await #expect(throws: (any Error).self) { _ = try await RawPeer.connect(toPort: port) }
         }
     }

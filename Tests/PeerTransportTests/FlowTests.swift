@@ -10,9 +10,9 @@ struct FlowTests {
     func stoppedReader() async throws {
         let frozen = try await FrozenPeer.start(readsOn: false)
         let port = FreePorts.takeOne()
-        let one = configuration(
-            1, port: 0, peers: [(2, frozen.port), (3, port)], linkTimeout: 60_000
-        ) { $0.maximumQueuedBytesPerPeer = 256 << 10 }
+        let one = configuration(1, port: 0, peers: [(2, frozen.port), (3, port)]) {
+            $0.maximumQueuedBytesPerPeer = 256 << 10
+        }
         let three = configuration(3, port: port, peers: [(1, 1)])
         try await withNodes([three, one]) { nodes in
             let (three, one) = (nodes[0], nodes[1])
@@ -20,9 +20,8 @@ struct FlowTests {
             #expect(await eventually { one.saw(.linkUp(three.id)) })
             let block = entries(
                 after: 1, payload: [UInt8](repeating: 1, count: 32 << 10), from: 1)
-            let accepted = try await fill(ServerID(2), with: block, from: one)
             let beats = (1...9).map { heartbeat(commit: $0, from: 1) }
-            try await one.sendAll(beats, to: ServerID(2))
+            let accepted = try await fill(ServerID(2), with: block, then: beats, from: one)
             // Other peers still get their frames.
             try await one.sendAll([beats[0]], to: three.id)
             #expect(await eventually { three.frames == [beats[0]] })
@@ -38,13 +37,18 @@ struct FlowTests {
         await frozen.stop()
     }
 
-    /// Sends until there is no more room. Returns the number of accepted frames.
+    /// Sends until there is no more room, and `last` at that moment. Returns the number of accepted
+    /// frames before.
     private func fill(
-        _ server: ServerID, with frame: PeerFrame, from node: TestNode
+        _ server: ServerID, with frame: PeerFrame, then last: [PeerFrame], from node: TestNode
     ) async throws -> Int {
         for count in 0..<1_000 {
-            let queued = try await node.send([frame], to: server)
-            if queued == 0 { return count }
+            let isFull = try await node.onLoop { transport in
+                defer { transport.flush() }
+                return !transport.send(frame, to: server)
+                    && last.allSatisfy { transport.send($0, to: server) }
+            }
+            if isFull { return count }
         }
         Issue.record("the queue has no bound")
         return 1_000
@@ -92,13 +96,16 @@ struct FlowTests {
 
     @Test("an idle snapshot connection is closed, and opened again for the next chunk")
     func idleSnapshotConnection() async throws {
-        try await withPair(configure: { $0.snapshotIdleMilliseconds = 600 }) { one, two in
+        try await withPair(configure: { $0.timeLinks() }) { one, two in
             for number in 1...2 {
                 try await one.sendAll(
                     [snapshotChunk([1], offset: 0, total: 1, from: 1)], to: two.id)
                 #expect(await eventually { two.frames.count == number })
-                let isOpen = try await one.onLoop { $0.isConnected(ServerID(2), by: .snapshot) }
-                #expect(isOpen)
+                // The idle time is as long as a link timeout, which has four ticks.
+                for _ in 0..<4 {
+                    #expect(try await one.onLoop { $0.isConnected(ServerID(2), by: .snapshot) })
+                    try await one.tick()
+                }
                 let isClosed = try await eventually {
                     try await one.onLoop { !$0.isConnected(ServerID(2), by: .snapshot) }
                 }

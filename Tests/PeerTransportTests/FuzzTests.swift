@@ -6,14 +6,20 @@ import RaftCore
 import SeededRandom
 import Testing
 
-/// The time of each loop, from `LATCH_FUZZ_SECONDS`. The default is one second.
-private let fuzzTime = Duration.seconds(
-    ProcessInfo.processInfo.environment["LATCH_FUZZ_SECONDS"].flatMap(Double.init) ?? 1)
-
 /// `LATCH_SEED` repeats a failing run.
 private let firstSeed =
     ProcessInfo.processInfo.environment["LATCH_SEED"].flatMap(UInt64.init)
     ?? UInt64.random(in: 0 ... .max / 2)
+
+/// Returns `count` seeds, or as many as a loop takes in `LATCH_FUZZ_SECONDS`.
+private func seeds(_ count: UInt64) -> some Sequence<UInt64> {
+    let seconds = ProcessInfo.processInfo.environment["LATCH_FUZZ_SECONDS"].flatMap(Double.init)
+    let end = seconds.map { ContinuousClock.now + .seconds($0) }
+    return sequence(first: firstSeed) { seed -> UInt64? in
+        if let end { return ContinuousClock.now < end ? seed + 1 : nil }
+        return seed + 1 < firstSeed + count ? seed + 1 : nil
+    }
+}
 
 @Suite("Damaged frames never trap (N11, N12, S15)", .serialized)
 struct FuzzTests {
@@ -71,8 +77,7 @@ struct FuzzTests {
     @Test("damaged handshakes are decoded or refused")
     func damagedHandshakes() {
         repeatedly { random in
-            var bytes = ByteBuffer()
-            hello().write(to: &bytes)
+            let bytes = hello().bytes
             var body = bytes.getBytes(at: 5, length: bytes.readableBytes - 9) ?? []
             damage(&body, using: &random)
             _ = try? ByteReader.withReader(over: body, Hello.decode)
@@ -85,18 +90,15 @@ struct FuzzTests {
     @Test("hostile sessions on a real socket never harm the transport (N13)")
     func hostileSessions() async throws {
         try await withOne { one, port in
-            let deadline = ContinuousClock.now + fuzzTime
-            var seed = firstSeed
-            while ContinuousClock.now < deadline {
+            for seed in seeds(effort(short: 100, long: 1_000)) {
                 var random = SplitMix(seed: seed)
-                seed += 1
                 try await hostileSession(port, using: &random)
             }
             let raw = try await RawPeer.connect(toPort: port)
-            let seal = try #require(try await raw.shakeHands(hello()), "after seed \(seed - 1)")
+            let seal = try #require(try await raw.shakeHands(hello()), "LATCH_SEED=\(firstSeed)")
             let mark = PeerFrame.readIndexRequest(number: 0xFEED)
             try await raw.send(encoded([mark], seal: seal))
-            #expect(await eventually { one.frames.last == mark }, "after seed \(seed - 1)")
+            #expect(await eventually { one.frames.last == mark }, "LATCH_SEED=\(firstSeed)")
         }
     }
 
@@ -124,17 +126,11 @@ struct FuzzTests {
     }
 
     private func repeatedly(_ body: (inout SplitMix) -> String?) {
-        let deadline = ContinuousClock.now + fuzzTime
-        var seed = firstSeed
-        while ContinuousClock.now < deadline {
-            for _ in 0..<100 {
-                var random = SplitMix(seed: seed)
-                if let problem = body(&random) {
-                    Issue.record("LATCH_SEED=\(seed): \(problem)")
-                    return
-                }
-                seed += 1
-            }
+        for seed in seeds(effort(short: 1_500, long: 20_000)) {
+            var random = SplitMix(seed: seed)
+            guard let problem = body(&random) else { continue }
+            Issue.record("LATCH_SEED=\(seed): \(problem)")
+            return
         }
     }
 

@@ -54,13 +54,10 @@ struct HandshakeTests {
         arguments: differences.indices)
     func refusal(_ index: Int) async throws {
         let difference = HandshakeTests.differences[index]
-        try await withOne { one, port in
-            let raw = try await RawPeer.connect(toPort: port)
+        try await withStranger { one, raw in
             var hello = hello()
             difference.change(&hello)
-            var bytes = ByteBuffer()
-            hello.write(to: &bytes)
-            try await raw.send(bytes)
+            try await raw.send(hello.bytes)
             let answer = try await raw.answer()
             #expect(
                 answer == .failure(HandshakeRefusal(code: difference.code, text: difference.text)))
@@ -134,8 +131,7 @@ struct HandshakeTests {
 
     @Test("a peer is cut off when the log shows that its id belongs to another disk")
     func otherDiskLater() async throws {
-        try await withOne { one, port in
-            let raw = try await RawPeer.connect(toPort: port)
+        try await withStranger { one, raw in
             _ = try await raw.shakeHands(hello())
             while try await one.onLoop({ $0.inbound.isEmpty }) { try Task.checkCancellation() }
             let open = try await one.onLoop { transport in
@@ -221,8 +217,7 @@ struct HandshakeTests {
 
     @Test("bytes of another protocol get a reason and a closed connection")
     func otherProtocol() async throws {
-        try await withOne { one, port in
-            let raw = try await RawPeer.connect(toPort: port)
+        try await withStranger { one, raw in
             try await raw.send(ByteBuffer(string: "GET / HTTP/1.1\r\nHost: latchd\r\n\r\n"))
             guard case .failure(let refusal)? = try await raw.answer() else {
                 Issue.record("no refusal")
@@ -239,9 +234,7 @@ struct HandshakeTests {
         try await withOne(configure: { $0.handshakeTimeoutMilliseconds = 100 }) { one, port in
             let silent = try await RawPeer.connect(toPort: port)
             let slow = try await RawPeer.connect(toPort: port)
-            var bytes = ByteBuffer()
-            hello().write(to: &bytes)
-            for byte in bytes.readableBytesView.prefix(20) {
+            for byte in hello().bytes.readableBytesView.prefix(20) {
                 await slow.sendIfPossible(ByteBuffer(bytes: [byte]))
             }
             #expect(await silent.waitForClose())
@@ -249,15 +242,16 @@ struct HandshakeTests {
             let stranger =
                 "127.0.0.1 connected and did not say who it is within 100 ms: it is slow, or no latchd"
             #expect(one.unfinished == [stranger, stranger])
-            let peer = try await RawPeer.connect(toPort: port)
-            var whole = ByteBuffer()
-            hello().write(to: &whole)
-            try await peer.send(whole)
-            #expect(await peer.waitForClose())
-            #expect(
-                one.unfinished.last
-                    == "server 2 connected from 127.0.0.1 and did not go on within 100 ms: it is slow, "
-                    + "or packets to it are lost")
+            let known =
+                "server 2 connected from 127.0.0.1 and did not go on within 100 ms: it is slow, "
+                + "or packets to it are lost"
+            // On a busy machine the Hello itself may come too late.
+            let isReported = try await eventually {
+                let peer = try await RawPeer.connect(toPort: port)
+                await peer.sendIfPossible(hello().bytes)
+                return await peer.waitForClose() && one.unfinished.last == known
+            }
+            #expect(isReported, "\(one.unfinished)")
             #expect(one.violations == [])
         }
     }
@@ -267,6 +261,7 @@ struct HandshakeTests {
         try await withOne(configure: {
             $0.maximumUnauthenticatedConnectionsPerAddress = 8
         }) { one, port in
+            let began = ContinuousClock.now
             var strangers: [RawPeer] = []
             for _ in 0..<50 { strangers.append(try await RawPeer.connect(toPort: port)) }
             let all = strangers
@@ -274,8 +269,9 @@ struct HandshakeTests {
             let peer = try await RawPeer.connect(toPort: port)
             let seal = try await peer.shakeHands(hello())
             #expect(seal != nil)
-            // 42 connections were closed, but the rate limit allows only a burst of events.
-            #expect((1...10).contains(one.unfinished.count))
+            // 42 connections were closed, but the limit is five events, and one a second.
+            let count = one.unfinished.count
+            #expect(count > 0 && count <= 5 + Int(began.duration(to: .now) / .seconds(1)))
             for stranger in all { await stranger.close() }
         }
     }

@@ -10,8 +10,7 @@ struct HostileTests {
         "a valid frame before the Hello closes the connection (N13)",
         arguments: [heartbeat(commit: 1), .readIndexRequest(number: 1)])
     func beforeHello(_ frame: PeerFrame) async throws {
-        try await withOne { one, port in
-            let raw = try await RawPeer.connect(toPort: port)
+        try await withStranger { one, raw in
             try await raw.send(encoded([frame]))
             #expect(await raw.waitForClose())
             #expect(one.frames == [])
@@ -21,11 +20,8 @@ struct HostileTests {
 
     @Test("a frame in the place of the Confirm closes the connection (N13)")
     func beforeConfirm() async throws {
-        try await withOne { one, port in
-            let raw = try await RawPeer.connect(toPort: port)
-            var bytes = ByteBuffer()
-            hello().write(to: &bytes)
-            try await raw.send(bytes)
+        try await withStranger { one, raw in
+            try await raw.send(hello().bytes)
             guard case .success(let welcome)? = try await raw.answer() else {
                 Issue.record("not welcome")
                 return
@@ -105,8 +101,7 @@ struct HostileTests {
 
     @Test("before the handshake is over only frames of a Hello's size are read (N11)")
     func hugeHello() async throws {
-        try await withOne { one, port in
-            let raw = try await RawPeer.connect(toPort: port)
+        try await withStranger { one, raw in
             try await raw.send(ByteBuffer(integer: UInt32(2_000)))
             #expect(await raw.waitForClose())
             #expect(one.violations.first?.contains("over the limit of 1024") == true)
@@ -116,8 +111,7 @@ struct HostileTests {
     @Test("a recorded session is refused when it is played again (N22)")
     func replay() async throws {
         try await withOne { one, port in
-            var recording = ByteBuffer()
-            hello().write(to: &recording)
+            let recording = hello().bytes
             let first = try await RawPeer.connect(toPort: port)
             try await first.send(recording)
             guard case .success(let welcome)? = try await first.answer() else {
@@ -175,7 +169,7 @@ struct HostileTests {
 
     @Test("an inbound connection that falls silent is closed (N8)")
     func silent() async throws {
-        try await withOne(configure: { $0.linkTimeoutMilliseconds = 100 }) { _, port in
+        try await withOne(configure: { $0.timeLinks(at: 100) }) { _, port in
             let raw = try await RawPeer.connect(toPort: port)
             _ = try await raw.shakeHands(hello())
             #expect(await raw.waitForClose())
@@ -186,8 +180,7 @@ struct HostileTests {
         _ kind: ConnectionKind = .main,
         _ body: (TestNode, RawPeer, FrameSeal) async throws -> Void
     ) async throws {
-        try await withOne { one, port in
-            let raw = try await RawPeer.connect(toPort: port)
+        try await withStranger { one, raw in
             let seal = try #require(try await raw.shakeHands(hello(kind: kind)))
             try await body(one, raw, seal)
         }

@@ -1,24 +1,26 @@
 import LocalMachine
 import NIOCore
 import NIOPosix
-import PeerTransport
 import RaftCore
+import SeededRandom
 import Sockets
 import Testing
 
+@testable import PeerTransport
+
 @Suite("Links between two transports", .serialized)
 struct LinkTests {
-    @Test("100,000 frames arrive in the order they were sent, with batch ends after bursts")
+    @Test("many frames arrive in the order they were sent, with batch ends after bursts")
     func inOrder() async throws {
         try await withPair { one, two in
-            let total = 100_000
+            let total = effort(short: 10_000, long: 100_000)
             for start in stride(from: 0, to: total, by: 1_000) {
                 let batch = (start..<start + 1_000).map {
                     PeerFrame.readIndexRequest(number: UInt64($0))
                 }
                 try await one.sendAll(batch, to: two.id)
             }
-            #expect(await eventually(within: .seconds(30)) { two.events.count > total })
+            #expect(await eventually { two.events.count > total })
             #expect(await eventually { two.frames.count == total })
             let expected = (0..<total).map { PeerFrame.readIndexRequest(number: UInt64($0)) }
             #expect(two.frames == expected)
@@ -35,28 +37,30 @@ struct LinkTests {
         }
     }
 
-    @Test("a refused reconnect after a lost link reports the peer unreachable within 100 ms")
+    @Test(
+        "a lost link is dialled again without a pause, and a refusal reports the peer unreachable")
     func unreachable() async throws {
-        try await withPair { one, two in
-            let began = ContinuousClock.now
+        try await withPair {
+            if $0.serverID == ServerID(1) { $0.reconnectDelayMilliseconds = hour...hour }
+        } _: { one, two in
             await two.transport.shutdown()
             #expect(await eventually { one.saw(.unreachable(two.id)) })
-            #expect(ContinuousClock.now - began < .milliseconds(100))
-            let isConnected = try await one.onLoop { $0.isConnected(ServerID(2)) }
-            #expect(!isConnected)
-            // The event repeats while the peer is gone, because a late message may have cleared the
+            #expect(try await one.onLoop { !$0.isConnected(ServerID(2)) })
+            // The event repeats with each attempt, because a late message may have cleared the
             // evidence.
-            #expect(await eventually { one.count(of: .unreachable(two.id)) > 2 })
+            for count in 2...3 {
+                try await one.onLoop { $0.mainLinks[ServerID(2)]?.dialNow() }
+                #expect(await eventually { one.count(of: .unreachable(two.id)) == count })
+            }
             #expect(one.count(of: .linkDown(two.id)) == 1)
         }
     }
 
     @Test("a peer that has never been up is not reported unreachable")
     func neverUp() async throws {
-        let port = FreePorts.takeOne()
-        try await withNodes([configuration(1, port: 0, peers: [(2, port)])]) { nodes in
-            await nothingMayHappen(for: .milliseconds(200))
-            #expect(nodes[0].events == [])
+        try await withOne { one, _ in
+            try await one.waitForObstacle("connection refused")
+            #expect(one.events == [])
         }
     }
 
@@ -102,9 +106,10 @@ struct LinkTests {
         let server = try await ServerBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .bind(host: "127.0.0.1", port: 0).get()
         let configuration = configuration(
-            1, port: 0, peers: [(2, server.localAddress?.port ?? 0)], linkTimeout: 500)
+            1, port: 0, peers: [(2, server.localAddress?.port ?? 0)]
+        ) { $0.timeLinks(at: 500) }
         try await withNodes([configuration]) { nodes in
-            await nothingMayHappen(for: .milliseconds(700))
+            try await nodes[0].waitForObstacle("does not answer within 500 ms")
             #expect(nodes[0].events == [])
         }
         try await server.close()
@@ -113,38 +118,32 @@ struct LinkTests {
     @Test("a link over which nothing comes back is dead within the link timeout (N8)")
     func halfOpen() async throws {
         let frozen = try await FrozenPeer.start()
-        let configuration = configuration(
-            1, port: 0, peers: [(2, frozen.port)], linkTimeout: 200)
+        let configuration = configuration(1, port: 0, peers: [(2, frozen.port)]) { $0.timeLinks() }
+        #expect(configuration.tickInterval == .minutes(15))
         try await withNodes([configuration]) { nodes in
             let one = nodes[0]
             #expect(await eventually { one.saw(.linkUp(ServerID(2))) })
-            let began = ContinuousClock.now
+            for _ in 0..<4 {
+                #expect(try await one.onLoop { $0.isConnected(ServerID(2)) })
+                try await one.onLoop { $0.tick() }
+            }
             #expect(await eventually { one.saw(.linkDown(ServerID(2))) })
-            let silence = ContinuousClock.now - began
-            #expect(silence > .milliseconds(100) && silence < .milliseconds(400), "\(silence)")
         }
         await frozen.stop()
     }
 
-    @Test("idle links stay up for many link timeouts")
-    func keepAlive() async throws {
-        try await withPair(linkTimeout: 400) { one, two in
-            await nothingMayHappen(for: .milliseconds(1_600))
+    @Test(
+        "idle links stay up for many link timeouts, also if the two nodes have different ones",
+        arguments: [1, 10])
+    func differentTimeouts(ratio: UInt64) async throws {
+        try await withPair {
+            $0.timeLinks(at: $0.serverID == ServerID(1) ? hour : hour / ratio)
+        } _: { one, two in
+            for _ in 0..<16 {
+                try await one.tick()
+                for _ in 0..<ratio { try await two.tick() }
+            }
             #expect(!one.saw(.linkDown(two.id)) && !two.saw(.linkDown(one.id)))
-        }
-    }
-
-    @Test("two nodes with different link timeouts keep their links")
-    func differentTimeouts() async throws {
-        let ports = (FreePorts.takeOne(), FreePorts.takeOne())
-        let one = configuration(1, port: ports.0, peers: [(2, ports.1)], linkTimeout: 8_000)
-        let two = configuration(2, port: ports.1, peers: [(1, ports.0)], linkTimeout: 400)
-        try await withNodes([one, two]) { nodes in
-            #expect(await eventually { nodes[0].saw(.linkUp(ServerID(2))) })
-            #expect(await eventually { nodes[1].saw(.linkUp(ServerID(1))) })
-            await nothingMayHappen(for: .milliseconds(1_000))
-            #expect(!nodes[0].saw(.linkDown(ServerID(2))))
-            #expect(!nodes[1].saw(.linkDown(ServerID(1))))
         }
     }
 

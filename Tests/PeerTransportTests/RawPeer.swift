@@ -82,9 +82,7 @@ final class RawPeer: Sendable {
     func shakeHands(
         _ hello: Hello, meanwhile: () async throws -> Void = {}
     ) async throws -> FrameSeal? {
-        var bytes = ByteBuffer()
-        hello.write(to: &bytes)
-        try await send(bytes)
+        try await send(hello.bytes)
         guard case .success(let welcome)? = try await answer() else { return nil }
         try await meanwhile()
         var seal = FrameSeal(
@@ -96,10 +94,23 @@ final class RawPeer: Sendable {
     }
 }
 
-/// A Hello of server 2 that fits ``configuration(_:port:peers:linkTimeout:)`` of server 1.
+/// A Hello of server 2 that fits ``configuration(_:port:peers:change:)`` of server 1.
 func hello(kind: ConnectionKind = .main, nonce: UInt64 = 7) -> Hello {
     Hello(
         protocolVersions: 1...1, clusterID: 0xC1, clusterName: "test", sender: ServerID(2),
         receiver: ServerID(1), memberDigest: digestOfMembers, kind: kind,
         linkTimeoutMilliseconds: 100, nonce: nonce)
+}
+
+extension Hello {
+    var bytes: ByteBuffer {
+        var bytes = ByteBuffer()
+        write(to: &bytes)
+        return bytes
+    }
+}
+
+/// Runs `body` with server 1 and a connection to it that has sent nothing yet.
+func withStranger(_ body: (TestNode, RawPeer) async throws -> Void) async throws {
+    try await withOne { one, port in try await body(one, RawPeer.connect(toPort: port)) }
 }

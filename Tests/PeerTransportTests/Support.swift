@@ -1,27 +1,21 @@
 import LocalMachine
 import NIOCore
 import NIOPosix
-import PeerTransport
 import RaftCore
 import Sockets
 import Synchronization
 import Testing
 
-/// Polls until `condition` is true. Returns false if it is not true in time.
-func eventually(
-    within limit: Duration = .seconds(10), _ condition: () async throws -> Bool
-) async rethrows -> Bool {
-    let deadline = ContinuousClock.now + limit
+@testable import PeerTransport
+
+/// Polls until `condition` is true. Returns false after a minute, as a guard against a hang.
+func eventually(_ condition: () async throws -> Bool) async rethrows -> Bool {
+    let deadline = ContinuousClock.now + .seconds(60)
     while ContinuousClock.now < deadline {
         if try await condition() { return true }
         try? await Task.sleep(for: .milliseconds(1))
     }
     return try await condition()
-}
-
-/// Waits, so that an event that must not happen could happen.
-func nothingMayHappen(for time: Duration) async {
-    _ = await eventually(within: time) { false }
 }
 
 /// One transport on a loop of its own, with all its events.
@@ -40,74 +34,56 @@ final class TestNode: Sendable {
     }
 
     var events: [PeerEvent] { log.events.withLock { $0 } }
-    func clearEvents() { log.events.withLock { $0 = [] } }
     func count(of event: PeerEvent) -> Int { events.count { $0 == event } }
     func saw(_ event: PeerEvent) -> Bool { count(of: event) > 0 }
 
     var frames: [PeerFrame] {
-        events.compactMap {
-            switch $0 {
-            case .received(let frame, from: _): frame
-            case .batchEnded, .introduced, .linkUp, .linkDown, .unreachable, .outlived, .dismissed,
-                .handshakeRefused, .handshakeUnfinished, .protocolViolation, .trouble,
-                .troubleIsOver, .rivals:
-                nil
-            }
-        }
+        events.compactMap { if case .received(let frame, _) = $0 { frame } else { nil } }
     }
 
     var refusals: [String] {
-        events.compactMap {
-            switch $0 {
-            case .handshakeRefused(_, reason: let reason): reason
-            case .received, .batchEnded, .introduced, .linkUp, .linkDown, .unreachable, .outlived,
-                .dismissed,
-                .handshakeUnfinished,
-                .protocolViolation, .trouble, .troubleIsOver, .rivals:
-                nil
-            }
-        }
+        events.compactMap { if case .handshakeRefused(_, let text) = $0 { text } else { nil } }
     }
 
     var violations: [String] {
-        events.compactMap {
-            switch $0 {
-            case .protocolViolation(_, reason: let reason): reason
-            case .received, .batchEnded, .introduced, .linkUp, .linkDown, .unreachable, .outlived,
-                .dismissed,
-                .handshakeRefused,
-                .handshakeUnfinished, .trouble, .troubleIsOver, .rivals:
-                nil
-            }
-        }
+        events.compactMap { if case .protocolViolation(_, let text) = $0 { text } else { nil } }
     }
 
     /// The reports about handshakes that did not end.
     var unfinished: [String] {
-        events.compactMap {
-            switch $0 {
-            case .handshakeUnfinished(_, reason: let reason): reason
-            case .received, .batchEnded, .introduced, .linkUp, .linkDown, .unreachable, .outlived,
-                .dismissed,
-                .handshakeRefused,
-                .protocolViolation, .trouble, .troubleIsOver, .rivals:
-                nil
-            }
-        }
+        events.compactMap { if case .handshakeUnfinished(_, let text) = $0 { text } else { nil } }
     }
 
     /// The reported problems, without their times.
     var troubles: [PeerTrouble] {
-        events.compactMap {
-            switch $0 {
-            case .trouble(let trouble, milliseconds: _): trouble
-            case .received, .batchEnded, .introduced, .linkUp, .linkDown, .unreachable, .outlived,
-                .dismissed,
-                .handshakeRefused,
-                .handshakeUnfinished, .protocolViolation, .troubleIsOver, .rivals:
-                nil
+        events.compactMap { if case .trouble(let trouble, _) = $0 { trouble } else { nil } }
+    }
+
+    /// Returns after all timers of the transport that are due within `time`.
+    func letPass(_ time: TimeAmount) async throws {
+        try await loop.scheduleTask(in: time) {}.futureResult.get()
+    }
+
+    /// Waits until an attempt to connect to server 2 has failed for this reason.
+    func waitForObstacle(_ words: String) async throws {
+        let hasFailed = try await eventually {
+            try await onLoop { $0.mainLinks[ServerID(2)]?.obstacle.contains(words) == true }
+        }
+        try #require(hasFailed)
+    }
+
+    /// Ticks, and waits for the answers to the pings.
+    func tick() async throws {
+        let began = NIODeadline.now()
+        try await onLoop { $0.tick() }
+        let isAnswered = try await eventually {
+            try await onLoop { transport in
+                transport.mainLinks.values.allSatisfy {
+                    ($0.connection?.confirmedAt ?? began) >= began
+                }
             }
         }
+        try #require(isAnswered)
     }
 
     func send(_ frames: [PeerFrame], to server: ServerID) async throws -> Int {
@@ -137,33 +113,51 @@ private final class EventLog: Sendable {
 
 let digestOfMembers: UInt64 = 0xD16E_5700_0000_0001
 
+let hour: UInt64 = 3_600_000
+
+/// The transport ticks every 100 ms, but reaches no time limit that a test does not set.
 func configuration(
-    _ id: UInt16, port: Int, peers: [(UInt16, Int)], linkTimeout: UInt64 = 2_000,
+    _ id: UInt16, port: Int, peers: [(UInt16, Int)],
     change: (inout PeerTransport.Configuration) -> Void = { _ in }
 ) -> PeerTransport.Configuration {
     var configuration = PeerTransport.Configuration(
         clusterID: 0xC1, clusterName: "test", serverID: ServerID(id),
         peers: peers.map { .init(id: ServerID($0.0), endpoint: .loopback(port: $0.1)) },
         endpoint: .loopback(port: port), memberDigest: digestOfMembers,
-        linkTimeoutMilliseconds: linkTimeout)
+        linkTimeoutMilliseconds: hour)
+    configuration.ticksPerLinkTimeout = hour / 100
+    configuration.longestAttemptMilliseconds = hour
+    configuration.handshakeTimeoutMilliseconds = hour
+    configuration.snapshotLinkTimeoutMilliseconds = 24 * hour
+    configuration.snapshotIdleMilliseconds = hour
+    configuration.troubleMilliseconds = hour
     change(&configuration)
     return configuration
 }
 
+extension PeerTransport.Configuration {
+    /// Sets the link timeout, with the ticks of a real node. With the default, only the test ticks.
+    mutating func timeLinks(at milliseconds: UInt64 = hour) {
+        let real = Self(
+            clusterID: 0, clusterName: "", serverID: serverID, peers: [], endpoint: endpoint,
+            memberDigest: 0, linkTimeoutMilliseconds: milliseconds)
+        linkTimeoutMilliseconds = milliseconds
+        ticksPerLinkTimeout = real.ticksPerLinkTimeout
+    }
+}
+
 /// Runs `body` with two connected transports, 1 and 2.
 func withPair(
-    linkTimeout: UInt64 = 2_000,
     configure: (inout PeerTransport.Configuration) -> Void = { _ in },
     _ body: (TestNode, TestNode) async throws -> Void
 ) async throws {
-    let ports = (FreePorts.takeOne(), FreePorts.takeOne())
-    var one = configuration(1, port: ports.0, peers: [(2, ports.1)], linkTimeout: linkTimeout)
-    var two = configuration(2, port: ports.1, peers: [(1, ports.0)], linkTimeout: linkTimeout)
-    configure(&one)
-    configure(&two)
-    try await withNodes([one, two]) { nodes in
-        let (one, two) = (nodes[0], nodes[1])
-        _ = await eventually { one.saw(.linkUp(two.id)) && two.saw(.linkUp(one.id)) }
+    let ports = FreePorts.take(2)
+    let one = configuration(1, port: ports[0], peers: [(2, ports[1])], change: configure)
+    let two = configuration(2, port: ports[1], peers: [(1, ports[0])], change: configure)
+    // Server 2 listens first, so that server 1 needs only one attempt.
+    try await withNodes([two, one]) { nodes in
+        let (two, one) = (nodes[0], nodes[1])
+        try #require(await eventually { one.saw(.linkUp(two.id)) && two.saw(.linkUp(one.id)) })
         try await body(one, two)
     }
 }

@@ -23,7 +23,7 @@ struct ThroughputTests {
                 }
             }
             let total = batches * batch
-            let arrived = await eventually(within: .seconds(60)) { two.events.count >= total }
+            let arrived = await eventually { two.events.count >= total }
             #expect(arrived)
             let seconds = (ContinuousClock.now - began) / .seconds(1)
             print("peer link, \(batch) a batch: \(Int(Double(total) / seconds)) frames/s")

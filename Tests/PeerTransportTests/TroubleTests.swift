@@ -33,7 +33,6 @@ struct TroubleTests {
     @Test("a problem that lasts for days is reported every hour")
     func hours() {
         var reminder = Reminder()
-        let hour: UInt64 = 3_600_000
         let count = (0...48 * 60).count { minute in
             reminder.look(isThere: true, at: UInt64(minute) * hour / 60) != nil
         }
@@ -43,7 +42,7 @@ struct TroubleTests {
     @Test("a name that is never resolved costs only its own peer its link (O3)")
     func silentNameServer() async throws {
         let gate = DispatchSemaphore(value: 0)
-        let names = HostNames(askAgainAfter: .seconds(60)) { name in
+        let names = HostNames(askAgainAfter: .seconds(3_600)) { name in
             if name == "gone" { gate.wait() }
             return .success(Endpoint.loopback(port: 0).socketAddress.map { [$0] } ?? [])
         }
@@ -57,6 +56,7 @@ struct TroubleTests {
         let running = [0, 2].map { position in
             configuration(UInt16(position + 1), port: ports[position], peers: []) {
                 $0.peers = all.filter { $0.id != all[position].id }
+                $0.longestAttemptMilliseconds = 200
                 $0.names = names
                 $0.troubleMilliseconds = 100
             }
@@ -124,7 +124,8 @@ struct TroubleTests {
 
     @Test("a node that listens only for its own machine reports that, if a peer is on another one")
     func loopback() async throws {
-        let elsewhere = try #require(Endpoint("192.0.2.1:7301"))
+        // This is no loopback address, but no packet leaves the machine.
+        let elsewhere = try #require(Endpoint(host: "0.0.0.0", port: FreePorts.takeOne()))
         let one = configuration(1, port: 0, peers: []) {
             $0.peers = [.init(id: ServerID(2), endpoint: elsewhere)]
             $0.troubleMilliseconds = 100
@@ -134,31 +135,28 @@ struct TroubleTests {
                 await eventually { nodes[0].troubles.contains { $0.kind == .listensOnLoopback } })
         }
         try await withPair(configure: { $0.troubleMilliseconds = 100 }) { one, _ in
-            await nothingMayHappen(for: .milliseconds(300))
+            try await one.tick()
+            try await one.letPass(.milliseconds(101))
+            try await one.tick()
             #expect(!one.troubles.contains { $0.kind == .listensOnLoopback })
         }
     }
 
     @Test("both sides report clocks that differ by minutes, and nothing else changes")
     func clocks() async throws {
-        let ports = (FreePorts.takeOne(), FreePorts.takeOne())
-        // Both clocks stand still, so that a slow machine cannot change their difference.
-        let one = configuration(1, port: ports.0, peers: [(2, ports.1)]) {
+        try await withPair {
+            // Both clocks stand still, so that a slow machine cannot change their difference.
+            let time: UInt64 = $0.serverID == ServerID(1) ? 1_000_000 : 1_600_000
+            $0.wallClock = { time }
             $0.troubleMilliseconds = 100
-            $0.wallClock = { 1_000_000 }
-        }
-        let two = configuration(2, port: ports.1, peers: [(1, ports.0)]) {
-            $0.troubleMilliseconds = 100
-            $0.wallClock = { 1_600_000 }
-        }
-        try await withNodes([one, two]) { nodes in
+        } _: { one, two in
             func reason(_ node: TestNode) -> String? {
                 node.troubles.first { $0.kind == .clockDiffers }?.reason
             }
-            #expect(await eventually { reason(nodes[0]) != nil && reason(nodes[1]) != nil })
-            #expect(reason(nodes[0]) == "its clock is 600 s ahead of this node's")
-            #expect(reason(nodes[1]) == "its clock is 600 s behind this node's")
-            #expect(!nodes[0].saw(.linkDown(ServerID(2))))
+            #expect(await eventually { reason(one) != nil && reason(two) != nil })
+            #expect(reason(one) == "its clock is 600 s ahead of this node's")
+            #expect(reason(two) == "its clock is 600 s behind this node's")
+            #expect(!one.saw(.linkDown(ServerID(2))))
         }
     }
 }
