@@ -1,6 +1,7 @@
 import Dispatch
 import LatchMachine
 import LatchNode
+import NIOCore
 import Synchronization
 
 /// Finds the lanes that the page asks for.
@@ -22,12 +23,14 @@ final class LaneSearch: Sendable {
 
     private let node: LatchNode
     private let terms: TermMeter
+    private let patience: TimeAmount
     private let queue = DispatchQueue(label: "lanes", qos: .utility)
     private let waiting = Atomic<Int>(0)
 
-    init(_ node: LatchNode, _ terms: TermMeter) {
+    init(_ node: LatchNode, _ terms: TermMeter, patience: TimeAmount) {
         self.node = node
         self.terms = terms
+        self.patience = patience
     }
 
     /// Returns nil if the node did not answer in time.
@@ -35,7 +38,7 @@ final class LaneSearch: Sendable {
         let count = waiting.add(1, ordering: .relaxed).newValue
         defer { waiting.subtract(1, ordering: .relaxed) }
         guard count <= Self.mostWaiting else { return nil }
-        let read = await Reading.inTime { [node, terms] in
+        let read = await Reading.inTime(patience) { [node, terms] in
             let state = try await node.localState()
             return (state, try await terms.read(on: node.loop).deletions.map(\.deleted))
         }

@@ -1,5 +1,6 @@
 import LatchMachine
 import LatchNode
+import NIOCore
 import Sockets
 
 /// A page of latches: `/api/latches`.
@@ -85,6 +86,7 @@ struct LatchPictures: Sendable {
     private static let stretches = 16
 
     let node: LatchNode
+    let patience: TimeAmount
 
     /// Returns the latches, in order, whose `namespace/name` or holder contains `search`. Ignores
     /// the case of letters.
@@ -95,7 +97,7 @@ struct LatchPictures: Sendable {
         var (page, last, done) = (LatchPage(), after, false)
         for _ in 0..<Self.stretches where !done {
             let (node, from) = (node, last)
-            let rows = await Reading.inTime {
+            let rows = await Reading.inTime(patience) {
                 try await node.localLatches(after: from, limit: Self.stretch)
             }
             guard let rows else { return nil }
@@ -120,7 +122,7 @@ struct LatchPictures: Sendable {
     /// Returns one latch. Nil if the node did not answer in time.
     func detail(_ name: PrimitiveName) async -> LatchDetail? {
         let node = node
-        let result: LocalView?? = await Reading.inTime {
+        let result: LocalView?? = await Reading.inTime(patience) {
             await withCheckedContinuation { continuation in
                 node.submit(
                     .localView(

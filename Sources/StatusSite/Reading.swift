@@ -17,9 +17,10 @@ struct Reading: Sendable {
     let wallMilliseconds: UInt64
 
     init(
-        _ node: LatchNode, _ terms: TermMeter, _ edge: GRPCServer, startMilliseconds: UInt64
+        _ node: LatchNode, _ terms: TermMeter, _ edge: GRPCServer, startMilliseconds: UInt64,
+        patience: TimeAmount
     ) async {
-        let read = await Self.inTime {
+        let read = await Self.inTime(patience) {
             let reading = try await node.read()
             let numbers = try await terms.read(on: node.loop)
             return (node: reading, terms: numbers)
@@ -32,16 +33,15 @@ struct Reading: Sendable {
     }
 
     /// Returns the result of `work`, which asks the node's loop. Returns nil if there is none after
-    /// ``Health/patience``. If the loop hangs, the task of `work` stays, but no caller waits for
-    /// it.
+    /// `patience`. If the loop hangs, the task of `work` stays, but no caller waits for it.
     static func inTime<Value: Sendable>(
-        _ work: @escaping @Sendable () async throws -> Value
+        _ patience: TimeAmount, _ work: @escaping @Sendable () async throws -> Value
     ) async -> Value? {
         let loop = MultiThreadedEventLoopGroup.singleton.any()
         let promise = loop.makePromise(of: Value.self)
         promise.completeWithTask(work)
         // Only the first completion of a promise has an effect.
-        let timeout = loop.scheduleTask(in: Health.patience) { promise.fail(CancellationError()) }
+        let timeout = loop.scheduleTask(in: patience) { promise.fail(CancellationError()) }
         defer { timeout.cancel() }
         return try? await promise.futureResult.get()
     }

@@ -77,7 +77,8 @@ struct Routes: Sendable {
 
     private func livez() async -> PageAnswer {
         let loop = node.loop
-        let answers = await Reading.inTime { try await loop.submit {}.get() } != nil
+        let answers =
+            await Reading.inTime(settings.patience) { try await loop.submit {}.get() } != nil
         return plain(
             answers ? .ok : .serviceUnavailable, answers ? "alive\n" : Health.silence + "\n")
     }

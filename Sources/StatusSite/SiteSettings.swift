@@ -1,3 +1,4 @@
+import NIOCore
 package import Sockets
 
 /// The settings of a status site.
@@ -14,6 +15,8 @@ package struct SiteSettings: Sendable {
     package var servesStrangers = false
     /// The number of connections that may be open at once.
     package var maximumConnections: Int = 256
+    /// The time in which the node's loop must answer. Tests raise it.
+    var patience: TimeAmount = Health.patience
 
     /// Returns the address of the page at `site` for a browser.
     package func page(at site: Endpoint) -> String {

@@ -31,17 +31,18 @@ package final class StatusSite: Sendable {
     package init(settings: SiteSettings, node: LatchNode, terms: TermMeter, edge: GRPCServer) {
         self.settings = settings
         viewers = Viewers(atMost: settings.maximumConnections)
-        let start = node.settings.wallClock()
+        let (start, patience) = (node.settings.wallClock(), settings.patience)
         routes = Routes(
             settings: settings, node: node,
             readings: Shared(for: .milliseconds(200)) {
-                await Reading(node, terms, edge, startMilliseconds: start)
+                await Reading(node, terms, edge, startMilliseconds: start, patience: patience)
             },
             peers: Shared(for: .milliseconds(900)) {
                 let others = node.status.members.filter { $0.id != node.settings.server }
                 return await PeerPages.read(others, Self.group, settings)
             },
-            latches: LatchPictures(node: node), search: LaneSearch(node, terms), viewers: viewers)
+            latches: LatchPictures(node: node, patience: patience),
+            search: LaneSearch(node, terms, patience: patience), viewers: viewers)
     }
 
     /// Starts to listen, and returns the address.

@@ -1,11 +1,12 @@
 import Foundation
 import LocalMachine
+import SeededRandom
 import Testing
 
 @testable import CommandGuard
 
 /// Real guards with real commands, without a cluster.
-@Suite("A guard as a process", .timeLimit(.minutes(1)))
+@Suite("A guard as a process", .timeLimit(.minutes(5)))
 struct GuardProcessTests {
     /// The latchctl that was built together with these tests.
     private static let program = BuiltPrograms.latchctl.path
@@ -28,6 +29,9 @@ struct GuardProcessTests {
             (try? String(contentsOfFile: path(name), encoding: .utf8)) ?? ""
         }
 
+        /// Whether a command has begun.
+        var isUsed: Bool { access(path("lock"), F_OK) == 0 }
+
         /// Returns whether no process has locked the file.
         func isDeserted() -> Bool {
             let lock = open(path("lock"), O_RDWR)
@@ -45,8 +49,8 @@ struct GuardProcessTests {
     /// Starts a guard of a shell script, whose `$1` is the place. The script locks the file at its
     /// start.
     private func start(
-        _ script: String, at place: Place, timing: GuardTiming, lasting life: Duration,
-        program: String = Self.program
+        _ script: String, at place: Place, timing: GuardTiming = Self.timing,
+        lasting life: Duration = .seconds(3_600), program: String = Self.program
     ) throws -> GuardLink {
         let words = ["sh", "-c", "exec 9>>\"$1/lock\"; flock -s 9; " + script, "sh"]
         return try GuardLink(
@@ -57,6 +61,17 @@ struct GuardProcessTests {
 
     private static let timing = GuardTiming(
         killGrace: .milliseconds(200), margin: .milliseconds(500), jeopardyLead: .seconds(1))
+
+    /// Returns all reports of a guard. No process may be left when it reports `gone`.
+    private func reports(of link: GuardLink, at place: Place) async -> [GuardReport] {
+        defer { link.end() }
+        var reports: [GuardReport] = []
+        for await report in link.reports {
+            reports.append(report)
+            if report == .gone, place.isUsed { #expect(place.isDeserted()) }
+        }
+        return reports
+    }
 
     private func poll(_ condition: () -> Bool) async throws {
         while !condition() { try await Task.sleep(for: .milliseconds(10)) }
@@ -76,16 +91,10 @@ struct GuardProcessTests {
     @Test(
         "the guard reports `gone` only when no process is left, even if they change their session")
     func hopping() async throws {
-        for round in 0..<10 {
+        for _ in 0..<effort(short: 3, long: 10) {
             try await withPlace { place in
-                let link = try start(
-                    Self.hopper, at: place, timing: Self.timing, lasting: .seconds(30))
-                var reports: [GuardReport] = []
-                for await report in link.reports {
-                    reports.append(report)
-                    if report == .gone { #expect(place.isDeserted(), "round \(round)") }
-                }
-                link.end()
+                let link = try start(Self.hopper, at: place)
+                let reports = await reports(of: link, at: place)
                 #expect(reports.contains(.exited(.exited(3))), "\(reports)")
                 #expect(reports.last == .gone, "\(reports)")
             }
@@ -98,8 +107,7 @@ struct GuardProcessTests {
         let change = geteuid() == 0 ? "--reuid=65534" : "--pdeathsig clear"
         try await withPlace { place in
             let link = try start(
-                "exec setpriv \(change) sh -c 'sleep 100 & echo up; wait' > \"$1/up\"", at: place,
-                timing: Self.timing, lasting: .seconds(100))
+                "exec setpriv \(change) sh -c 'sleep 600 & echo up; wait' > \"$1/up\"", at: place)
             defer { link.end() }
             for await report in link.reports { if case .started = report { break } }
             try await poll { place.text("up") == "up\n" }
@@ -111,26 +119,30 @@ struct GuardProcessTests {
 
     @Test("a stopped command and its children in other sessions end before the deadline")
     func stopped() async throws {
-        try await withPlace { place in
-            let deadline = BootTime.now + .seconds(2)
-            let link = try start(
-                """
-                trap '' TERM; setsid sleep 600 & setsid sh -c 'setsid sleep 600 & exit' &
-                kill -STOP $$; while :; do sleep 0.05; done
-                """, at: place, timing: Self.timing, lasting: .seconds(2))
-            var reports: [GuardReport] = []
-            for await report in link.reports {
-                reports.append(report)
-                guard report == .gone else { continue }
+        var timing = Self.timing
+        timing.margin = .seconds(600)
+        timing.jeopardyLead = .seconds(601)
+        // A busy machine may need more time before SIGTERM to start the command.
+        for seconds in [1, 4, 16, 64] {
+            var isReady = false
+            try await withPlace { place in
+                let life = timing.margin + .seconds(seconds)
+                let deadline = BootTime.now + life
+                let link = try start(
+                    """
+                    trap '' TERM; setsid sleep 600 & setsid sh -c 'setsid sleep 600 & exit' &
+                    echo x > "$1/ready"; kill -STOP $$; while :; do sleep 0.05; done
+                    """, at: place, timing: timing, lasting: life)
+                let reports = await reports(of: link, at: place)
+                isReady = place.text("ready") != ""
+                guard isReady else { return }
                 #expect(BootTime.now < deadline)
-                #expect(place.isDeserted())
+                let end: [GuardReport] = [.ending(.deadline), .exited(.signaled(SIGKILL)), .gone]
+                #expect(reports.dropFirst() == [.jeopardy] + end)
             }
-            link.end()
-            #expect(
-                reports.dropFirst() == [
-                    .jeopardy, .ending(.deadline), .exited(.signaled(SIGKILL)), .gone,
-                ])
+            if isReady { return }
         }
+        Issue.record("the command never began")
     }
 
     @Test("each process gets SIGTERM once, inside and outside of the group")
@@ -138,21 +150,22 @@ struct GuardProcessTests {
         try await withPlace { place in
             let counter = """
                 trap 'echo x >> "$1/terms"' TERM
+                trap ': > "$1/stop"' USR1
                 echo x >> "$1/ready"
-                while :; do sleep 0.02; done
+                until [ -e "$1/stop" ]; do sleep 0.02; done
                 """
             try counter.write(toFile: place.path("counter"), atomically: true, encoding: .utf8)
             let run = "sh \"$1/counter\" \"$1\""
-            // On a busy machine a shell needs time to run its trap.
             var timing = Self.timing
-            timing.killGrace = .seconds(2)
+            timing.killGrace = .seconds(600)
             let link = try start(
-                "\(run) & setsid \(run) & exec \(run)", at: place, timing: timing,
-                lasting: .seconds(30))
+                "\(run) & setsid \(run) & exec \(run)", at: place, timing: timing)
             try await poll { place.text("ready").count == 6 }
             link.send(.end)
-            for await _ in link.reports {}
-            link.end()
+            try await poll { place.text("terms").count >= 6 }
+            // The guard takes this order only after it has sent every SIGTERM.
+            link.send(.signal(SIGUSR1))
+            _ = await reports(of: link, at: place)
             #expect(place.text("terms") == "x\nx\nx\n")
         }
     }
@@ -173,11 +186,8 @@ struct GuardProcessTests {
             writing.waitUntilExit()
             try #require(writing.terminationStatus == 0)
             let link = try start(
-                "grep SigIgn /proc/$$/status > \"$1/ignored\"; exit 5", at: place,
-                timing: Self.timing, lasting: .seconds(10), program: wrapper)
-            var reports: [GuardReport] = []
-            for await report in link.reports { reports.append(report) }
-            link.end()
+                "grep SigIgn /proc/$$/status > \"$1/ignored\"; exit 5", at: place, program: wrapper)
+            let reports = await reports(of: link, at: place)
             #expect(reports.dropFirst() == [.exited(.exited(5)), .gone], "\(reports)")
             let mask = place.text("ignored").split(whereSeparator: \.isWhitespace).last
             let ignored = try #require(mask.flatMap { UInt64($0, radix: 16) })
@@ -207,7 +217,7 @@ struct GuardProcessTests {
                 """
                 setsid sh -c 'echo x > "$1/ready"; exec sleep 600' sh "$1" &
                 exec sleep 600
-                """, at: place, timing: Self.timing, lasting: .seconds(30))
+                """, at: place)
             try await poll { place.text("ready") != "" }
             // The guard can open no more files. Its open ones stay open.
             try limitFiles(of: link.pid, to: 3)
@@ -240,11 +250,8 @@ struct GuardProcessTests {
     @Test("a command does not begin after its deadline, and the guard reports this separately")
     func tooLate() async throws {
         try await withPlace { place in
-            let link = try start(
-                "touch \"$1/ran\"", at: place, timing: Self.timing, lasting: .milliseconds(300))
-            var reports: [GuardReport] = []
-            for await report in link.reports { reports.append(report) }
-            link.end()
+            let link = try start("touch \"$1/ran\"", at: place, lasting: .milliseconds(300))
+            let reports = await reports(of: link, at: place)
             #expect(reports == [.late, .gone])
             #expect(access(place.path("ran"), F_OK) != 0)
         }

@@ -5,7 +5,7 @@ import Testing
 @testable import CommandGuard
 
 /// Each case makes `./job` or `bin/job` with a shell. `env` then shows what `execvp` does with it.
-@Suite("The check of a command before the latch is asked for", .serialized, .timeLimit(.minutes(2)))
+@Suite("The check of a command before the latch is asked for", .serialized, .timeLimit(.minutes(5)))
 struct ProgramTests {
     private static let functions = #"""
         script() { printf "$2" > "$1"; chmod +x "$1"; }

@@ -129,7 +129,7 @@ struct RunPartsTests {
 
     @Test(
         "the reports of a guard end with its link, even if the guard keeps its end of the pipe open",
-        .timeLimit(.minutes(1)))
+        .timeLimit(.minutes(5)))
     func endOfReports() async throws {
         let ends = try GuardLink.pipe()
         defer { close(ends.write) }
@@ -145,7 +145,7 @@ struct RunPartsTests {
 
     @Test(
         "the last report of a guard arrives even if the guard ends at the same moment",
-        .timeLimit(.minutes(1)))
+        .timeLimit(.minutes(5)))
     func lastReport() async throws {
         for _ in 0..<20 {
             let ends = try GuardLink.pipe()

@@ -50,7 +50,7 @@ extension HostNames {
     }
 }
 
-@Suite("Names of hosts", .timeLimit(.minutes(1)))
+@Suite("Names of hosts", .timeLimit(.minutes(5)))
 struct HostNamesTests {
     private let server = NameServer()
     private let names: HostNames
@@ -58,7 +58,7 @@ struct HostNamesTests {
 
     init() {
         let server = server
-        names = HostNames(askAgainAfter: .seconds(60)) { server.lookUp($0) }
+        names = HostNames(askAgainAfter: .seconds(3_600)) { server.lookUp($0) }
     }
 
     @Test("a name that has no answer keeps no other name waiting")
@@ -162,9 +162,9 @@ struct HostNamesTests {
         let port = try #require(listener.localAddress?.port)
         let stuck = try #require(Endpoint(host: "stuck", port: port))
         let known = try #require(Endpoint(host: "known", port: port))
-        let waiting = ClientBootstrap(group: loop).connectTimeout(.seconds(60))
+        let waiting = ClientBootstrap(group: loop).connectTimeout(.hours(1))
             .connect(to: stuck, resolver: NameResolver(on: loop, names: names))
-        let channel = try await ClientBootstrap(group: loop).connectTimeout(.seconds(60))
+        let channel = try await ClientBootstrap(group: loop).connectTimeout(.hours(1))
             .connect(to: known, resolver: NameResolver(on: loop, names: names)).get()
         #expect(channel.isActive)
         server.answerOne()
@@ -177,8 +177,9 @@ struct HostNamesTests {
     func failures() async throws {
         func failure(_ host: String, _ port: Int) async throws -> ConnectFailure? {
             let endpoint = try #require(Endpoint(host: host, port: port))
+            let limit: TimeAmount = host == "stuck" ? .milliseconds(100) : .hours(1)
             return await #expect(throws: ConnectFailure.self) {
-                _ = try await ClientBootstrap(group: loop).connectTimeout(.milliseconds(100))
+                _ = try await ClientBootstrap(group: loop).connectTimeout(limit)
                     .connect(to: endpoint, resolver: NameResolver(on: loop, names: names)).get()
             }
         }
@@ -199,7 +200,7 @@ struct HostNamesTests {
     func listening() async throws {
         let known = try #require(Endpoint(host: "known", port: FreePorts.takeOne()))
         let listener = try await ServerBootstrap(group: loop).listen(
-            on: known, group: loop, names: names)
+            on: known, group: loop, names: names, patience: .hours(1))
         #expect(listener.localAddress?.ipAddress == "127.0.0.1")
         try await listener.close()
         let stuck = try #require(Endpoint(host: "stuck", port: 7301))

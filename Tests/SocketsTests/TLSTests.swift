@@ -148,24 +148,35 @@ struct TLSTests {
         let cluster = try TLSCluster()
         for (lasting, reason) in [
             (-60 ..< -1, "it has expired"),
-            (60..<600, "it is not valid yet; are the clocks right?"),
+            (600..<900, "it is not valid yet; are the clocks right?"),
         ] {
             let files = try cluster.files(.node(1), lasting: lasting)
             #expect(throws: TLSFailure("tls.crt: \(reason)")) { _ = try Credentials(files) }
         }
-        #expect((590...600).contains(try cluster.credentials(.node(1)).secondsLeft))
+        let began = Date()
+        let left = try cluster.credentials(.node(1)).secondsLeft
+        #expect(left <= 600 && Double(left) >= 598 + began.timeIntervalSinceNow)
     }
 
     /// A connection that is there outlives its certificate, a new one does not begin.
     @Test("a certificate that ends between two connections is refused by the second (5, 20)")
     func expiry() throws {
         let cluster = try TLSCluster()
-        let short = try Credentials(cluster.files(.client("a"), lasting: -60..<2))
         let node = try cluster.credentials(.node(1))
-        let early = try TLSPair(short, at: node)
-        try early.exchange()
+        // A busy machine may need a longer life for the first connection.
+        func connect(life: Int) throws -> (Credentials, TLSPair) {
+            let files = try cluster.files(.client("a"), lasting: -60..<life)
+            if let own = try? Credentials(files) {
+                let pair = try TLSPair(own, at: node)
+                try pair.exchange()
+                if pair.server.failure == nil { return (own, pair) }
+            }
+            try #require(life < 100)
+            return try connect(life: 3 * life)
+        }
+        let (short, early) = try connect(life: 1)
         // An embedded channel must stay on its thread, so the test does not suspend.
-        Thread.sleep(forTimeInterval: 3)
+        while short.secondsLeft >= 0 { usleep(50_000) }
         let late = try TLSPair(short, at: node)
         try late.exchange()
         #expect(late.server.failure == "its certificate is refused: it has expired")
@@ -192,9 +203,10 @@ struct TLSTests {
     @Test("bytes that are no TLS end the connection with a reason")
     func garbage() throws {
         let cluster = try TLSCluster()
+        let node = try cluster.credentials(.node(1))
         var random = SystemRandomNumberGenerator()
         for length in 5..<200 {
-            let pair = try TLSPair(cluster.credentials(.node(1)), at: cluster.credentials(.node(2)))
+            let pair = try TLSPair.listening(node)
             let rest = (0..<length).map { _ in UInt8.random(in: 0...255, using: &random) }
             _ = try? pair.listener.writeInbound(ByteBuffer(bytes: [22, 3, 1, 0, 5] + rest))
             #expect(pair.server.failure != nil)

@@ -7,8 +7,7 @@ import Testing
 
 extension RealNode {
     fileprivate func lanes(_ query: String) async throws -> Lanes {
-        try JSONDecoder().decode(
-            Lanes.self, from: Data(try await get("/api/lanes?\(query)").body.utf8))
+        try await json("/api/lanes?\(query)")
     }
 
     fileprivate func lease(_ timeout: UInt64, of caller: String) async throws -> LeaseID {
@@ -36,15 +35,25 @@ extension RealNode {
 
 @Suite("Status site: the lanes")
 struct LaneTests {
-    @Test("a lane tells of an expiry, an eviction and a deletion, with their authors")
-    func story() async throws {
+    /// Queues three participants of a lasting lease behind a holder that never renews. Tries again
+    /// with a longer TTL if the machine was too slow for that.
+    private func queue(ttl: UInt64) async throws -> (RealNode, lasting: LeaseID, ttl: UInt64) {
         let node = try await RealNode.atNewestLevel()
-        let name = PrimitiveName(namespace: "app", name: "pay")
-        let lasting = try await node.lease(60_000, of: "alice")
-        await node.acquire("pay", try await node.lease(1_000, of: "bob"), 1, as: "silent")
+        let lasting = try await node.lease(600_000, of: "alice")
+        let began = ContinuousClock.now
+        await node.acquire("pay", try await node.lease(ttl, of: "bob"), 1, as: "silent")
         for (number, participant) in [(1, "b"), (2, "c"), (3, "d")] as [(UInt64, String)] {
             await node.acquire("pay", lasting, number, as: participant)
         }
+        if began.duration(to: .now) < .milliseconds(ttl) { return (node, lasting, ttl) }
+        await node.stop()
+        return try await queue(ttl: 3 * ttl)
+    }
+
+    @Test("a lane tells of an expiry, an eviction and a deletion, with their authors")
+    func story() async throws {
+        let (node, lasting, ttl) = try await queue(ttl: 1_000)
+        let name = PrimitiveName(namespace: "app", name: "pay")
         _ = try await node.overview { $0.events.contains { $0.cause == "expired" } }
         _ = await node.apply(
             .by("eve", .evict(name, participant: "b", session: 0, fencingToken: 0)))
@@ -54,9 +63,9 @@ struct LaneTests {
         let track = try #require(answer.lanes.first?.tracks.first)
         #expect(track.terms.map(\.holder) == ["silent", "b", "c"] && track.isComplete)
         #expect(track.terms.map(\.endedBy) == [nil, "eve", nil])
-        #expect(track.terms[0].silentMs == track.terms[1].gapMs && track.terms[1].gapMs >= 1_000)
-        #expect(track.holder?.ttlMs == 60_000 && track.holder?.identity == "alice")
-        #expect((track.holder?.silentMs ?? 0) >= 1_000)
+        #expect(track.terms[0].silentMs == track.terms[1].gapMs && track.terms[1].gapMs >= ttl)
+        #expect(track.holder?.ttlMs == 600_000 && track.holder?.identity == "alice")
+        #expect((track.holder?.silentMs ?? 0) >= ttl)
         #expect(answer.lanes[0].waiting == ["d"])
 
         _ = await node.apply(.by("mallory", .delete([name])))
@@ -78,7 +87,7 @@ struct LaneTests {
     )
     func list() async throws {
         let node = try await RealNode.atNewestLevel()
-        let lease = try await node.lease(60_000, of: "alice")
+        let lease = try await node.lease(600_000, of: "alice")
         for number in 1...27 as ClosedRange<UInt64> {
             await node.acquire("job-\(number)", lease, number, as: "worker")
         }

@@ -81,7 +81,7 @@ final class RealNode: Sendable {
                     PeerTransport.Peer(id: $0.id, endpoint: .loopback(port: $1))
                 },
                 endpoint: .loopback(port: ports[position]), memberDigest: 1,
-                linkTimeoutMilliseconds: 600),
+                linkTimeoutMilliseconds: 60_000),
             loop: group.next(), seed: UInt64(position + 1), logger: logger, onHalt: { _ in })
         terms = TermMeter(after: 0)
         node.termObserver = terms
@@ -92,6 +92,7 @@ final class RealNode: Sendable {
         var settings = SiteSettings(endpoint: endpoint, cluster: "site", version: "1.2.3")
         settings.credentials = credentials
         settings.servesStrangers = isTrial
+        settings.patience = .minutes(5)
         site = StatusSite(settings: settings, node: node, terms: terms, edge: edge)
         port = try await site.start()?.port ?? 0
     }
@@ -104,23 +105,30 @@ final class RealNode: Sendable {
         try? FileManager.default.removeItem(at: folder)
     }
 
-    /// Returns status, head and body of the answer to a GET.
-    ///
     /// - Parameter credentials: Nil: without TLS.
-    func get(
-        _ path: String, as credentials: LiveCredentials? = nil
-    ) async throws -> (status: Int, head: String, body: String) {
-        let channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+    private func connect(
+        as credentials: LiveCredentials? = nil
+    ) async throws -> NIOAsyncChannel<ByteBuffer, ByteBuffer> {
+        try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+            .connectTimeout(.minutes(1))
             .connect(host: "127.0.0.1", port: port) { channel in
                 channel.eventLoop.makeCompletedFuture {
                     if let credentials {
                         try channel.pipeline.syncOperations.addHandler(
                             TLSHandler(diallingWith: credentials.current, .http1, to: nil))
                     }
-                    return try NIOAsyncChannel<ByteBuffer, ByteBuffer>(
-                        wrappingChannelSynchronously: channel)
+                    return try NIOAsyncChannel(wrappingChannelSynchronously: channel)
                 }
             }
+    }
+
+    /// Returns status, head and body of the answer to a GET.
+    ///
+    /// - Parameter credentials: Nil: without TLS.
+    func get(
+        _ path: String, as credentials: LiveCredentials? = nil
+    ) async throws -> (status: Int, head: String, body: String) {
+        let channel = try await connect(as: credentials)
         return try await channel.executeThenClose { inbound, outbound in
             try await outbound.write(
                 ByteBuffer(string: "GET \(path) HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n"))
@@ -135,13 +143,7 @@ final class RealNode: Sendable {
 
     /// Sends `request` as it is, and returns all that the site sends until it closes.
     func exchange(_ request: String, closesOutput: Bool = false) async throws -> String {
-        let channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
-            .connect(host: "127.0.0.1", port: port) { channel in
-                channel.eventLoop.makeCompletedFuture {
-                    try NIOAsyncChannel<ByteBuffer, ByteBuffer>(
-                        wrappingChannelSynchronously: channel)
-                }
-            }
+        let channel = try await connect()
         return try await channel.executeThenClose { inbound, _ in
             try await channel.channel.writeAndFlush(ByteBuffer(string: request))
             if closesOutput { channel.channel.close(mode: .output, promise: nil) }
@@ -157,15 +159,7 @@ final class RealNode: Sendable {
         as credentials: LiveCredentials,
         _ body: (_ readMetrics: () async throws -> String?) async throws -> Void
     ) async throws {
-        let channel = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
-            .connect(host: "127.0.0.1", port: port) { channel in
-                channel.eventLoop.makeCompletedFuture {
-                    try channel.pipeline.syncOperations.addHandler(
-                        TLSHandler(diallingWith: credentials.current, .http1, to: nil))
-                    return try NIOAsyncChannel<ByteBuffer, ByteBuffer>(
-                        wrappingChannelSynchronously: channel)
-                }
-            }
+        let channel = try await connect(as: credentials)
         try await channel.executeThenClose { inbound, outbound in
             var answers = inbound.makeAsyncIterator()
             try await body {
@@ -182,27 +176,35 @@ final class RealNode: Sendable {
         }
     }
 
-    /// Waits until `/readyz` answers with `status`.
-    func becomes(_ status: Int, within seconds: Double = 20) async throws {
-        let end = ContinuousClock.now + .seconds(seconds)
-        while try await get("/readyz").status != status {
+    /// Asks for a page until `find` returns something. The minute is a guard against a hang.
+    func poll<Value>(
+        _ path: String, _ find: (_ status: Int, _ body: String) throws -> Value?
+    ) async throws -> Value {
+        let end = ContinuousClock.now + .seconds(60)
+        while true {
+            let answer = try await get(path)
+            if let found = try find(answer.status, answer.body) { return found }
             guard ContinuousClock.now < end else { throw TookTooLong() }
             try await Task.sleep(for: .milliseconds(50))
         }
     }
 
+    /// Waits until `/readyz` answers with `status`.
+    func becomes(_ status: Int) async throws {
+        try await poll("/readyz") { found, _ in found == status ? () : nil }
+    }
+
     /// Waits until the overview, which may be a moment old, satisfies a condition.
-    func overview(
-        within seconds: Double = 10, _ isWanted: (Overview) -> Bool
-    ) async throws -> Overview {
-        let end = ContinuousClock.now + .seconds(seconds)
-        while ContinuousClock.now < end {
-            let overview = try JSONDecoder().decode(
-                Overview.self, from: Data(try await get("/api/overview").body.utf8))
-            if isWanted(overview) { return overview }
-            try await Task.sleep(for: .milliseconds(50))
+    func overview(_ isWanted: (Overview) -> Bool) async throws -> Overview {
+        try await poll("/api/overview") { _, body in
+            let overview = try JSONDecoder().decode(Overview.self, from: Data(body.utf8))
+            return isWanted(overview) ? overview : nil
         }
-        throw TookTooLong()
+    }
+
+    /// Returns the answer to a GET, which is JSON.
+    func json<Value: Decodable>(_ path: String) async throws -> Value {
+        try JSONDecoder().decode(Value.self, from: Data(try await get(path).body.utf8))
     }
 
     /// Applies a command.

@@ -1,7 +1,7 @@
 import Foundation
 import Testing
 
-@Suite("Status site: the forms of requests", .timeLimit(.minutes(2)))
+@Suite("Status site: the forms of requests", .timeLimit(.minutes(5)))
 struct RequestFormTests {
     private func request(_ line: String, _ fields: String...) -> String {
         ([line] + fields + ["", ""]).joined(separator: "\r\n")

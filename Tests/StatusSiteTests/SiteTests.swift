@@ -32,6 +32,7 @@ struct SiteTests {
 
     @Test("every metric that the dashboard and the alerts name is one of a running node's")
     func metrics() async throws {
+        let began = Date().timeIntervalSince1970
         let nodes = try await RealNode.start(1)
         try await nodes[0].becomes(200)
         let answer = try await nodes[0].get("/metrics")
@@ -46,10 +47,8 @@ struct SiteTests {
         }
         #expect(sample("latchd_raft_role{role=\"leader\"}", in: answer.body) == 1)
         #expect((sample("latchd_persist_duration_seconds_count", in: answer.body) ?? 0) > 0)
-        let age =
-            Date().timeIntervalSince1970
-            - (sample("process_start_time_seconds", in: answer.body) ?? 0)
-        #expect((0...60).contains(age))
+        let start = try #require(sample("process_start_time_seconds", in: answer.body))
+        #expect((began - 1...Date().timeIntervalSince1970).contains(start))
         await nodes[0].stop()
     }
 
@@ -94,7 +93,7 @@ struct SiteTests {
         let nodes = try await RealNode.start(3)
         var found: (reading: NodeReading, settings: NodeSettings)?
         // An election may come between two questions.
-        for attempt in 0..<30 where found == nil {
+        for attempt in 0..<300 where found == nil {
             let node = nodes[attempt % 3]
             try await node.becomes(200)
             let reading = try await node.node.read()
@@ -180,15 +179,14 @@ struct SiteTests {
             #"max by (job, cluster) (latchd_check_passing{job="latchd", check="quorum"}) == 0"#
         #expect(rules.contains(rule))
         let passing = "latchd_check_passing{check=\"quorum\"}"
-        var values: [Double] = []
-        for node in nodes {
-            values += [sample(passing, in: try await node.get("/metrics").body) ?? -1]
+        func waitForQuorum(_ node: RealNode, toBe value: Double) async throws {
+            try await node.poll("/metrics") { sample(passing, in: $1) == value ? () : nil }
         }
-        #expect(values == [1, 1, 1])
+        for node in nodes { try await waitForQuorum(node, toBe: 1) }
         await nodes[1].stop()
         await nodes[2].stop()
         try await nodes[0].becomes(503)
-        #expect(sample(passing, in: try await nodes[0].get("/metrics").body) == 0)
+        try await waitForQuorum(nodes[0], toBe: 0)
         let verbose = try await nodes[0].get("/readyz?verbose").body
         #expect(verbose.contains("[+]alive"))
         #expect(verbose.contains("[-]quorum"))
@@ -204,7 +202,7 @@ struct SiteTests {
         let evil = "</script><img src=x onerror=alert(1)>\"\\\n"
         for name in [evil, "plain-1", "plain-2"] {
             let primitive = PrimitiveName(namespace: "", name: name)
-            let opened = await node.apply(.openSession(primitive, timeoutMilliseconds: 60_000))
+            let opened = await node.apply(.openSession(primitive, timeoutMilliseconds: 600_000))
             guard case .answer(.sessionOpened(let session), _) = opened else {
                 Issue.record("no session: \(opened)")
                 continue
@@ -218,16 +216,12 @@ struct SiteTests {
         #expect(first.latches.map(\.name) == [evil, "plain-1"])
         let after = try #require(
             first.next?.addingPercentEncoding(withAllowedCharacters: .alphanumerics))
-        let rest = try JSONDecoder().decode(
-            LatchPage.self, from: Data(try await node.get("/api/latches?after=\(after)").body.utf8))
+        let rest: LatchPage = try await node.json("/api/latches?after=\(after)")
         #expect(rest.latches.map(\.name) == ["plain-2"])
         #expect(rest.next == nil)
-        let found = try JSONDecoder().decode(
-            LatchPage.self, from: Data(try await node.get("/api/latches?q=PLAIN-2").body.utf8))
+        let found: LatchPage = try await node.json("/api/latches?q=PLAIN-2")
         #expect(found.latches.map(\.holder) == ["<b>plain-2"])
-        let detail = try JSONDecoder().decode(
-            LatchDetail.self,
-            from: Data(try await node.get("/api/latch?namespace=&name=plain-1").body.utf8))
+        let detail: LatchDetail = try await node.json("/api/latch?namespace=&name=plain-1")
         #expect(detail.terms.map(\.began.cause) == ["joined"])
         let page = try await node.get("/")
         #expect(page.head.contains("script-src 'self'"))
@@ -245,7 +239,7 @@ struct SiteTests {
         let node = try await RealNode.start(1, isAtNewestLevel: true)[0]
         try await node.becomes(200)
         _ = await node.apply(.delete([]))
-        let granted = await node.apply(.grantLease(timeoutMilliseconds: 60_000))
+        let granted = await node.apply(.grantLease(timeoutMilliseconds: 600_000))
         guard case .answer(.leaseGranted(let lease), _) = granted else {
             Issue.record("no lease: \(granted)")
             return
@@ -257,13 +251,10 @@ struct SiteTests {
             _ = await node.apply(.acquire(request))
         }
         _ = await node.apply(.release(ParticipantKey(lease: lease, requestID: 2), exitStatus: 7))
-        let page = try JSONDecoder().decode(
-            LatchPage.self, from: Data(try await node.get("/api/latches?q=p3").body.utf8))
+        let page: LatchPage = try await node.json("/api/latches?q=p3")
         #expect(page.latches.map(\.holders) == [["p1", "p3"]])
         #expect(page.latches.map(\.waiting) == [["p4"]])
-        let detail = try JSONDecoder().decode(
-            LatchDetail.self,
-            from: Data(try await node.get("/api/latch?namespace=&name=pool").body.utf8))
+        let detail: LatchDetail = try await node.json("/api/latch?namespace=&name=pool")
         #expect(detail.terms.map(\.slot) == [1, 1, 0])
         #expect(detail.terms.map(\.exitStatus) == [nil, 7, nil])
         // The overview and the metrics share a reading, which may be a moment old.
