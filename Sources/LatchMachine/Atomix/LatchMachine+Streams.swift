@@ -114,27 +114,3 @@ extension LatchMachine {
         return stream
     }
 }
-
-extension Primitive {
-    /// Records the latch's state as one event, and sends it on every stream in ascending order.
-    mutating func publishChange(
-        of name: PrimitiveName, _ step: inout LatchMachine.Step, limits: Limits
-    ) {
-        recordChange(at: step.index, keepsAllEvents: step.level == 1, limits: limits)
-        step.latchChanged(name)
-        if extras != nil {
-            changeExtras { extras in
-                step.outcomes += extras.changedSlots.map { .slotChanged(name, $0) }
-                step.skipped += extras.skipped
-                (extras.changedSlots, extras.skipped) = ([], [])
-            }
-        }
-        guard let audience = audience?.value, let event = audience.ring.newest else { return }
-        for cursor in audience.cursors where cursor.key != step.unansweredStream {
-            let frame = Frame(
-                responseID: audience.ring.newestNumber &+ cursor.offset, index: step.index,
-                content: .changed(event.state))
-            step.outcomes.append(.frame(cursor.key, frame))
-        }
-    }
-}

@@ -42,39 +42,32 @@ extension LatchMachine {
         _ changes: ArraySlice<KeySpace.Change>, in name: PrimitiveName, _ step: inout Step,
         end: (KeyValue) -> TermEnd
     ) {
-        let (moment, limits) = (moment(of: step), limits)
+        let index = step.index
         let first = state.keySpace.value.lines[name]?.first.flatMap {
             state.keySpace.value.rows[$0.key]
         }
-        let unusedSince = state.change(name) { latch -> UInt64? in
-            // The holder goes last, so that no key of this entry's deletions gets the latch.
-            var holder: KeyValue?
-            for change in changes where change.new == nil {
-                guard let old = change.old,
-                    let ticket = latch.queue.ticket(
-                        of: ParticipantKey(session: old.createRevision),
-                        named: change.seat.participant)
-                else { continue }
-                if ticket == Queue.holderTicket {
-                    holder = old
-                } else {
-                    _ = latch.remove(ticket, end(old), at: moment)
+        changeLatch(name, &step) { latch, turnover in
+            for change in changes {
+                let participant = change.seat.participant
+                guard let old = change.old else {
+                    let key = ParticipantKey(session: index)
+                    let joining = Participant(key: key, session: index, name: participant)
+                    _ = latch.join(joining, limit: .max, &turnover)
+                    continue
+                }
+                let key = ParticipantKey(session: old.createRevision)
+                if change.new == nil, let ticket = latch.queue.ticket(of: key, named: participant) {
+                    latch.remove(ticket, end(old), &turnover)
                 }
             }
-            if let holder { _ = latch.remove(Queue.holderTicket, end(holder), at: moment) }
-            for change in changes where change.old == nil {
-                let participant = Participant(
-                    key: ParticipantKey(session: moment.index), session: moment.index,
-                    name: change.seat.participant)
-                _ = latch.join(participant, at: moment, limit: .max)
-            }
-            if let first, holder != nil || first.pair.modRevision == moment.index {
+            return .changed
+        } settled: { latch in
+            let isNewTerm =
+                ReplicatedState.index(ofEntryNumber: latch.firstSlot.fencingToken) == index
+            if let first, isNewTerm || first.pair.modRevision == index {
                 _ = latch.publish(first.pair.value.text, in: 0)
             }
-            latch.publishChange(of: name, &step, limits: limits)
-            return latch.endUseIfEmpty(at: moment.logTimeMilliseconds)
         }
-        listUnused(name, since: unusedSince ?? nil)
     }
 
     /// The latch that a transaction would join, if its only write is the put of a new key.

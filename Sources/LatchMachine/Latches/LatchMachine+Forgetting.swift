@@ -45,17 +45,6 @@ extension LatchMachine {
                 + "interval, which is the limit; release or delete those that nobody needs")
     }
 
-    /// Notes that a participant of the latch has gone.
-    mutating func markUnused(_ name: PrimitiveName) {
-        let now = state.time.nowMilliseconds
-        listUnused(name, since: state.change(name) { $0.endUseIfEmpty(at: now) } ?? nil)
-    }
-
-    /// Lists a latch whose use has ended with this entry. Does nothing without a time.
-    mutating func listUnused(_ name: PrimitiveName, since: UInt64?) {
-        if let since { state.unused.insert(UnusedLatch(sinceMilliseconds: since, name: name)) }
-    }
-
     /// Whether log time decides something: a session or lease lives, or a minimum interval runs.
     /// Then the leader must record it, because a failover loses the time since the last entry.
     package var needsLogTime: Bool {

@@ -9,10 +9,8 @@ extension LatchMachine {
         _ name: PrimitiveName, _ command: SessionCommand, of session: SessionID, isBrief: Bool,
         _ step: inout Step
     ) -> CommandResult {
-        let moment = moment(of: step)
         let (key, slot) = (ParticipantKey(session: session), step.slot)
-        let end: TermEnd
-        let effect: Primitive.Effect?
+        let effect: Primitive.Effect
         switch command {
         case .join(let participant) where participant.text.isEmpty:
             effect = .refused(.invalid)
@@ -20,27 +18,27 @@ extension LatchMachine {
             let joining = Participant(key: key, session: session, name: participant.text)
             // Each full answer keeps the whole queue, so it must stay short.
             let limit = isBrief ? limits.contendersPerLatch : limits.participantsPerLatch
-            effect = state.change(name) { $0.join(joining, at: moment, limit: limit) }
+            effect = changeLatch(name, &step) { $0.join(joining, limit: limit, &$1) }
         case .leave(let participant):
-            end = TermEnd(cause: .resigned, idleSinceMilliseconds: state.time.nowMilliseconds)
+            let end = TermEnd(cause: .resigned, idleSinceMilliseconds: state.time.nowMilliseconds)
             let ticket = state.primitives[name]?.value.queue.ticket(
                 of: key, named: participant.text)
-            effect = ticket.flatMap { remove($0, from: name, end, &step) } ?? .unchanged
+            effect = ticket.map { displace($0, in: name, end, &step) } ?? .unchanged
         case .handOver(let token, let to):
-            end = TermEnd(cause: .handedOver, idleSinceMilliseconds: state.time.nowMilliseconds)
+            let end = TermEnd(cause: .handedOver, idleSinceMilliseconds: state.time.nowMilliseconds)
             effect =
                 holds(name, session, token, slot)
                 ? handOver(name, to: to.text, end, &step) : .refused(.tokenMoved)
         case .publish(let token, let value):
             effect =
                 holds(name, session, token, slot)
-                ? state.change(name) { $0.publish(value.text, in: slot) } : .refused(.tokenMoved)
+                ? changeLatch(name, &step) { latch, _ in latch.publish(value.text, in: slot) }
+                : .refused(.tokenMoved)
         // The request id is the stream's name, and this command has none.
         case .openStream:
             effect = .refused(.limit("request id: a stream needs one, counted from 1"))
         }
-        // A live session always has its latch. `brokenInvariants` checks this.
-        return result(of: effect ?? .refused(.unknownSession), name, isBrief: isBrief, &step)
+        return result(of: effect, name, isBrief: isBrief, step)
     }
 
     /// Takes a participant out for an operator.
@@ -67,15 +65,12 @@ extension LatchMachine {
         if primitive.showsKeys, let shown = ticket.flatMap({ primitive.queue[$0] }) {
             let rows = state.keySpace.value.rows(in: name).filter { $0.isShown(as: shown) }
             revokeLeases(of: rows, &step)
-            return result(of: .unchanged, name, isBrief: false, &step)
+            return result(of: .unchanged, name, isBrief: false, step)
         }
         let end = throwingOut(held?.participant, .evicted, by: step.caller)
-        let effect = ticket.flatMap { remove($0, from: name, end, &step) }
-        if let held, let grants = primitive[slot: held.slot], case .changed = effect {
-            noteLoss(of: held.participant.key, token: grants.fencingToken, .evicted, &step)
-        }
-        defer { markUnused(name) }
-        return result(of: effect ?? .refused(.noSuchParticipant), name, isBrief: false, &step)
+        let lost = held.flatMap { primitive[slot: $0.slot]?.fencingToken }
+        let effect = ticket.map { displace($0, in: name, end, losing: lost, &step) }
+        return result(of: effect ?? .refused(.noSuchParticipant), name, isBrief: false, step)
     }
 
     /// Hands the latch over for an operator, without the holder's consent.
@@ -87,13 +82,9 @@ extension LatchMachine {
         }
         guard !primitive.showsKeys else { return .refused(.onlyForKeys) }
         guard primitive.isCurrent(token: token, in: step.slot) else { return .refused(.tokenMoved) }
-        let holder = primitive.queue.holder(of: step.slot)
-        let end = throwingOut(holder, .handedOver, by: step.caller)
-        let effect = handOver(name, to: participant, end, &step)
-        if let holder, case .changed = effect {
-            noteLoss(of: holder.key, token: token, .handedOver, &step)
-        }
-        return result(of: effect, name, isBrief: false, &step)
+        let end = throwingOut(primitive.queue.holder(of: step.slot), .handedOver, by: step.caller)
+        let effect = handOver(name, to: participant, end, losing: token, &step)
+        return result(of: effect, name, isBrief: false, step)
     }
 
     /// The end of a term that the holder learns of only afterwards.
@@ -116,42 +107,51 @@ extension LatchMachine {
             && primitive.queue.holder(of: slot)?.key.owner == session
     }
 
-    private mutating func remove(
-        _ ticket: Queue.Ticket, from name: PrimitiveName, _ end: TermEnd, _ step: inout Step
-    ) -> Primitive.Effect? {
-        let moment = moment(of: step)
-        let removal = state.change(name) {
-            ($0.queue[ticket]?.key, $0.remove(ticket, end, at: moment))
-        }
-        if case (let key?, .changed)? = removal { noteDeparture(of: key, .out(end.cause), &step) }
-        return removal?.1
-    }
-
     private mutating func handOver(
-        _ name: PrimitiveName, to participant: String, _ end: TermEnd, _ step: inout Step
+        _ name: PrimitiveName, to participant: String, _ end: TermEnd, losing token: UInt64? = nil,
+        _ step: inout Step
     ) -> Primitive.Effect {
-        let (moment, slot) = (moment(of: step), step.slot)
-        let passing = state.change(name) { latch -> (ParticipantKey?, Primitive.Effect) in
-            let ticket = latch.queue.firstWaiter { $0.name.hasSameBytes(as: participant) }
-            guard let ticket else { return (nil, .refused(.noSuchParticipant)) }
-            let holder = latch.queue.holder(of: slot)?.key
-            return (holder, latch.handOver(slot, to: ticket, end, at: moment))
+        let successor = state.primitives[name]?.value.queue.firstWaiter {
+            $0.name.hasSameBytes(as: participant)
         }
-        if case (let key?, .changed)? = passing { noteDeparture(of: key, .handedOver, &step) }
-        return passing?.1 ?? .refused(.noSuchParticipant)
+        guard let successor else { return .refused(.noSuchParticipant) }
+        let ticket = Queue.Ticket(step.slot)
+        return displace(ticket, in: name, for: successor, end, losing: token, &step)
     }
 
-    /// Shows the effect of a command to the latch's streams, and returns the command's result.
-    private mutating func result(
-        of effect: Primitive.Effect, _ name: PrimitiveName, isBrief: Bool, _ step: inout Step
-    ) -> CommandResult {
-        switch effect {
-        case .changed:
-            state.change(name) { [limits] in $0.publishChange(of: name, &step, limits: limits) }
-            dismissSkipped(&step)
-        case .unchanged: break
-        case .refused(let rejection): return .refused(rejection)
+    /// Takes a participant out, or hands its slot to `successor`. Its departure comes before the
+    /// latch's frames.
+    ///
+    /// - Parameter token: The grant that it loses without its consent.
+    private mutating func displace(
+        _ ticket: Queue.Ticket, in name: PrimitiveName, for successor: Queue.Ticket? = nil,
+        _ end: TermEnd, losing token: UInt64? = nil, _ step: inout Step
+    ) -> Primitive.Effect {
+        let moment = moment(of: step)
+        // A reference to the latch that outlives this look would make the change copy it.
+        let found = state.primitives[name].map {
+            (
+                $0.value.queue[ticket]?.key,
+                $0.value.objection(toRemoving: ticket, for: successor, at: moment)
+            )
         }
+        guard case (let key?, nil)? = found else { return .refused(found?.1 ?? .noSuchParticipant) }
+        noteDeparture(of: key, successor == nil ? .out(end.cause) : .handedOver, &step)
+        if let token { noteLoss(of: key, token: token, end.cause, &step) }
+        return changeLatch(name, &step) { latch, turnover in
+            if let successor {
+                latch.handOver(Int(ticket), to: successor, end, &turnover)
+            } else {
+                latch.remove(ticket, end, &turnover)
+            }
+            return .changed
+        }
+    }
+
+    private func result(
+        of effect: Primitive.Effect, _ name: PrimitiveName, isBrief: Bool, _ step: Step
+    ) -> CommandResult {
+        if case .refused(let rejection) = effect { return .refused(rejection) }
         guard !isBrief else { return .applied(index: step.index) }
         return .latched(latchState(name) ?? LatchState(), index: step.index)
     }

@@ -80,10 +80,9 @@ struct Primitive: Sendable {
 
     // MARK: Changes
 
-    /// Adds a participant. It gets the lowest free slot, or else waits behind the others. A
-    /// participant with the same name and session keeps its place (AL1).
+    /// Adds a participant. One with the same name and session keeps its place (AL1).
     mutating func join(
-        _ participant: Participant, slots: Int = 1, at moment: Moment, limit: Int
+        _ participant: Participant, slots: Int = 1, limit: Int, _ turnover: inout Turnover
     ) -> Effect {
         guard queue.ticket(of: participant.key, named: participant.name) == nil else {
             return .unchanged
@@ -95,66 +94,41 @@ struct Primitive: Sendable {
                     "participants: the latch has \(limit), which is the "
                         + "limit; wait until one leaves, or use several latches"))
         }
-        guard let slot = queue.freeSlot(among: slots) else {
-            queue.append(participant)
-            return .changed
+        if let slot = slotForNewcomer(among: slots), !mayGrant(slot, at: turnover.moment) {
+            return .refused(.grantLimit)
         }
-        guard mayGrant(slot, at: moment) else { return .refused(.grantLimit) }
         if slots != slotCount { changeExtras { $0.slotCount = slots } }
-        grant(slot, to: participant, .joined, at: moment)
+        if turnover.newcomer == nil {
+            turnover.newcomer = participant
+        } else {
+            turnover.laterNewcomers.append(participant)
+        }
         return .changed
     }
 
-    /// Removes a participant. If it held the latch, its term ends with `end`.
-    mutating func remove(_ ticket: Queue.Ticket, _ end: TermEnd, at moment: Moment) -> Effect {
-        guard let slot = Queue.slot(of: ticket) else {
-            queue.remove(ticket)
-            return .changed
+    /// Removes a participant. If it held a slot, its term ends with `end`.
+    @discardableResult
+    mutating func remove(
+        _ ticket: Queue.Ticket, _ end: TermEnd, _ turnover: inout Turnover
+    ) -> Participant? {
+        guard let participant = queue.remove(ticket) else { return nil }
+        guard let slot = Queue.slot(of: ticket) else { return participant }
+        turnover.cause = end.cause
+        change(slot, &turnover) { [moment = turnover.moment] in
+            $0.ledger.end(
+                of: participant, in: slot, term: $0.term, token: $0.fencingToken, end, at: moment)
         }
-        guard mayGrant(slot, at: moment) || queue.next == nil else { return .refused(.grantLimit) }
-        passOn(slot, end, at: moment)
-        return .changed
+        return participant
     }
 
-    /// Removes all participants of the owners `gone`. Returns whether there were any. Each slot
-    /// passes on only once, with one new term (AS12), and the lowest comes first.
-    mutating func removeParticipants(
-        of gone: some Sequence<(key: ParticipantKey, end: TermEnd)>, at moment: Moment
-    ) -> Bool {
-        let before = queue.count
-        let holder = queue.holder.take()
-        var freed: [(slot: Int, end: TermEnd)] = []
-        for (key, end) in gone {
-            if key == holder?.key { freed.append((0, end)) }
-            while let ticket = queue.ticket(of: key) {
-                // Only acquisitions hold other slots, and each has just one participant.
-                if let slot = Queue.slot(of: ticket) {
-                    freed.append((slot, end))
-                    break
-                }
-                queue.remove(ticket)
-            }
-        }
-        queue.holder = holder
-        freed.sort { $0.slot < $1.slot }
-        for (slot, end) in freed { passOn(slot, end, at: moment) }
-        return queue.count < before
-    }
-
-    /// Hands a slot to a participant that waits. Its holder becomes the last in line.
+    /// Names the waiter that gets a slot. Its holder becomes the last in line.
     mutating func handOver(
-        _ slot: Int, to ticket: Queue.Ticket, _ end: TermEnd, at moment: Moment
-    ) -> Effect {
-        guard mayGrant(slot, at: moment) else { return .refused(.grantLimit) }
-        guard tooSoon(for: queue[ticket]?.intervalMilliseconds ?? 0, at: moment) == nil else {
-            return .refused(.noSuchParticipant)
-        }
-        if var holder = queue.holder(of: slot) {
-            holder.value = ""
-            queue.append(holder)
-        }
-        passOn(slot, end, to: ticket, at: moment)
-        return .changed
+        _ slot: Int, to ticket: Queue.Ticket, _ end: TermEnd, _ turnover: inout Turnover
+    ) {
+        guard var holder = remove(Queue.Ticket(slot), end, &turnover) else { return }
+        holder.value = ""
+        queue.append(holder)
+        turnover.successor = (slot, ticket)
     }
 
     /// Sets the value that the holder of a slot publishes.
@@ -188,6 +162,50 @@ struct Primitive: Sendable {
 
     // MARK: Grants
 
+    /// Gives the free slots away, the lowest first: to the successor, then to the waiters whose
+    /// minimum interval has passed, then to the newcomers. No other function grants.
+    ///
+    /// All removals of a command come before, so each slot passes on once, with one new term (AS12).
+    mutating func settle(_ turnover: inout Turnover) {
+        if let (slot, ticket) = turnover.successor, let successor = queue.remove(ticket) {
+            grant(slot, to: successor, turnover.cause, &turnover)
+        }
+        while queue.hasWaiters, let slot = queue.freeSlot(among: slotCount),
+            let ticket = queue.next?.key, let waiter = queue.remove(ticket)
+        {
+            if let since = tooSoon(for: waiter.intervalMilliseconds, at: turnover.moment) {
+                keep(for: waiter.intervalMilliseconds)
+                turnover.skipped.append(Skip(key: waiter.key, sinceMilliseconds: since))
+            } else {
+                grant(slot, to: waiter, turnover.cause, &turnover)
+            }
+        }
+        while let newcomer = turnover.newcomer.take() {
+            if let slot = slotForNewcomer(among: slotCount) {
+                grant(slot, to: newcomer, .joined, &turnover)
+            } else {
+                queue.append(newcomer)
+            }
+            guard !turnover.laterNewcomers.isEmpty else { break }
+            turnover.newcomer = turnover.laterNewcomers.removeFirst()
+        }
+    }
+
+    /// The slot that a newcomer gets if the latch has `count` slots; nil if it must wait.
+    func slotForNewcomer(among count: Int) -> Int? {
+        queue.hasWaiters ? nil : queue.freeSlot(among: count)
+    }
+
+    /// The reason why this entry cannot remove a participant, or hand its slot to `successor`.
+    func objection(
+        toRemoving ticket: Queue.Ticket, for successor: Queue.Ticket? = nil, at moment: Moment
+    ) -> Rejection? {
+        guard let slot = Queue.slot(of: ticket), queue.hasWaiters else { return nil }
+        guard mayGrant(slot, at: moment) else { return .grantLimit }
+        let interval = successor.flatMap { queue[$0]?.intervalMilliseconds } ?? 0
+        return tooSoon(for: interval, at: moment) == nil ? nil : .noSuchParticipant
+    }
+
     /// Whether this entry can still grant the slot. A token is the entry's index, so an entry
     /// grants a slot once. A second grant is needed only if the entry also applies early commands,
     /// or ends a lease and a withdrawn grant of the same latch.
@@ -195,36 +213,15 @@ struct Primitive: Sendable {
         moment.token > self[slot: slot]?.fencingToken ?? .max
     }
 
-    /// Removes the holder of a slot and ends its term. Begins that of the chosen participant, or of
-    /// the first one whose minimum interval has passed. Without one, the term number stays.
-    private mutating func passOn(
-        _ slot: Int, _ end: TermEnd, to chosen: Queue.Ticket? = nil, at moment: Moment
-    ) {
-        if let holder = queue.remove(Queue.Ticket(slot)) {
-            change(slot) {
-                $0.ledger.end(
-                    of: holder, in: slot, term: $0.term, token: $0.fencingToken, end, at: moment)
-            }
-        }
-        var ticket = chosen ?? queue.next?.key
-        while let waiter = ticket.flatMap({ queue.remove($0) }) {
-            guard let since = tooSoon(for: waiter.intervalMilliseconds, at: moment) else {
-                return grant(slot, to: waiter, end.cause, at: moment)
-            }
-            keep(for: waiter.intervalMilliseconds)
-            changeExtras { $0.skipped.append(Skip(key: waiter.key, sinceMilliseconds: since)) }
-            ticket = queue.next?.key
-        }
-    }
-
     /// Begins the term of a new holder in a free slot.
     private mutating func grant(
-        _ slot: Int, to holder: Participant, _ cause: Cause, at moment: Moment
+        _ slot: Int, to holder: Participant, _ cause: Cause, _ turnover: inout Turnover
     ) {
+        let moment = turnover.moment
         precondition(mayGrant(slot, at: moment), "I14: a fencing token only ever grows")
         queue.seat(holder, in: slot)
         let kept = min(moment.keptTerms, Limits.termsPerSlot(among: slotCount))
-        change(slot) {
+        change(slot, &turnover) {
             $0.term &+= 1
             $0.fencingToken = moment.token
             $0.ledger.begin(cause, at: moment, keeping: kept)
@@ -233,12 +230,12 @@ struct Primitive: Sendable {
         keep(for: holder.intervalMilliseconds)
     }
 
-    private mutating func change(_ slot: Int, _ body: (inout Slot) -> Void) {
+    private mutating func change(
+        _ slot: Int, _ turnover: inout Turnover, _ body: (inout Slot) -> Void
+    ) {
         guard slot > 0 else { return body(&firstSlot) }
-        changeExtras { extras in
-            extras.slots.update(slot, body)
-            if extras.changedSlots.last != slot { extras.changedSlots.append(slot) }
-        }
+        changeExtras { $0.slots.update(slot, body) }
+        turnover.changedSlots.insert(slot)
     }
 }
 

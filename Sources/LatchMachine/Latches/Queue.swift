@@ -75,6 +75,7 @@ struct Queue: Sendable {
     var isEmpty: Bool { holder == nil && others == nil }
     var count: Int { (holder == nil ? 0 : 1) + (others?.value.byTicket.count ?? 0) }
     var holderCount: Int { (holder == nil ? 0 : 1) + (others?.value.holders ?? 0) }
+    var hasWaiters: Bool { count > holderCount }
 
     /// The holder of the lowest slot that is held.
     var firstHolder: Participant? { holder ?? others?.value.byTicket.first?.value }

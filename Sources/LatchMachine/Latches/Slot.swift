@@ -21,18 +21,6 @@ struct Extras: Sendable {
     var newestBeginningMilliseconds: UInt64?
     /// The log time at which the last minimum interval ends. The latch is not forgotten before.
     var intervalEndMilliseconds: UInt64 = 0
-
-    /// The news of the entry that is being applied: the slots from 1 on whose term began or ended,
-    /// and the waiters whose turn came too soon.
-    var changedSlots: [Int] = []
-    var skipped: [Skip] = []
-}
-
-/// A waiter that lost its place, because a term began within its minimum interval.
-struct Skip: Sendable {
-    let key: ParticipantKey
-    /// The log time since that term began.
-    let sinceMilliseconds: UInt64
 }
 
 /// The holder of one slot.

@@ -25,10 +25,7 @@ extension LatchMachine {
             return .refused(rejection)
         }
         let answer = enqueue(request, &step)
-        guard case .placed(let place) = answer, place.session != 0 else {
-            markUnused(request.latch)
-            return answer
-        }
+        guard case .placed(let place) = answer, place.session != 0 else { return answer }
         state.leases.update(key.owner) { $0.latches.insert(request.latch, for: key.requestID) }
         state.acquisitions += 1
         step.outcomes.append(.acquisitionBegan)
@@ -43,29 +40,30 @@ extension LatchMachine {
         if request.slots > 1, let rejection = addSlot(for: request, &step) {
             return .refused(rejection)
         }
-        let (moment, limits) = (moment(of: step), limits)
         let participant = Participant(
-            key: request.key, session: moment.token, name: request.participant,
+            key: request.key, session: state.entryNumber(at: step.index), name: request.participant,
             value: request.value, intervalMilliseconds: request.intervalMilliseconds)
-        let answer = state.change(request.latch) { latch -> Answer in
+        let limit = limits.contendersPerLatch
+        var (since, place): (UInt64?, Place) = (nil, Place(.out(nil)))
+        let effect = changeLatch(request.latch, &step) { latch, turnover in
             if let rejection = latch.objection(toSlots: request.slots) {
                 return .refused(rejection)
             }
             latch.keep(for: request.intervalMilliseconds)
-            let since = latch.tooSoon(for: request.intervalMilliseconds, at: moment)
-            let isFull = latch.queue.holderCount == request.slots
-            if since != nil || request.waitMilliseconds == 0 && isFull {
-                var place = latch.place(nil)
-                place.standing = since.map { .skipped(sinceMilliseconds: $0) } ?? .busy
-                return .placed(place)
-            }
-            let effect = latch.join(
-                participant, slots: request.slots, at: moment, limit: limits.contendersPerLatch)
-            if case .refused(let rejection) = effect { return .refused(rejection) }
-            latch.publishChange(of: request.latch, &step, limits: limits)
-            return .placed(latch.place(latch.queue.ticket(of: request.key)))
+            since = latch.tooSoon(for: request.intervalMilliseconds, at: turnover.moment)
+            let isBusy =
+                request.waitMilliseconds == 0 && latch.slotForNewcomer(among: request.slots) == nil
+            guard since == nil, !isBusy else { return .unchanged }
+            return latch.join(participant, slots: request.slots, limit: limit, &turnover)
+        } settled: {
+            place = $0.place($0.queue.ticket(of: request.key))
         }
-        return answer ?? .refused(.noSuchPrimitive)
+        switch effect {
+        case .changed: break
+        case .unchanged: place.standing = since.map { .skipped(sinceMilliseconds: $0) } ?? .busy
+        case .refused(let rejection): return .refused(rejection)
+        }
+        return .placed(place)
     }
 
     /// Gives the latch one more ledger if the request finds only a slot that was never held.
@@ -73,7 +71,7 @@ extension LatchMachine {
     private mutating func addSlot(for request: Acquisition, _ step: inout Step) -> Rejection? {
         let new = state.primitives[request.latch].flatMap { box -> Int? in
             let latch = box.value
-            let isNew = latch.queue.freeSlot(among: request.slots) == latch.ledgerCount
+            let isNew = latch.slotForNewcomer(among: request.slots) == latch.ledgerCount
             return isNew && latch.objection(toSlots: request.slots) == nil ? latch.ledgerCount : nil
         }
         guard let new else { return nil }
@@ -190,32 +188,17 @@ extension LatchMachine {
         _ key: ParticipantKey, from name: PrimitiveName, _ cause: Cause,
         as departure: Departure? = nil, exitStatus: UInt8? = nil, _ step: inout Step
     ) -> Bool {
-        let (moment, limits) = (moment(of: step), limits)
         let end = TermEnd(
-            cause: cause, idleSinceMilliseconds: moment.logTimeMilliseconds, exitStatus: exitStatus)
-        var unusedSince: UInt64?
-        let isGone = state.change(name) { latch in
+            cause: cause, idleSinceMilliseconds: logTimeMilliseconds, exitStatus: exitStatus)
+        let effect = changeLatch(name, &step) { latch, turnover in
             guard let ticket = latch.queue.ticket(of: key),
-                case .changed = latch.remove(ticket, end, at: moment)
-            else { return false }
-            latch.publishChange(of: name, &step, limits: limits)
-            unusedSince = latch.endUseIfEmpty(at: moment.logTimeMilliseconds)
-            return true
+                latch.objection(toRemoving: ticket, at: turnover.moment) == nil
+            else { return .unchanged }
+            latch.remove(ticket, end, &turnover)
+            turnover.departure = (key, departure ?? .out(cause))
+            return .changed
         }
-        guard isGone == true else { return false }
-        listUnused(name, since: unusedSince)
-        noteDeparture(of: key, departure ?? .out(cause), &step)
-        dismissSkipped(&step)
-        return true
-    }
-
-    /// Takes the waiters whose turn came too soon out of their leases.
-    mutating func dismissSkipped(_ step: inout Step) {
-        guard !step.skipped.isEmpty else { return }
-        for skip in step.skipped {
-            noteDeparture(of: skip.key, .skipped(sinceMilliseconds: skip.sinceMilliseconds), &step)
-        }
-        step.skipped = []
+        return if case .changed = effect { true } else { false }
     }
 
     /// Tells the node that a participant has lost its place, and takes it out of its lease.

@@ -108,25 +108,23 @@ extension LatchMachine {
     private mutating func removeParticipants(
         of ended: [Ended], _ cause: Cause, _ step: inout Step
     ) {
-        let (moment, limits) = (moment(of: step), limits)
+        let now = logTimeMilliseconds
         var rest = ended[...]
         while let name = rest.first?.name {
             let gone = rest.prefix { $0.name == name }
             rest = rest.dropFirst(gone.count)
-            let now = moment.logTimeMilliseconds
-            let ends = gone.lazy.map { one in
-                let idleSince = cause == .expired ? one.lastSignMilliseconds : now
-                return (key: one.key, end: TermEnd(cause: cause, idleSinceMilliseconds: idleSince))
-            }
-            let unusedSince = state.change(name) { latch in
-                if latch.removeParticipants(of: ends, at: moment) {
-                    latch.publishChange(of: name, &step, limits: limits)
+            changeLatch(name, isLast: rest.isEmpty, &step) { latch, turnover in
+                let before = latch.queue.count
+                for one in gone {
+                    let idleSince = cause == .expired ? one.lastSignMilliseconds : now
+                    let end = TermEnd(cause: cause, idleSinceMilliseconds: idleSince)
+                    while let ticket = latch.queue.ticket(of: one.key) {
+                        latch.remove(ticket, end, &turnover)
+                    }
                 }
-                return latch.endUseIfEmpty(at: now)
+                return latch.queue.count < before ? .changed : .unchanged
             }
-            listUnused(name, since: unusedSince ?? nil)
         }
-        dismissSkipped(&step)
     }
 
     /// Ends all sessions and leases. The incarnation rises, or stays if it is as high already.

@@ -1,0 +1,88 @@
+/// The participants that one command has brought into a latch or taken out of it.
+///
+/// Every change of a ``Primitive``'s participants needs one, and only this file can make one. So no
+/// latch stays unsettled.
+struct Turnover {
+    let moment: Moment
+    /// The cause with which terms have ended. The terms of the waiters that follow begin with it.
+    var cause = Cause.joined
+    /// The waiter to which the command hands a slot.
+    var successor: (slot: Int, ticket: Queue.Ticket)?
+    /// The participants that have come, in order. They enter the queue only if they must wait, so
+    /// the grant of a free latch needs no memory.
+    var newcomer: Participant?
+    var laterNewcomers: [Participant] = []
+    /// A departure that follows the latch's frames among the outcomes.
+    var departure: (key: ParticipantKey, reason: Departure)?
+    /// The slots from 1 on whose term began or ended.
+    var changedSlots = SortedChunks<Int>()
+    var skipped: [Skip] = []
+
+    fileprivate init(at moment: Moment) { self.moment = moment }
+}
+
+/// A waiter that lost its place, because a term began within its minimum interval.
+struct Skip: Sendable {
+    let key: ParticipantKey
+    /// The log time since that term began.
+    let sinceMilliseconds: UInt64
+}
+
+extension LatchMachine {
+    /// Lets a command change a latch. Then it settles the latch, publishes the change, lists the
+    /// latch if it is unused, and dismisses the skipped waiters. The order of the outcomes is in the
+    /// digest.
+    ///
+    /// - Parameters:
+    ///   - isLast: False if another latch changes together with this one. The skipped waiters of all
+    ///     depart after the last.
+    ///   - settled: Gets the latch after its grants, and before its streams do.
+    @discardableResult
+    mutating func changeLatch(
+        _ name: PrimitiveName, isLast: Bool = true, _ step: inout Step,
+        _ command: (inout Primitive, inout Turnover) -> Primitive.Effect,
+        settled: (inout Primitive) -> Void = { _ in }
+    ) -> Primitive.Effect {
+        var turnover = Turnover(at: moment(of: step))
+        var unusedSince: UInt64?
+        let effect = state.change(name) { [limits] latch -> Primitive.Effect in
+            let effect = command(&latch, &turnover)
+            latch.settle(&turnover)
+            settled(&latch)
+            if case .changed = effect {
+                step.latchChanged(name)
+                for slot in turnover.changedSlots { step.outcomes.append(.slotChanged(name, slot)) }
+                latch.publishChange(&step, limits: limits)
+            }
+            unusedSince = latch.endUseIfEmpty(at: turnover.moment.logTimeMilliseconds)
+            return effect
+        }
+        if let unusedSince {
+            state.unused.insert(UnusedLatch(sinceMilliseconds: unusedSince, name: name))
+        }
+        if let (key, reason) = turnover.departure { noteDeparture(of: key, reason, &step) }
+        if !turnover.skipped.isEmpty { step.skipped += turnover.skipped }
+        if isLast, !step.skipped.isEmpty {
+            for skip in step.skipped {
+                let reason = Departure.skipped(sinceMilliseconds: skip.sinceMilliseconds)
+                noteDeparture(of: skip.key, reason, &step)
+            }
+            step.skipped = []
+        }
+        return effect ?? .refused(.noSuchPrimitive)
+    }
+}
+
+extension Primitive {
+    /// Records the latch's state as one event, and sends it on every stream in ascending order.
+    fileprivate mutating func publishChange(_ step: inout LatchMachine.Step, limits: Limits) {
+        recordChange(at: step.index, keepsAllEvents: step.level == 1, limits: limits)
+        guard let audience = audience?.value, let event = audience.ring.newest else { return }
+        for cursor in audience.cursors where cursor.key != step.unansweredStream {
+            let frame = Frame(
+                responseID: audience.ring.newestNumber &+ cursor.offset, index: step.index,
+                content: .changed(event.state))
+            step.outcomes.append(.frame(cursor.key, frame))
+        }
+    }
+}
