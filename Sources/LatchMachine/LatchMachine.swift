@@ -50,18 +50,19 @@ package struct LatchMachine: Sendable {
     /// Applies the entry at `index`, and appends its outcomes for waiting calls and streams.
     ///
     /// Indexes must ascend. Entries without a record are left out or go to ``skip(to:)``.
-    /// `raftTerm` is the term of the entry.
+    /// `raftTerm` is the term of the entry. Returns the latches that it has deleted, by name.
+    @discardableResult
     package mutating func apply(
         _ record: LogRecord, at index: UInt64, raftTerm: UInt64, into outcomes: inout [Outcome]
-    ) {
+    ) -> [DeletedLatch] {
         precondition(index > lastApplied, "State Machine Safety: entries are applied in order")
         state.lastApplied = index
         state.time.advance(to: record.logTimeMilliseconds)
         state.digest.write(index)
         state.digest.write(record)
-        let layout = max(state.layout, record.command.layout)
-        if state.layout < 8, layout >= 8 { beginKeyHistory(at: index) }
-        state.layout = layout
+        let lackedKeyHistory = lacksKeyHistory
+        state.layout = max(state.layout, record.command.layout)
+        if lackedKeyHistory { dropKeyHistory(through: index - 1) }
 
         var step = Step(
             index: index, raftTerm: raftTerm, wallTimeMilliseconds: record.wallTimeMilliseconds,
@@ -76,6 +77,7 @@ package struct LatchMachine: Sendable {
         for name in step.changed { step.outcomes.append(.changed(name)) }
         step.outcomes.append(.answer(answer))
         swap(&step.outcomes, &outcomes)
+        return step.deleted
     }
 
     /// The effects of one entry so far.
@@ -88,6 +90,7 @@ package struct LatchMachine: Sendable {
         var outcomes: [Outcome] = []
         /// The latches whose view this entry has changed.
         var changed: [PrimitiveName] = []
+        var deleted: [DeletedLatch] = []
         /// The name of the caller; empty if it does not matter.
         var caller = ""
         /// The slot whose token the command names.
@@ -120,8 +123,7 @@ package struct LatchMachine: Sendable {
             if state.session(session, of: name) != nil { endSessions([session], .closed, &step) }
             return .closed
         case .delete(let names, let evenIfHeld):
-            if evenIfHeld { revokeLeases(of: names.flatMap(state.keySpace.value.rows(in:)), &step) }
-            return .deleted(names.map { delete($0, evenIfHeld: evenIfHeld, &step) })
+            return .deleted(delete(names, evenIfHeld: evenIfHeld, &step))
         case .sequenced(let name, let session, let requestID, let command):
             return sequence(command, requestID, of: session, name, isBrief: false, &step)
         case .brief(let name, let session, let requestID, let command):

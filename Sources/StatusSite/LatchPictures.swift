@@ -137,15 +137,14 @@ struct LatchPictures: Sendable {
 
 extension LatchPage.Row {
     init(_ latch: LatchView) {
-        let state = latch.state
-        let waiting = state.participants.dropFirst(latch.holderCount)
+        let head = latch.head
         self.init(
-            namespace: latch.name.namespace, name: latch.name.name, holder: state.holder,
-            term: state.term, token: "\(state.fencingToken)",
-            waiting: Array(waiting.prefix(20)), waitingCount: waiting.count)
+            namespace: latch.name.namespace, name: latch.name.name, holder: head.holder,
+            term: head.term, token: "\(head.fencingToken)", waiting: latch.waiters(limit: 20),
+            waitingCount: latch.waiterCount)
         guard latch.slotCount > 1 else { return }
-        let names = state.participants.dropLast(waiting.count)
-        (slots, holders, holderCount) = (latch.slotCount, Array(names.prefix(20)), names.count)
+        (slots, holderCount) = (latch.slotCount, latch.holderCount)
+        holders = latch.holders.prefix(20).map(\.name)
     }
 }
 

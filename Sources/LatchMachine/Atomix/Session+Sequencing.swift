@@ -95,18 +95,3 @@ extension Session {
         acknowledgedRequestID = max(acknowledgedRequestID, min(requestID, lastRequestID))
     }
 }
-
-extension Array {
-    /// The first position whose element does not satisfy `precedes`. Only a prefix may satisfy it.
-    func lowerBound(_ precedes: (Element) -> Bool) -> Int {
-        withUnsafeBufferPointer { elements in
-            var low = 0
-            var high = elements.count
-            while low < high {
-                let middle = (low + high) / 2
-                if precedes(elements[middle]) { low = middle + 1 } else { high = middle }
-            }
-            return low
-        }
-    }
-}

@@ -124,7 +124,8 @@ struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendable, Seque
     private func position(of key: Key) -> Position {
         guard !chunks.isEmpty else { return Position(chunk: 0, offset: 0) }
         if belongs(key, at: hint) { return hint }
-        let chunk = borders.lowerBound { !(key < $0) }
+        let chunk =
+            borders.isEmpty ? 0 : borders.withUnsafeBufferPointer { $0.lowerBound { !(key < $0) } }
         // `lowerBound` would copy each row that it looks at, and so touch the memory of its value.
         return chunks[chunk].withUnsafeBufferPointer { rows in
             var (low, high) = (0, rows.count)
@@ -184,5 +185,17 @@ struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendable, Seque
             chunks[index] += chunks.remove(at: index + 1)
             borders.remove(at: index)
         }
+    }
+}
+
+extension RandomAccessCollection where Index == Int {
+    /// The first position whose element does not satisfy `precedes`. Only a prefix may satisfy it.
+    func lowerBound(_ precedes: (Element) -> Bool) -> Int {
+        var (low, high) = (startIndex, endIndex)
+        while low < high {
+            let middle = (low + high) / 2
+            if precedes(self[middle]) { low = middle + 1 } else { high = middle }
+        }
+        return low
     }
 }

@@ -40,13 +40,7 @@ struct KeyHistory: Sendable {
 
     /// The number of events from the revision `start` on.
     func count(from start: Revision) -> Int {
-        guard start <= lastChange else { return 0 }
-        var (low, high) = (0, events.count)
-        while low < high {
-            let middle = (low + high) / 2
-            if events[middle].revision < start { low = middle + 1 } else { high = middle }
-        }
-        return events.count - low
+        start > lastChange ? 0 : events.count - events.lowerBound { $0.revision < start }
     }
 }
 
@@ -59,11 +53,13 @@ package enum KeyReplay: Hashable, Sendable {
 }
 
 extension LatchMachine {
-    /// Begins the history, which layouts before 8 do not have. After a restore, watches may have
-    /// seen changes that the backup lacked.
-    mutating func beginKeyHistory(at index: UInt64) {
-        guard state.incarnation > 0 else { return }
-        state.keySpace.value.history = KeyHistory(droppedThrough: index - 1)
+    /// Whether a restore has lost revisions, and the layout has no history that could say which.
+    var lacksKeyHistory: Bool { state.layout < 8 && incarnation > 0 }
+
+    /// Begins the history anew after a restore. Watches may have seen changes that the backup
+    /// lacked. Layouts before 8 have no history, so there this waits for layout 8.
+    mutating func dropKeyHistory(through revision: Revision) {
+        if state.layout >= 8 { state.keySpace.value.history = KeyHistory(droppedThrough: revision) }
     }
 
     /// The events of a range from the revision `start` on.
@@ -75,7 +71,7 @@ extension LatchMachine {
         let history = state.keySpace.value.history
         let pair = range.isOneKey ? state.keySpace.value.rows[range.key]?.pair : nil
         if let pair, pair.modRevision < start { return .events([]) }
-        let dropped = state.layout < 8 && incarnation > 0 ? lastApplied : history.droppedThrough
+        let dropped = lacksKeyHistory ? lastApplied : history.droppedThrough
         if start > dropped { return .events(history.events(in: range, from: start)) }
         guard range.isOneKey else {
             return .compacted(oldest: history.events.first?.revision ?? dropped.addingSaturated(1))

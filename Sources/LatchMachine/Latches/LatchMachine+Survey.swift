@@ -56,32 +56,6 @@ extension LatchMachine {
             silentMilliseconds: logTimeMilliseconds.subtractingToZero(renewed),
             identity: session.owner)
     }
-
-    /// The latches that this record will delete. Ask before it is applied.
-    package func latches(
-        deletedBy record: LogRecord, at index: UInt64, raftTerm: UInt64
-    ) -> [DeletedLatch] {
-        guard let (names, evenIfHeld, author) = record.command.deletion(by: "") else { return [] }
-        let edge = TermEdge(
-            cause: .deleted, index: index, raftTerm: raftTerm,
-            logTimeMilliseconds: max(logTimeMilliseconds, record.logTimeMilliseconds),
-            wallTimeMilliseconds: record.wallTimeMilliseconds)
-        let sorted = names.sorted()
-        return sorted.indices.filter { $0 == 0 || sorted[$0] != sorted[$0 - 1] }
-            .compactMap { view(sorted[$0]) }
-            .filter { evenIfHeld || $0.primitive.value.queue.isEmpty }
-            .map { DeletedLatch(latch: $0, edge: edge, author: author) }
-    }
-}
-
-extension Command {
-    package var isDeletion: Bool { deletion(by: "") != nil }
-
-    fileprivate func deletion(by author: String) -> ([PrimitiveName], Bool, String)? {
-        if case .delete(let names, let evenIfHeld) = self { return (names, evenIfHeld, author) }
-        if case .by(let caller, let command) = self { return command.deletion(by: caller) }
-        return nil
-    }
 }
 
 extension LatchView {

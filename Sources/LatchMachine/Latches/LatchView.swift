@@ -9,12 +9,19 @@ package struct LatchView: Sendable {
 
     /// The queue, with the grant of the lowest slot that is held. Takes linear time.
     package var state: LatchState {
-        var state = primitive.value.latch
-        if primitive.value.queue.holder == nil, let first = holders.first {
-            (state.term, state.fencingToken) = (first.term, first.fencingToken)
-            state.value = first.value
-        }
+        var state = head
+        state.participants = primitive.value.queue.map(\.name)
         return state
+    }
+
+    /// The same without the participants.
+    package var head: LatchState {
+        let (latch, holder) = (primitive.value, primitive.value.queue.firstHolder)
+        let slot = holder.flatMap { latch.queue.ticket(of: $0.key) }.flatMap(Queue.slot(of:))
+        let grants = slot.flatMap { latch[slot: $0] } ?? latch.firstSlot
+        return LatchState(
+            term: grants.term, holder: holder?.name, fencingToken: grants.fencingToken,
+            value: holder?.value ?? "")
     }
 
     /// The session of each participant, in the order of `state.participants`.

@@ -131,13 +131,26 @@ extension LatchMachine {
     mutating func restore(_ incarnation: UInt16, _ step: inout Step) {
         state.incarnation = max(state.incarnation, incarnation)
         endSessions(state.sessions.keys.sorted(), .restored, &step)
-        // Watches may have seen changes after the backup, which this history does not have.
-        if state.layout >= 8 { state.keySpace.value.history = KeyHistory(droppedThrough: revision) }
+        dropKeyHistory(through: revision)
+    }
+
+    /// Deletes latches. They are reported as they were before their keys went.
+    mutating func delete(
+        _ names: [PrimitiveName], evenIfHeld: Bool, _ step: inout Step
+    ) -> [Deletion] {
+        let (views, edge) = (names.compactMap(view), moment(of: step).edge(.deleted))
+        if evenIfHeld { revokeLeases(of: names.flatMap(state.keySpace.value.rows(in:)), &step) }
+        let deletions = names.map { delete($0, evenIfHeld: evenIfHeld, &step) }
+        for latch in views.sorted(by: { $0.name < $1.name })
+        where state.primitives[latch.name] == nil && step.deleted.last?.latch.name != latch.name {
+            step.deleted.append(DeletedLatch(latch: latch, edge: edge, author: step.caller))
+        }
+        return deletions
     }
 
     /// Removes a latch and ends its sessions; any client may ask (AS10). A later latch of this name
     /// starts anew.
-    mutating func delete(
+    private mutating func delete(
         _ name: PrimitiveName, evenIfHeld: Bool, _ step: inout Step
     ) -> Deletion {
         guard let latch = state.primitives[name]?.value else { return .missing }

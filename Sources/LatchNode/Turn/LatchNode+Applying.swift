@@ -201,13 +201,9 @@ extension LatchMachine {
             return nil
         }
         let record = try LogRecord(decoding: entry.payload)
-        if record.command.isDeletion {
-            deleting(
-                latches(deletedBy: record, at: entry.index.rawValue, raftTerm: entry.term.rawValue))
-        }
         outcomes.removeAll(keepingCapacity: true)
-        apply(
-            record, at: entry.index.rawValue, raftTerm: entry.term.rawValue, into: &outcomes)
+        deleting(
+            apply(record, at: entry.index.rawValue, raftTerm: entry.term.rawValue, into: &outcomes))
         return record
     }
 
