@@ -12,7 +12,7 @@ struct ReplicatedState: Sendable {
     /// log that it stands for.
     var layout = SnapshotLayout.versions.lowerBound
     /// The sessions of latches and of leases.
-    var sessions: TreeDictionary<SessionID, Session> = [:]
+    private(set) var sessions: TreeDictionary<SessionID, Session> = [:]
     var primitives = SortedTable<PrimitiveName, Boxed<Primitive>>()
     /// The holders of all latches, and their slots from 1 on that have a ledger. Both follow from
     /// `primitives`.
@@ -72,6 +72,24 @@ struct ReplicatedState: Sendable {
             defer { gained = box.value.queue.holderCount - before }
             return body(&box.value)
         }
+    }
+
+    /// Adds a session. Returns false if its id was taken.
+    @discardableResult
+    mutating func insert(_ session: Session, for id: SessionID) -> Bool {
+        sessions.updateValue(session, forKey: id) == nil
+    }
+
+    mutating func remove(session id: SessionID) -> Session? { sessions.removeValue(forKey: id) }
+
+    /// Changes a live session in place.
+    ///
+    /// `sessions[id]?.change()` is no substitute. In a debug build of swift-collections 1.6.0, it
+    /// asserts on a tree node that it has just copied, and that a snapshot's thread may free.
+    mutating func change<Result>(session id: SessionID, _ body: (inout Session) -> Result) -> Result
+    {
+        func missing() -> Session { preconditionFailure("I15: only a live session changes") }
+        return sessions.updateValue(forKey: id, default: missing(), with: body)
     }
 
     /// The session, if it is alive and belongs to this latch (AS13).

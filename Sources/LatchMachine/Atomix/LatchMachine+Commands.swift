@@ -23,7 +23,7 @@ extension LatchMachine {
         case .refuse(let rejection):
             return .refused(rejection)
         case .hold(let isNew):
-            if isNew { state.sessions[id]?.hold(numbered) }
+            if isNew { state.change(session: id) { $0.hold(numbered) } }
             return .early
         case .reopen:
             let stream = StreamKey(session: id, stream: requestID)
@@ -46,7 +46,8 @@ extension LatchMachine {
     mutating func closeGap(
         _ id: SessionID, upTo requestID: UInt64, _ step: inout Step
     ) {
-        for voided in state.sessions[id]?.closeGap(upTo: requestID) ?? [] {
+        guard state.sessions[id] != nil else { return }
+        for voided in state.change(session: id, { $0.closeGap(upTo: requestID) }) {
             step.outcomes.append(.earlyAnswer(id, requestID: voided, .refused(.gap)))
         }
     }
@@ -55,7 +56,7 @@ extension LatchMachine {
     private mutating func applyEarly(
         of id: SessionID, _ name: PrimitiveName, _ step: inout Step
     ) {
-        while let early = state.sessions[id]?.takeNextEarly() {
+        while let early = state.change(session: id, { $0.takeNextEarly() }) {
             let answer = perform(early, of: id, name, &step)
             step.outcomes.append(.earlyAnswer(id, requestID: early.requestID, answer))
         }
@@ -69,7 +70,7 @@ extension LatchMachine {
         let (command, requestID) = (numbered.command, numbered.requestID)
         let result: CommandResult
         if case .openStream(let seen) = command {
-            state.sessions[id]?.lastRequestID = requestID
+            state.change(session: id) { $0.lastRequestID = requestID }
             let stream = StreamKey(session: id, stream: requestID)
             guard let rejection = openStream(stream, of: name, seenIndex: seen, &step) else {
                 return replay(stream, of: name)
@@ -79,7 +80,7 @@ extension LatchMachine {
             result = change(name, command, of: id, isBrief: numbered.isBrief, &step)
         }
         let answer = StoredAnswer(requestID: requestID, command: command, result: result)
-        state.sessions[id]?.store(answer, limits: limits)
+        state.change(session: id) { [limits] in $0.store(answer, limits: limits) }
         return answer.answer
     }
 }

@@ -28,7 +28,7 @@ extension LatchMachine {
         }
         guard let stream else { return .unknownSession }
         // Ids ascend, because the session's newest command opens its newest stream.
-        state.sessions[key.session]?.streams.append(stream)
+        state.change(session: key.session) { $0.streams.append(stream) }
         step.outcomes.append(.streamTaken(key))
         return nil
     }
@@ -82,7 +82,7 @@ extension LatchMachine {
         let last = stream.lastResponseID(newestEvent: ring.newestNumber)
         let acknowledged = max(stream.acknowledgedResponseID, min(listed.responseID, last))
         guard acknowledged > stream.acknowledgedResponseID else { return }
-        state.sessions[id]?.streams[position].acknowledgedResponseID = acknowledged
+        state.change(session: id) { $0.streams[position].acknowledgedResponseID = acknowledged }
     }
 
     /// Ends a stream.
@@ -106,9 +106,10 @@ extension LatchMachine {
     private mutating func removeStream(
         _ key: StreamKey, of name: PrimitiveName
     ) -> EventStream? {
-        guard let position = state.sessions[key.session]?.streamPosition(of: key.stream),
-            let stream = state.sessions[key.session]?.streams.remove(at: position)
-        else { return nil }
+        guard let position = state.sessions[key.session]?.streamPosition(of: key.stream) else {
+            return nil
+        }
+        let stream = state.change(session: key.session) { $0.streams.remove(at: position) }
         let cursor = StreamCursor(key: key, offset: stream.offset)
         state.change(name) { $0.changeAudience { $0.cursors.remove(cursor) } }
         return stream

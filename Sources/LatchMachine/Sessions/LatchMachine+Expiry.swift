@@ -37,7 +37,7 @@ extension LatchMachine {
                         deadlineMilliseconds: session.deadlineMilliseconds))
             } else {
                 deadlines.insert(Expiry(session: first.session, deadlineMilliseconds: deadline))
-                state.sessions[first.session]?.queuedDeadlineMilliseconds = deadline
+                state.change(session: first.session) { $0.queuedDeadlineMilliseconds = deadline }
             }
         }
         for expiry in due { deadlines.insert(expiry) }

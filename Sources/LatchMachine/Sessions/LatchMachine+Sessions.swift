@@ -31,9 +31,10 @@ extension LatchMachine {
                 Limits.maximumTimeoutMilliseconds) + margin
         let deadline = state.time.deadline(timeout: timeout)
         let id: SessionID = state.entryNumber(at: step.index)
-        state.sessions[id] = Session(
+        let session = Session(
             primitive: name, owner: step.caller, timeoutMilliseconds: timeout,
             deadlineMilliseconds: deadline)
+        state.insert(session, for: id)
         deadlines.insert(Expiry(session: id, deadlineMilliseconds: deadline))
         return id
     }
@@ -43,8 +44,9 @@ extension LatchMachine {
         let id = renewal.session
         guard let session = state.session(id, of: renewal.primitive) else { return false }
         let deadline = state.time.deadline(timeout: session.timeoutMilliseconds)
-        state.sessions[id]?.renew(
-            deadlineMilliseconds: deadline, acknowledged: renewal.acknowledgedRequestID)
+        state.change(session: id) {
+            $0.renew(deadlineMilliseconds: deadline, acknowledged: renewal.acknowledgedRequestID)
+        }
         guard !session.streams.isEmpty else { return true }
         for listed in renewal.streams { acknowledge(listed, in: id, of: renewal.primitive) }
         // AE5: a client closes a stream by not listing it. It may not know a stream with a higher
@@ -170,7 +172,7 @@ extension LatchMachine {
     /// Removes a session. Sends CLOSE on each of its streams, then the end of the session. Leaves
     /// the latch as it is.
     private mutating func remove(_ id: SessionID, _ step: inout Step) -> Session? {
-        guard let session = state.sessions.removeValue(forKey: id) else { return nil }
+        guard let session = state.remove(session: id) else { return nil }
         deadlines.remove(
             Expiry(session: id, deadlineMilliseconds: session.queuedDeadlineMilliseconds))
         for stream in session.streams {

@@ -47,7 +47,7 @@ extension ReplicatedState {
                 deadlineMilliseconds: try reader.read(UInt64.self, "deadline"))
             try session.check(id, in: self, limits)
             guard id > deadlines.last?.session ?? 0, hasGivenOut(id),
-                sessions.updateValue(session, forKey: id) == nil
+                insert(session, for: id)
             else {
                 throw .invalid(field: "lease", reason: "\(id) is out of order or in the future")
             }

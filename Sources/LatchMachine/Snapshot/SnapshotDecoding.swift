@@ -231,7 +231,7 @@ private struct SnapshotDecoder {
                 of: name, newestEvent: primitive.ring.newestNumber, hasBriefCommands: hasLeases,
                 &texts)
             try session.check(id, in: state, limits)
-            guard state.sessions.updateValue(session, forKey: id) == nil else {
+            guard state.insert(session, for: id) else {
                 throw .invalid(field: "session", reason: "\(id) occurs twice")
             }
             primitive.changeAudience { audience in
