@@ -96,7 +96,7 @@ package struct LatchMachine: Sendable {
         /// The slot whose token the command names.
         var slot = 0
         /// The waiters that have left their queue too soon, and are still in their leases.
-        var skipped: [Skip] = []
+        var skipped: [(key: ParticipantKey, reason: Departure)] = []
         /// The stream that this entry's own command opens. Its answer comes last and replays all
         /// its frames, so none is sent before.
         var unansweredStream: StreamKey?

@@ -92,9 +92,8 @@ extension LatchMachine {
             guard let id = state.keySpace.value.ids[lease] else { continue }
             changes += state.keySpace.value.remove(lease)
             if cause == .expired {
-                let lastSign = session.deadlineMilliseconds.subtractingToZero(
-                    session.timeoutMilliseconds)
-                ends[id] = TermEnd(cause: cause, idleSinceMilliseconds: lastSign)
+                ends[id] = TermEnd(
+                    cause: cause, idleSinceMilliseconds: session.lastSignMilliseconds)
             } else if cause == .evicted {
                 ends[id] = TermEnd(
                     cause: cause, idleSinceMilliseconds: logTimeMilliseconds,

@@ -49,11 +49,9 @@ extension LatchMachine {
             margin = KeyCommand.marginMilliseconds
         }
         guard let session = owner.flatMap({ state.sessions[$0] }) else { return nil }
-        let timeout = session.timeoutMilliseconds
-        let renewed = session.deadlineMilliseconds.subtractingToZero(timeout)
         return Tenure(
-            timeoutMilliseconds: timeout.subtractingToZero(margin),
-            silentMilliseconds: logTimeMilliseconds.subtractingToZero(renewed),
+            timeoutMilliseconds: session.timeoutMilliseconds.subtractingToZero(margin),
+            silentMilliseconds: logTimeMilliseconds.subtractingToZero(session.lastSignMilliseconds),
             identity: session.owner)
     }
 }

@@ -16,16 +16,10 @@ struct Turnover {
     var departure: (key: ParticipantKey, reason: Departure)?
     /// The slots from 1 on whose term began or ended.
     var changedSlots = SortedChunks<Int>()
-    var skipped: [Skip] = []
+    /// The waiters that have left, because a term began within their minimum interval.
+    var skipped: [(key: ParticipantKey, reason: Departure)] = []
 
     fileprivate init(at moment: Moment) { self.moment = moment }
-}
-
-/// A waiter that lost its place, because a term began within its minimum interval.
-struct Skip: Sendable {
-    let key: ParticipantKey
-    /// The log time since that term began.
-    let sinceMilliseconds: UInt64
 }
 
 extension LatchMachine {
@@ -52,7 +46,8 @@ extension LatchMachine {
             if case .changed = effect {
                 step.latchChanged(name)
                 for slot in turnover.changedSlots { step.outcomes.append(.slotChanged(name, slot)) }
-                latch.publishChange(&step, limits: limits)
+                latch.recordChange(at: step.index, keepsAllEvents: step.level == 1, limits: limits)
+                latch.sendEvent(&step)
             }
             unusedSince = latch.endUseIfEmpty(at: turnover.moment.logTimeMilliseconds)
             return effect
@@ -63,10 +58,7 @@ extension LatchMachine {
         if let (key, reason) = turnover.departure { noteDeparture(of: key, reason, &step) }
         if !turnover.skipped.isEmpty { step.skipped += turnover.skipped }
         if isLast, !step.skipped.isEmpty {
-            for skip in step.skipped {
-                let reason = Departure.skipped(sinceMilliseconds: skip.sinceMilliseconds)
-                noteDeparture(of: skip.key, reason, &step)
-            }
+            for (key, reason) in step.skipped { noteDeparture(of: key, reason, &step) }
             step.skipped = []
         }
         return effect ?? .refused(.noSuchPrimitive)
@@ -74,9 +66,8 @@ extension LatchMachine {
 }
 
 extension Primitive {
-    /// Records the latch's state as one event, and sends it on every stream in ascending order.
-    fileprivate mutating func publishChange(_ step: inout LatchMachine.Step, limits: Limits) {
-        recordChange(at: step.index, keepsAllEvents: step.level == 1, limits: limits)
+    /// Sends the newest event on every stream, in ascending order.
+    fileprivate func sendEvent(_ step: inout LatchMachine.Step) {
         guard let audience = audience?.value, let event = audience.ring.newest else { return }
         for cursor in audience.cursors where cursor.key != step.unansweredStream {
             let frame = Frame(

@@ -175,7 +175,7 @@ struct Primitive: Sendable {
         {
             if let since = tooSoon(for: waiter.intervalMilliseconds, at: turnover.moment) {
                 keep(for: waiter.intervalMilliseconds)
-                turnover.skipped.append(Skip(key: waiter.key, sinceMilliseconds: since))
+                turnover.skipped.append((waiter.key, .skipped(sinceMilliseconds: since)))
             } else {
                 grant(slot, to: waiter, turnover.cause, &turnover)
             }

@@ -58,10 +58,9 @@ extension LatchMachine {
         } settled: {
             place = $0.place($0.queue.ticket(of: request.key))
         }
-        switch effect {
-        case .changed: break
-        case .unchanged: place.standing = since.map { .skipped(sinceMilliseconds: $0) } ?? .busy
-        case .refused(let rejection): return .refused(rejection)
+        if case .refused(let rejection) = effect { return .refused(rejection) }
+        if place.session == 0 {
+            place.standing = since.map { .skipped(sinceMilliseconds: $0) } ?? .busy
         }
         return .placed(place)
     }

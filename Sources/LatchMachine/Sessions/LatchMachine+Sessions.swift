@@ -68,13 +68,12 @@ extension LatchMachine {
         var leases: [(lease: LeaseID, session: Session)] = []
         for id in ids {
             guard let session = remove(id, &step) else { continue }
-            let lastSign = session.deadlineMilliseconds.subtractingToZero(
-                session.timeoutMilliseconds)
+            let idleSince = cause == .expired ? session.lastSignMilliseconds : logTimeMilliseconds
             guard !session.isLease else {
                 leases.append((id, session))
                 for (requestID, name) in removeLease(id, session) {
                     let key = ParticipantKey(lease: id, requestID: requestID)
-                    ended.append(Ended(name: name, key: key, lastSignMilliseconds: lastSign))
+                    ended.append((name, key, idleSince))
                     step.outcomes.append(.departed(key, .out(cause)))
                 }
                 continue
@@ -88,29 +87,20 @@ extension LatchMachine {
                     }
                 }
             }
-            ended.append(
-                Ended(
-                    name: session.primitive, key: ParticipantKey(session: id),
-                    lastSignMilliseconds: lastSign))
+            ended.append((session.primitive, ParticipantKey(session: id), idleSince))
         }
         ended.sort { $0.name < $1.name }
         removeParticipants(of: ended, cause, &step)
         deleteKeys(of: leases, cause, &step)
     }
 
-    /// A session or an acquisition that was removed.
-    private struct Ended {
-        let name: PrimitiveName
-        let key: ParticipantKey
-        /// The log time at which the session or lease was opened or last renewed.
-        let lastSignMilliseconds: UInt64
-    }
+    /// A session or an acquisition that was removed, with the log time from which a gap counts.
+    private typealias Ended = (name: PrimitiveName, key: ParticipantKey, idleSince: UInt64)
 
     /// Takes the participants of ended sessions out of their latches. `ended` is sorted by latch.
     private mutating func removeParticipants(
         of ended: [Ended], _ cause: Cause, _ step: inout Step
     ) {
-        let now = logTimeMilliseconds
         var rest = ended[...]
         while let name = rest.first?.name {
             let gone = rest.prefix { $0.name == name }
@@ -118,8 +108,7 @@ extension LatchMachine {
             changeLatch(name, isLast: rest.isEmpty, &step) { latch, turnover in
                 let before = latch.queue.count
                 for one in gone {
-                    let idleSince = cause == .expired ? one.lastSignMilliseconds : now
-                    let end = TermEnd(cause: cause, idleSinceMilliseconds: idleSince)
+                    let end = TermEnd(cause: cause, idleSinceMilliseconds: one.idleSince)
                     while let ticket = latch.queue.ticket(of: one.key) {
                         latch.remove(ticket, end, &turnover)
                     }

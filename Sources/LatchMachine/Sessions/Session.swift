@@ -40,6 +40,9 @@ struct Session: Sendable {
     /// contains it, and no decision depends on it.
     var queuedDeadlineMilliseconds: UInt64
 
+    /// The log time of the opening or the last renewal.
+    var lastSignMilliseconds: UInt64 { deadlineMilliseconds.subtractingToZero(timeoutMilliseconds) }
+
     /// The number of void ranges that a session keeps. Older void ids count as already
     /// acknowledged.
     static let voidRangesKept = 8
