@@ -1,3 +1,4 @@
+import SeededRandom
 import Testing
 
 @testable import LatchMachine
@@ -106,6 +107,7 @@ struct AccessTests {
             Issue.record("there is no limit")
             return
         }
+        full = try rules((0..<effort(short: 2, long: 1_000)).map { line("a", .hold, "\($0)") })
         for revision in 1...100 {
             let one = [line("a", .hold, "0")]
             let change = AccessChange(

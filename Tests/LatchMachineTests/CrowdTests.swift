@@ -2,14 +2,13 @@ import Foundation
 import LatchMachine
 import Testing
 
-/// Measures the cost of latches and sessions, for the figures of Docs/Operations.md:
+private let crowd = ProcessInfo.processInfo.environment["LATCH_CROWD"].flatMap(Int.init) ?? 0
+
+/// A benchmark of latches and sessions. It runs only on request:
 ///
 ///     LATCH_CROWD=1000000 swift test -c release -Xswiftc -enable-testing --filter CrowdTests
-@Suite("The cost of many latches", .serialized)
+@Suite("The cost of many latches", .serialized, .enabled(if: crowd > 0))
 struct CrowdTests {
-    private static let count =
-        ProcessInfo.processInfo.environment["LATCH_CROWD"].flatMap(Int.init) ?? 5_000
-
     private static func name(_ number: Int) -> PrimitiveName {
         PrimitiveName(namespace: "default", name: "order-\(number)")
     }
@@ -26,25 +25,25 @@ struct CrowdTests {
         let before = Self.residentBytes()
         var replica = Self.replica()
         var sessions: [SessionID] = []
-        for number in 0..<Self.count {
+        for number in 0..<crowd {
             let session = replica.open(Self.name(number), timeout: 60_000)
             replica.latch(session, 1, "host-\(number)-4711-9c1e", of: Self.name(number))
             sessions.append(session)
         }
-        report("held latches", Self.count, Self.residentBytes() - before)
+        report("held latches", crowd, Self.residentBytes() - before)
         try measureSnapshot(replica)
         // Keep an image alive, as during the encoding of a snapshot. So every change copies the
         // nodes that it touches.
         let image = replica.machine.snapshotImage()
         var slowest = Duration.zero
-        for number in stride(from: 0, to: Self.count, by: max(1, Self.count / 20_000)) {
+        for number in stride(from: 0, to: crowd, by: max(1, crowd / 20_000)) {
             replica.time += 1
             let name = Self.name(number)
             let taken = Self.processorTime {
                 replica.renew(sessions[number], upTo: 1, of: name)
                 replica.latch(sessions[number], 2, "second", of: name)
                 replica.apply(.closeSession(name, sessions[number]))
-                _ = replica.open(Self.name(Self.count + number))
+                _ = replica.open(Self.name(crowd + number))
             }
             slowest = max(slowest, taken)
         }
@@ -56,12 +55,12 @@ struct CrowdTests {
     func unused() throws {
         let before = Self.residentBytes()
         var replica = Self.replica()
-        for number in 0..<Self.count {
+        for number in 0..<crowd {
             let session = replica.open(Self.name(number))
             replica.latch(session, 1, "host-\(number)-4711-9c1e", of: Self.name(number))
             replica.apply(.closeSession(Self.name(number), session))
         }
-        report("unused latches", Self.count, Self.residentBytes() - before)
+        report("unused latches", crowd, Self.residentBytes() - before)
         try measureSnapshot(replica)
         replica.time += replica.limits.forgetAfterMilliseconds + 1
         var slowest = Duration.zero

@@ -1,4 +1,5 @@
 import LatchMachine
+import SeededRandom
 import Testing
 
 @Suite("Latches that nobody uses")
@@ -22,13 +23,14 @@ struct ForgettingTests {
         var replica = Replica(limits)
         let held = replica.open(.demo, timeout: 1_000_000)
         replica.latch(held, 1, "holder")
-        for number in 0..<200 {
+        let count = effort(short: 50, long: 200)
+        for number in 0..<count {
             replica.time += 1
             #expect(use(Self.name(number), &replica)?.holder == "p", "latch \(number)")
         }
         #expect(replica.machine.primitiveCount == 20)
         // The latches that were used last still exist, and so does the held one.
-        let kept = (181..<200).map(Self.name) + [.demo]
+        let kept = (count - 19..<count).map(Self.name) + [.demo]
         #expect(Set(replica.machine.primitives(namespace: nil)) == Set(kept))
         #expect(replica.state()?.holder == "holder")
     }
@@ -97,5 +99,25 @@ struct ForgettingTests {
         #expect(replica.state()?.holder == "holder")
         #expect(replica.answer(.delete([.demo])) == .deleted([.deleted]))
         #expect(replica.machine.sessionCount == 0)
+    }
+
+    @Test("an entry reports each latch that it has deleted once, by name, and with its holder")
+    func report() {
+        var replica = Replica.withLeases()
+        replica.transact(.put("a/1", lease: 1))
+        replica.latch(replica.open(), 1, "holder")
+        _ = replica.open(.other)
+        let names: [PrimitiveName] = [.lock("a"), .other, .demo, .other, Self.name(1)]
+        let reports = [false, true].map { evenIfHeld -> [String] in
+            var (machine, outcomes) = (replica.machine, [Outcome]())
+            let record = LogRecord(
+                origin: 1, number: 1, logTimeMilliseconds: 0,
+                command: .by("ann", .delete(names, evenIfHeld: evenIfHeld)))
+            return machine.apply(record, at: 20, raftTerm: 1, into: &outcomes).map {
+                "\($0.latch.name.name) \($0.latch.head.holder ?? "-") \($0.author) \($0.edge.index)"
+            }
+        }
+        #expect(reports[0] == ["other - ann 20"])
+        #expect(reports[1] == ["demo holder ann 20", "other - ann 20", "a a/1 ann 20"])
     }
 }

@@ -209,7 +209,7 @@ struct LeaseTests {
 
     @Test(
         "a queue takes at most 2 kB a contender in a snapshot, however often they take turns",
-        arguments: [10, 1_000], [false, true])
+        arguments: [10, effort(short: 100, long: 1_000)], [false, true])
     func size(count: Int, byLease: Bool) {
         // These numbers are as long as those after a restore.
         var replica = Replica(incarnation: 400)
@@ -245,13 +245,13 @@ struct LeaseTests {
 
     @Test(
         "random commands keep the invariants, and a restored machine does the same",
-        arguments: 0..<24 as Range<UInt64>)
+        arguments: 0..<effort(short: 4, long: 24) as Range<UInt64>)
     func random(seed: UInt64) {
         var generator = SplitMix(seed: seed)
         var limits = Limits()
         (limits.contendersPerLatch, limits.participantsPerLatch, limits.primitives) = (6, 4, 2)
         // Half of the seeds use slots and minimum intervals too.
-        let isPlain = seed < 12
+        let isPlain = seed.isMultiple(of: 2)
         if !isPlain { limits.primitives = 5 }
         (limits.sessionsPerExpiry, limits.forgetAfterMilliseconds) = (2, 100)
         var replica = Replica(limits)

@@ -43,9 +43,9 @@ struct LifetimeTests {
     }
 
     @Test(
-        "it ends after its timeout, and at most one grace later for each election (L5), 300 seeds")
+        "it ends after its timeout, and at most one grace later for each election (L5)")
     func bounds() throws {
-        for seed in 0..<300 as Range<UInt64> {
+        for seed in 0..<effort(short: 60, long: 300) as Range<UInt64> {
             var random = SplitMix(seed: seed)
             let timeout = UInt64.random(in: 100...300, using: &random)
             let longest = UInt64.random(in: 0...400, using: &random)

@@ -1,4 +1,5 @@
 import LatchMachine
+import SeededRandom
 import Testing
 
 @Suite("Sessions, answers and reads")
@@ -157,6 +158,7 @@ struct MachineTests {
         var replica = Replica()
         let session = replica.open()
         for round in 0..<200 as Range<UInt64> {
+            replica.checksRestore = round.isMultiple(of: effort(short: 20, long: 1))
             replica.latch(session, round * 2 + 1, "a")
             replica.apply(.closeGap(session, requestID: round * 2 + 2))
         }
@@ -182,10 +184,11 @@ struct MachineTests {
     )
     func herd() {
         var replica = Replica()
-        replica.checksRestore = false
+        (replica.checksRestore, replica.checksInvariants) = (false, false)
         let sessions = (0..<1_000).map { _ in replica.open(timeout: 60_000) }
         for session in sessions { replica.latch(session, 1, "p\(session)") }
         for session in sessions.prefix(100) { replica.events(session, 2) }
+        replica.checksInvariants = true
         let outcomes = replica.apply(.closeSession(.demo, sessions[0]))
         let changed = outcomes.frames.filter { $0.frame.content != .close }
         #expect(changed.count == 99)

@@ -1,4 +1,5 @@
 import LatchMachine
+import SeededRandom
 import Testing
 
 /// The largest number of sessions and latches that a cluster supports (L18, A11).
@@ -17,10 +18,10 @@ struct ScaleTests {
     }
 
     @Test(
-        "20,000 sessions that expire at once end in short entries, with other commands in between (L18)"
+        "thousands of sessions that expire at once end in short entries, with other commands in between (L18)"
     )
     func allAtOnce() throws {
-        let (crowd, latches) = (20_000, 500)
+        let (crowd, latches) = effort(short: (2_400, 300), long: (20_000, 500))
         var replica = Self.replica()
         for number in 0..<crowd {
             let name = Self.name(number % latches)
@@ -48,7 +49,7 @@ struct ScaleTests {
             let answer = replica.latch(session, 1, "late", of: Self.name(entries))
             #expect(answer?.latch?.participants.suffix(2) == [survivors[entries], "late"])
             expected[entries].append("late")
-            guard entries == 40 else { continue }
+            guard entries == effort(short: 8, long: 40) else { continue }
             let copy = try LatchMachine(
                 snapshot: replica.machine.encodeSnapshot(), limits: replica.limits)
             #expect(copy.digest == replica.machine.digest)
@@ -71,23 +72,24 @@ struct ScaleTests {
         // `CrowdTests` measures the cost of a million latches.
         var limits = Limits.standard
         #expect(limits.sessions == 1_000_000 && limits.primitives == 1_000_000)
-        limits.sessions = 20_000
-        limits.primitives = 20_000
+        let most = effort(short: 600, long: 20_000)
+        (limits.sessions, limits.primitives) = (most, most)
         var full = Self.replica(limits)
         let sessions = (0..<limits.sessions).map { full.open(Self.name($0)) }
-        #expect(full.machine.sessionCount == 20_000 && full.machine.primitiveCount == 20_000)
-        expectRefusal(of: Self.name(0), "sessions: 20000 are open, which is the limit", &full)
+        #expect(full.machine.sessionCount == most && full.machine.primitiveCount == most)
+        expectRefusal(of: Self.name(0), "sessions: \(most) are open, which is the limit", &full)
         full.apply(.closeSession(Self.name(7), sessions[7]))
         #expect(full.open(Self.name(8)) > 0)
 
         limits.sessions += 10
         var narrow = Self.replica(limits)
         for number in 0..<limits.primitives { _ = narrow.open(Self.name(number)) }
-        expectRefusal(of: .demo, "latches: 20000 have an open session, which is the limit", &narrow)
+        expectRefusal(
+            of: .demo, "latches: \(most) have an open session, which is the limit", &narrow)
         #expect(narrow.open(Self.name(0)) > 0)
         narrow.apply(.delete([Self.name(7)]))
         #expect(narrow.latch(narrow.open(), 1, "a")?.latch?.holder == "a")
-        #expect(narrow.machine.primitiveCount == 20_000)
+        #expect(narrow.machine.primitiveCount == most)
     }
 
     private func expectRefusal(

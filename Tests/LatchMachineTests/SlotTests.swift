@@ -195,6 +195,34 @@ struct IntervalTests {
         #expect(replica.state()?.participants == ["p5"] && replica.machine.acquisitionCount == 1)
     }
 
+    @Test("departures and frames keep their released order, because it is in the digest")
+    mutating func order() {
+        let (waiter, holder) = (replica.grant(), replica.grant())
+        for name in [PrimitiveName.demo, .other] { replica.events(replica.open(name), 1, of: name) }
+        replica.acquire(waiter, 1)
+        replica.acquire(holder, 2, .other)
+        replica.time = 50
+        replica.acquire(holder, 1)
+        replica.acquire(waiter, 2, interval: 40)
+        replica.release(waiter, 1)
+        let orders: [(Command, String)] = [
+            (.release(ParticipantKey(lease: holder, requestID: 1)), "frame 2/1 1/2 answer"),
+            (
+                .evict(.demo, participant: "p1", session: 0, fencingToken: 0),
+                "2/1 lease frame 1/2 answer"
+            ),
+            (.revokeLease(holder), "lease 2/1 2/2 frame frame 1/2 answer"),
+        ]
+        for (command, expected) in orders {
+            var copy = replica
+            let words: [Substring] = copy.apply(command).filter { !$0.isChange }.map {
+                Transcript.line($0).split(separator: " ")[$0.isDeparture ? 1 : 0]
+            }
+            let found: String = words.joined(separator: " ")
+            #expect(found == expected)
+        }
+    }
+
     @Test("a term of any slot counts, also one that the same entry begins")
     mutating func slots() {
         let (dead, live) = (replica.grant(timeout: 1_500), replica.grant(timeout: 60_000))

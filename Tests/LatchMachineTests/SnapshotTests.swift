@@ -73,8 +73,8 @@ struct SnapshotTests {
     func hostileSnapshot() {
         let bytes = Self.busyReplica().machine.encodeSnapshot()
         var generator = SplitMix(seed: 11)
-        for position in 0..<(bytes.count - 4) {
-            for _ in 0..<4 {
+        for position in stride(from: 0, to: bytes.count - 4, by: effort(short: 3, long: 1)) {
+            for _ in 0..<effort(short: 1, long: 4) {
                 var damaged = bytes
                 damaged[position] =
                     [0, 1, 0x7F, 0xFF, .random(in: 0...255, using: &generator)]

@@ -5,9 +5,9 @@ import Testing
 
 @Suite("Sorted chunks")
 struct SortedChunksTests {
-    @Test("it behaves as a sorted set under random inserts and removals, 40 seeds")
+    @Test("it behaves as a sorted set under random inserts and removals")
     func model() {
-        for seed in 0..<40 as Range<UInt64> {
+        for seed in 0..<effort(short: 4, long: 40) as Range<UInt64> {
             var generator = SplitMix(seed: seed)
             var chunks = SortedChunks<Int>()
             var model: Set<Int> = []
