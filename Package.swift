@@ -175,8 +175,13 @@ let package = Package(
         .target(
             name: "HistoryChecker", path: "Tests/Support/HistoryChecker", swiftSettings: strict),
         .target(
+            name: "MachineModel",
+            dependencies: ["BinaryCoding", "RaftCore", "LatchMachine", "LatchNode"],
+            path: "Tests/Support/MachineModel", swiftSettings: strict),
+        .target(
             name: "RaftSimulation",
             dependencies: [
+                "MachineModel",
                 "HistoryChecker", "BinaryCoding", "RaftCore", "LatchMachine", "LatchNode",
                 "RaftStorage", "PeerTransport", "Sockets", nioCore, logging,
             ],
@@ -229,7 +234,7 @@ let package = Package(
             swiftSettings: strict),
         .testTarget(
             name: "LatchMachineTests",
-            dependencies: ["LatchMachine", "BinaryCoding", "SeededRandom"],
+            dependencies: ["LatchMachine", "BinaryCoding", "MachineModel", "SeededRandom"],
             exclude: ["Scenarios"],
             swiftSettings: strict),
         .testTarget(

@@ -122,9 +122,4 @@ extension Outcome {
     var isDeparture: Bool {
         if case .departed = self { true } else { false }
     }
-
-    /// Whether the outcome decides a command that had waited.
-    var isEarly: Bool {
-        if case .earlyAnswer = self { true } else { false }
-    }
 }

@@ -141,32 +141,6 @@ extension Simulation {
     }
 }
 
-extension Command {
-    /// The level that brought the command, by the documentation.
-    var documentedLevel: UInt8 {
-        switch self {
-        case .brief, .grantLease, .acquire, .release, .withdraw, .inSlot, .keyed: 2
-        case .by(_, let command): command.documentedLevel
-        case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
-            .closeGap, .expire, .handOverByOperator, .evict, .changeRules:
-            1
-        }
-    }
-
-    /// The layout of a snapshot that the command needs, by the documentation.
-    var documentedLayout: UInt8 {
-        if case .by(_, let command) = self { return command.documentedLayout }
-        if case .acquire(let request) = self, request.slots != 1 || request.intervalMilliseconds > 0
-        {
-            return 8
-        }
-        if case .release(_, .some) = self { return 8 }
-        if case .inSlot = self { return 8 }
-        if case .keyed = self { return 8 }
-        return 5 + documentedLevel
-    }
-}
-
 extension SimulatedClient.Request {
     /// The request that the release before leases makes of this call. Nil if it lacks the method.
     var atLevelOne: Self? {

@@ -172,7 +172,7 @@ def copy_sources(folder, texts, places):
     written = set()
     sources = ["Sources"] + ["Tests/" + name for name in (
         "Support/RaftSimulation", "Support/HistoryChecker", "Tools/latchsim", "Support/SeededRandom",
-        "Support/FaultyDisk", "RaftStorageTests", "PowerCutTests")]
+        "Support/MachineModel", "Support/FaultyDisk", "RaftStorageTests", "PowerCutTests")]
     for source in sources:
         for parent, _, names in os.walk(os.path.join(ROOT, source)):
             for name in names:

@@ -1,4 +1,6 @@
 import LatchMachine
+// Nearly every file of the simulator throws a `Violation` or notes a `Mark`.
+@_exported public import MachineModel
 
 /// The model after each committed entry. Answers are judged by the states that their node had.
 struct ModelLog {

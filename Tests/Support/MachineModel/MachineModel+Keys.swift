@@ -1,31 +1,31 @@
-import LatchMachine
+package import LatchMachine
 
 // The keys of etcd's API, by the rules of `Docs/Etcd.md`. Keys and values are plain ASCII here, and
 // stay below the limits on bytes and on the keys of the whole cluster.
 extension MachineModel {
-    struct Key {
+    package struct Key: Sendable {
         let pair: KeyValue
         /// The latch that shows the key, and its participant there.
-        let latch: PrimitiveName
+        package let latch: PrimitiveName
         let participant: String
     }
 
-    struct KeyChange: Equatable {
-        let key: ByteString
-        let revision: UInt64
-        let old, new: KeyValue?
+    package struct KeyChange: Equatable, Sendable {
+        package let key: ByteString
+        package let revision: UInt64
+        package let old, new: KeyValue?
     }
 
     /// The past of a watch.
-    enum Replay: Equatable {
+    package enum Replay: Equatable, Sendable {
         case events([KeyChange])
         case compacted(oldest: UInt64)
     }
 
     /// The keys, their leases, and their newest changes.
-    struct KeyState {
+    package struct KeyState: Sendable {
         var keys: [ByteString: Key] = [:]
-        var leases: [KeyLeaseID: LeaseID] = [:]
+        package var leases: [KeyLeaseID: LeaseID] = [:]
         var history: [KeyChange] = []
         /// The newest revision whose changes are not kept.
         var droppedThrough: UInt64 = 0
@@ -69,7 +69,7 @@ extension MachineModel {
 
     // MARK: Reads
 
-    func answer(_ query: KeyQuery, for caller: String?) -> Answer {
+    package func answer(_ query: KeyQuery, for caller: String?) -> Answer {
         var copy = seen(by: caller)
         return .keyed(copy.look(query), revision: max(1, index))
     }
@@ -90,14 +90,14 @@ extension MachineModel {
     }
 
     /// The answer to a keep-alive that this entry has decided. `done` is the answer to none.
-    func renewal(of id: KeyLeaseID) -> KeyAnswer {
+    package func renewal(of id: KeyLeaseID) -> KeyAnswer {
         guard let session = self.session(withID: id) else { return .refused(.leaseNotFound) }
         let isRenewed = session.deadline == logTime + session.timeout
         return isRenewed ? .alive(id, seconds: session.timeout / 1_000 - 1) : .done
     }
 
     /// The latch of the first key of the caller's lease that the caller may not hold.
-    func forbiddenLatch(of id: KeyLeaseID) -> PrimitiveName? {
+    package func forbiddenLatch(of id: KeyLeaseID) -> PrimitiveName? {
         guard session(withID: id) != nil else { return nil }
         let pair = etcd.pairs(in: .everything).first {
             $0.lease == id && !rules.allows(caller, .hold, onKeys: KeyRange($0.key))
@@ -106,13 +106,12 @@ extension MachineModel {
     }
 
     /// The newest revision whose changes no watch can get.
-    var lostRevision: UInt64 { layout < 8 && incarnation > 0 ? index : etcd.droppedThrough }
+    package var lostRevision: UInt64 { layout < 8 && incarnation > 0 ? index : etcd.droppedThrough }
 
     /// Before the beginning of the history, the state answers for one key. A range is compacted.
-    func replay(_ range: KeyRange, from start: UInt64) -> Replay {
+    package func replay(_ range: KeyRange, from start: UInt64) -> Replay {
         if start > lostRevision {
-            let changes = etcd.history.filter { $0.revision >= start && range.covers($0.key) }
-            return .events(changes.ordered)
+            return .events(etcd.history.filter { $0.revision >= start && range.covers($0.key) })
         }
         guard range.end.isEmpty else {
             return .compacted(oldest: etcd.history.first?.revision ?? lostRevision + 1)
@@ -153,12 +152,13 @@ extension MachineModel {
         return .alive(id, seconds: seconds)
     }
 
-    /// Deletes the keys of leases that have ended, all in this revision.
+    /// Deletes the keys of leases that have ended, all in this revision. The oldest lease is first.
     mutating func deleteKeys(of ended: [LeaseID: Session], _ cause: Cause) {
         let before = etcd
         let ids = etcd.leases.filter { ended[$1] != nil }
         guard !ids.isEmpty else { return }
-        for pair in etcd.pairs(in: .everything) where ids[pair.lease] != nil {
+        let pairs = etcd.pairs(in: .everything).filter { ids[$0.lease] != nil }
+        for pair in pairs.sorted(by: { ids[$0.lease, default: 0] < ids[$1.lease, default: 0] }) {
             change(pair.key, to: nil)
             let causes: [Cause: Mark] = [.expired: .expiredKey, .evicted: .evictedKey]
             marks.append(causes[cause] ?? .revokedKey)
@@ -344,28 +344,28 @@ extension MachineModel.Key {
 }
 
 extension MachineModel.KeyChange {
-    init(_ event: KeyEvent) {
+    package init(_ event: KeyEvent) {
         self.init(key: event.key, revision: event.revision, old: event.previous, new: event.current)
     }
 }
 
 extension [MachineModel.KeyChange] {
     /// The changes by revision, and within a revision by key.
-    var ordered: Self { sorted { ($0.revision, $0.key) < ($1.revision, $1.key) } }
+    package var ordered: Self { sorted { ($0.revision, $0.key) < ($1.revision, $1.key) } }
 }
 
 extension PrimitiveName {
-    var isOfEtcd: Bool { namespace == "etcd.v3" }
+    package var isOfEtcd: Bool { namespace == "etcd.v3" }
 }
 
 extension ByteString {
-    var ascii: String { String(decoding: bytes, as: UTF8.self) }
+    package var ascii: String { String(decoding: bytes, as: UTF8.self) }
 }
 
 extension KeyRange {
     static let everything = KeyRange(ByteString([0]), end: ByteString([0]))
 
-    func covers(_ other: ByteString) -> Bool {
+    package func covers(_ other: ByteString) -> Bool {
         guard !end.bytes.isEmpty else { return other.bytes == key.bytes }
         return !other.bytes.lexicographicallyPrecedes(key.bytes)
             && (end.bytes == [0] || other.bytes.lexicographicallyPrecedes(end.bytes))

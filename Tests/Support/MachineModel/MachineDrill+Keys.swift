@@ -5,6 +5,10 @@ import RaftCore
 extension MachineDrill {
     private static let locks = ["l", "l", "l", "l/m", "n"]
 
+    private mutating func lock() -> String {
+        queuesKeys && !seldom() ? Self.locks[0] : generator.pick(Self.locks)
+    }
+
     mutating func latchOfKeys() -> PrimitiveName {
         PrimitiveName(namespace: "etcd.v3", name: generator.pick(Self.locks))
     }
@@ -22,14 +26,14 @@ extension MachineDrill {
     /// The key of a lock under this lease, a plain key, or one that exists.
     private mutating func key(under id: KeyLeaseID) -> ByteString {
         if generator.happens(permille: 300), let pair = knownPair() { return pair.key }
-        let lock = generator.pick(Self.locks)
+        let lock = self.lock()
+        let isPlain = generator.happens(permille: queuesKeys ? 20 : 250)
         let hex = String(id, radix: 16)
-        return ByteString(
-            generator.pick([lock, "\(lock)/\(hex)", "\(lock)/\(hex)", "\(lock)/\(id)"]))
+        return ByteString(isPlain ? lock : lock + "/" + generator.pick([hex, hex, "\(id)"]))
     }
 
     private mutating func range() -> KeyRange {
-        let (lock, id) = (generator.pick(Self.locks), leaseID())
+        let (lock, id) = (self.lock(), leaseID())
         let key = self.key(under: id)
         let queue = KeyRange(ByteString(lock + "/"), end: ByteString(lock + "0"))
         return generator.pick([
@@ -47,7 +51,7 @@ extension MachineDrill {
 
     private mutating func query() -> RangeQuery {
         var query = RangeQuery(range())
-        query.limit = generator.pick([0, 1, 1, 2])
+        query.limit = generator.pick([0, 1, 1, 2, 3])
         query.order = generator.pick(
             RangeQuery.Order.allCases + [.createRevision, .createRevision])
         query.isDescending = generator.happens(permille: 400)
@@ -78,7 +82,8 @@ extension MachineDrill {
         let returnsPrevious = generator.happens(permille: 400)
         switch generator.below(10) {
         case 0..<3: return .range(query())
-        case 3: return .delete(range(), returnsPrevious: returnsPrevious)
+        case 3 where !queuesKeys || generator.happens(permille: 300):
+            return .delete(range(), returnsPrevious: returnsPrevious)
         default:  // default: open set (a draw)
             return .put(
                 KeyPut(
@@ -91,7 +96,7 @@ extension MachineDrill {
     mutating func keyCommand() -> (command: Command, owner: String?) {
         let id = leaseID()
         let owner = model.etcd.leases[id].flatMap { model.sessions[$0]?.owner }
-        if model.etcd.leases.count < 1 + generator.below(4) {
+        if model.etcd.leases.count < (queuesKeys ? 3 : 1) + generator.below(4) {
             let seconds: UInt64 =
                 seldom() ? generator.pick([86_400, 86_401]) : generator.pick([0, 3])
             return (.keyed(.grant(generator.pick([0, 0, 11, -12]), seconds: seconds)), nil)
@@ -114,7 +119,9 @@ extension MachineDrill {
         default:  // default: open set (a draw)
             var transaction = Transaction()
             for _ in 0..<generator.below(3) { transaction.comparisons.append(comparison()) }
-            for _ in 0...generator.below(2) { transaction.success.append(operation(under: id)) }
+            for _ in 0..<(seldom() ? 0 : 1 + generator.below(3)) {
+                transaction.success.append(operation(under: id))
+            }
             for _ in 0..<generator.below(3) { transaction.failure.append(operation(under: id)) }
             return (.keyed(.transact(transaction)), owner)
         }
@@ -153,7 +160,7 @@ extension MachineDrill {
     private func compareReplay(of range: KeyRange, from start: UInt64) throws(Violation) {
         let actual: MachineModel.Replay =
             switch machine.replay(range, from: start) {
-            case .events(let events): .events(events.map { MachineModel.KeyChange($0) }.ordered)
+            case .events(let events): .events(events.map { MachineModel.KeyChange($0) })
             case .compacted(let oldest): .compacted(oldest: oldest)
             }
         let expected = model.replay(range, from: start)

@@ -1,16 +1,16 @@
-import LatchMachine
+package import LatchMachine
 
 // The model's leases: their acquisitions (I39) and their losses (I40).
 extension MachineModel {
     var acquisitionCount: Int { sessions.values.reduce(0) { $0 + $1.stays.count } }
 
     /// Each lease needs three renewals for each TTL. Shorter TTLs than 100 ms count as that.
-    var renewalsPerSecond: Int {
+    package var renewalsPerSecond: Int {
         let leases = sessions.values.lazy.filter(\.isLease)
         return leases.reduce(0) { $0 + Int(3_000_000 / max($1.timeout, 100)) } / 1_000
     }
 
-    func stay(_ key: ParticipantKey) -> Stay? { sessions[key.owner]?.stays[key.requestID] }
+    package func stay(_ key: ParticipantKey) -> Stay? { sessions[key.owner]?.stays[key.requestID] }
 
     /// The latch of an acquisition, and its position there.
     private func find(_ key: ParticipantKey) -> (name: PrimitiveName, latch: Latch, position: Int)?

@@ -1,4 +1,4 @@
-import LatchMachine
+package import LatchMachine
 
 // I42: the real machine must give the outcomes and the reads of the model.
 extension MachineModel {
@@ -11,7 +11,7 @@ extension MachineModel {
     }
 
     /// Compares the outcomes of the newest entry, and the latches that it has changed.
-    func compare(
+    package func compare(
         _ actual: [Outcome], of command: Command, by machine: LatchMachine
     ) throws(Violation) {
         var changes: [KeyChange] = []
@@ -20,11 +20,25 @@ extension MachineModel {
             changes += events.map { KeyChange($0) }
             return nil
         }
-        try expect(changes.ordered, keyChanges.ordered, "the events of \(command)")
+        let told = actual.filter(\.isChange)
+        try expect(
+            actual.last?.isAnswer == true
+                && actual.dropLast().suffix(told.count).allSatisfy(\.isChange),
+            true, "the changes right before the answer to \(command)")
+        // With leases and keys, one entry may come back to a latch.
+        if layout == 6 { try expect(told.count, Set(told).count, "the number of changes") }
+        try expect(changes, keyChanges, "the events of \(command)")
         if actual != outcomes {
             try expect(actual.filter(\.isAnswer), outcomes.filter(\.isAnswer), "\(command)")
             try expect(Set(actual), Set(outcomes), "\(command)")
-            try expect(actual.count(where: \.isFrame), outcomes.count(where: \.isFrame), "frames")
+            try expect(
+                actual.count(where: \.isCounted), outcomes.count(where: \.isCounted),
+                "the number of outcomes of \(command)")
+            for key in Set(outcomes.compactMap(\.stream)).sorted() {
+                try expect(
+                    actual.filter { $0.stream == key }, outcomes.filter { $0.stream == key },
+                    "the order of \(key)")
+            }
         }
         for case .changed(let name) in outcomes { try compare(machine.view(name), of: name) }
     }
@@ -52,7 +66,7 @@ extension MachineModel {
     }
 
     /// Compares everything that a node can read from a machine.
-    func compare(with machine: LatchMachine) throws(Violation) {
+    package func compare(with machine: LatchMachine) throws(Violation) {
         try expect(
             [machine.lastApplied, machine.logTimeMilliseconds, UInt64(machine.incarnation)],
             [index, logTime, UInt64(incarnation)], "index, log time and incarnation")
@@ -82,7 +96,7 @@ extension MachineModel {
 
     /// The numbers of sessions as clients see them, leases, acquisitions, latches, renewals
     /// and holders.
-    var counts: [Int] {
+    package var counts: [Int] {
         let (leases, acquisitions) = (sessions.values.count(where: \.isLease), acquisitionCount)
         return [
             sessions.count - leases + acquisitions, leases, acquisitions, latches.count,
@@ -177,7 +191,7 @@ extension MachineModel {
     }
 
     /// The latches of a list. A nil caller sees all.
-    func names(
+    package func names(
         in namespace: String?, prefix: String = "", after: PrimitiveName? = nil, limit: Int = .max,
         for caller: String?
     ) -> [PrimitiveName] {
@@ -208,7 +222,7 @@ extension MachineModel.Record {
 }
 
 extension MachineModel.KnownLoss {
-    init(_ loss: Loss) {
+    package init(_ loss: Loss) {
         self.init(
             requestID: loss.requestID, token: loss.fencingToken, cause: loss.cause,
             index: loss.index)
@@ -240,5 +254,16 @@ extension Outcome {
         if case .answer = self { true } else if case .earlyAnswer = self { true } else { false }
     }
 
-    fileprivate var isFrame: Bool { if case .frame = self { true } else { false } }
+    fileprivate var isChange: Bool { if case .changed = self { true } else { false } }
+
+    /// The model tells of a latch or a slot at each of its changes, and the machine may do so once.
+    fileprivate var isCounted: Bool { if case .slotChanged = self { false } else { !isChange } }
+
+    /// The stream whose client this outcome reaches.
+    fileprivate var stream: StreamKey? {
+        if case .frame(let key, _) = self { return key }
+        if case .streamTaken(let key) = self { return key }
+        if case .earlyAnswer(_, _, .streamOpened(let key, _)) = self { return key }
+        return nil
+    }
 }

@@ -1,17 +1,17 @@
 import BinaryCoding
-import LatchMachine
+package import LatchMachine
 import LatchNode
-import RaftCore
+package import RaftCore
 
 /// Feeds one machine and its model with dense random commands, without a cluster (I42).
 ///
 /// The commands of a cluster under faults seldom meet small limits or the exact millisecond of a
 /// deadline. These do. The machine also goes through snapshots and restores, and meets twins whose
 /// state has diverged.
-struct MachineDrill {
+package struct MachineDrill {
     var generator: SeededGenerator
-    private(set) var machine: LatchMachine
-    private(set) var model: MachineModel
+    package private(set) var machine: LatchMachine
+    package private(set) var model: MachineModel
     /// The newest commands, for repetitions.
     var recent: [Command] = []
     /// The number of entries before commands of level 2 come.
@@ -20,16 +20,20 @@ struct MachineDrill {
     private(set) var isSharing = true
     /// Whether half of the commands are those of etcd's API.
     private(set) var usesKeys = false
+    /// Whether nearly all keys stand in the queue of one lock.
+    private(set) var queuesKeys = false
     /// The wall clock in milliseconds since 1970, some time after 1 January 2026.
     private var wallTime = MachineDrill.epoch
     /// A machine with the same digest, and another state.
     private var twin: LatchMachine?
-    private(set) var marks: [Mark] = []
+    /// The machine as it would be without its restarts.
+    private var unbroken: LatchMachine?
+    package private(set) var marks: [Mark] = []
 
     private static let epoch: UInt64 = 1_767_225_600_000
     private static let day: UInt64 = 86_400_000
 
-    init(_ machine: LatchMachine, _ model: MachineModel, seed: UInt64) {
+    package init(_ machine: LatchMachine, _ model: MachineModel, seed: UInt64) {
         generator = SeededGenerator(seed: seed)
         (self.machine, self.model) = (machine, model)
         usesKeys = !model.etcd.leases.isEmpty
@@ -37,7 +41,7 @@ struct MachineDrill {
     }
 
     /// Begins with an empty machine. Each limit is small in some seeds.
-    init(seed: UInt64) {
+    package init(seed: UInt64) {
         var generator = SeededGenerator(seed: seed)
         var limits = Limits()
         let small: [(WritableKeyPath<Limits, Int>, ClosedRange<UInt64>)] = [
@@ -63,13 +67,20 @@ struct MachineDrill {
         entriesAtLevelOne = generator.pick([0, 0, 40, 1_000])
         isSharing = generator.happens(permille: 600)
         self.usesKeys = usesKeys
+        queuesKeys = usesKeys && own.happens(permille: 500)
         if usesKeys { entriesAtLevelOne = min(entriesAtLevelOne, 40) }
     }
 
-    mutating func run(entries: Int) throws(Violation) {
+    /// - Parameter observe: Gets each record with its outcomes, and the drill right after it.
+    package mutating func run(
+        entries: Int, observe: (LogRecord, [Outcome], MachineDrill) -> Void = { _, _, _ in }
+    ) throws(Violation) {
         for count in 1...entries {
-            try applyNext()
+            if generator.happens(permille: 20) { skipEntry() }
+            let (record, outcomes) = try applyNext()
+            observe(record, outcomes, self)
             entriesAtLevelOne -= 1
+            if usesKeys { try compareKeyReads() }
             if count.isMultiple(of: 8) { try compareReads() }
             if generator.happens(permille: 40) { try restart() }
             // The history of keys may begin after a restore.
@@ -79,7 +90,16 @@ struct MachineDrill {
         }
     }
 
-    private mutating func applyNext() throws(Violation) {
+    /// Passes an entry without a record.
+    private mutating func skipEntry() {
+        model.apply(nil, at: model.index + 1, in: model.raftTerm)
+        let index = model.index
+        machine.skip(to: index)
+        twin?.skip(to: index)
+        unbroken?.skip(to: index)
+    }
+
+    private mutating func applyNext() throws(Violation) -> (LogRecord, [Outcome]) {
         let time = nextLogTime()
         try model.compareExpiry(at: time, with: &machine)
         let record = LogRecord(
@@ -95,9 +115,18 @@ struct MachineDrill {
         machine.apply(record, at: index, raftTerm: term, into: &outcomes)
         model.apply(record, at: index, in: term)
         try model.compare(outcomes, of: record.command, by: machine)
+        if var other = unbroken.take() {
+            var theirs: [Outcome] = []
+            other.apply(record, at: index, raftTerm: term, into: &theirs)
+            try require(
+                theirs == outcomes && other.digest == machine.digest, "I22 snapshots",
+                "after a restart, \(record) gives \(outcomes), not \(theirs), or another digest")
+            unbroken = other
+        }
         try checkTwin(record, outcomes)
         if generator.happens(permille: 200) { try checkDigest(of: bytes, appliedTo: before) }
         if twin == nil, generator.happens(permille: 80) { twin = makeTwin(before) }
+        return (record, outcomes)
     }
 
     /// Often the very moment of a deadline, or the one after it. Sometimes a stamp from the past.
@@ -113,7 +142,6 @@ struct MachineDrill {
 
     private mutating func compareReads() throws(Violation) {
         try model.compare(with: machine)
-        if usesKeys { try compareKeyReads() }
         let (caller, name) = (generator.pick(Self.callers), generator.pick(Self.names))
         let right = generator.pick(Right.allCases)
         let (access, rules) = (machine.access, model.rules)
@@ -146,9 +174,13 @@ struct MachineDrill {
     private mutating func restart() throws(Violation) {
         let broken = machine.brokenInvariants()
         try require(broken.isEmpty, "I13 machine", "at \(model.index): \(broken)")
-        let digest = machine.digest
-        try load(machine.encodeSnapshot())
-        try require(machine.digest == digest, "I22 snapshots", "the digest changes in a snapshot")
+        let (original, bytes) = (unbroken ?? machine, machine.encodeSnapshot())
+        try load(bytes)
+        try require(
+            machine.digest == original.digest && machine.encodeSnapshot() == bytes
+                && original.encodeSnapshot() == bytes, "I22 snapshots",
+            "the digest or the state changes in the snapshot at \(model.index)")
+        unbroken = original
     }
 
     private mutating func load(_ snapshot: [UInt8]) throws(Violation) {
@@ -161,7 +193,9 @@ struct MachineDrill {
     }
 
     /// I48: begins a new life as `latchd restore` does. Its numbers follow from the wall clock.
-    mutating func restore(from former: ClusterConfiguration?, after term: Term) throws(Violation) {
+    package mutating func restore(from former: ClusterConfiguration?, after term: Term)
+        throws(Violation)
+    {
         wallTime += generator.pick([1_000, 400 * Self.day])
         let (member, now) = (Member(id: ServerID(9)), wallTime)
         func begin(notBefore earliest: UInt64) -> NewLife? {
@@ -187,7 +221,7 @@ struct MachineDrill {
             origin: 0, number: 0, logTimeMilliseconds: 0, wallTimeMilliseconds: now,
             command: .restore(incarnation: UInt16(age / Self.day)))
         model.apply(record, at: index, in: snapshot.lastIncludedTerm.rawValue)
-        twin = nil
+        (twin, unbroken) = (nil, nil)
         marks.append(.beganNewLife)
         try load(snapshot.data)
     }
@@ -244,7 +278,7 @@ struct MachineDrill {
 
 extension LatchMachine {
     /// A snapshot that differs only in the incarnation, and so in all later ids and tokens.
-    func snapshotOfNextIncarnation() -> [UInt8] {
+    package func snapshotOfNextIncarnation() -> [UInt8] {
         var (bytes, writer) = (encodeSnapshot(), ByteWriter(reservingCapacity: 2))
         writer.write(incarnation + 1)
         bytes.replaceSubrange(10..<12, with: writer.bytes)

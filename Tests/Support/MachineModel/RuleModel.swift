@@ -1,11 +1,13 @@
-import LatchMachine
+package import LatchMachine
 
 /// The rules as `Docs/Security.md` describes them (I43).
-struct RuleModel: Sendable {
-    private(set) var revision: UInt64 = 0
-    private(set) var rules: Set<AccessRule> = []
+package struct RuleModel: Sendable {
+    package private(set) var revision: UInt64 = 0
+    package private(set) var rules: Set<AccessRule> = []
     /// The caller that made the newest revision.
     private(set) var author: String?
+
+    package init() {}
 
     mutating func change(
         _ revision: UInt64, adding: [AccessRule], removing: [AccessRule], by caller: String
@@ -25,7 +27,7 @@ struct RuleModel: Sendable {
     }
 
     /// Nil stands for the whole cluster.
-    func allows(_ caller: String, _ right: Right, on name: PrimitiveName?) -> Bool {
+    package func allows(_ caller: String, _ right: Right, on name: PrimitiveName?) -> Bool {
         allows(caller, right) { rule in
             guard rule.namespace != "*" else { return true }
             guard let name, name.namespace == rule.namespace else { return false }
@@ -35,7 +37,7 @@ struct RuleModel: Sendable {
     }
 
     /// Whether the caller has the right by a rule that `covers` accepts.
-    func allows(_ caller: String, _ right: Right, covers: (AccessRule) -> Bool) -> Bool {
+    package func allows(_ caller: String, _ right: Right, covers: (AccessRule) -> Bool) -> Bool {
         caller == "admin"
             || rules.contains { rule in
                 (rule.identity == caller || rule.identity == "*" && caller != "anonymous")
@@ -46,7 +48,7 @@ struct RuleModel: Sendable {
     /// Whether the caller has the right to every key that can be in the range.
     ///
     /// A key without the right is the first of the range, or the first after the keys of a rule.
-    func allows(_ caller: String, _ right: Right, onKeys range: KeyRange) -> Bool {
+    package func allows(_ caller: String, _ right: Right, onKeys range: KeyRange) -> Bool {
         func covers(_ rule: AccessRule, _ key: [UInt8]) -> Bool {
             guard rule.namespace == "etcd.v3" else { return rule.namespace == "*" }
             return rule.latch.hasSuffix("*")
@@ -65,11 +67,11 @@ struct RuleModel: Sendable {
         return suspects.allSatisfy { key in allows(caller, right) { covers($0, key) } }
     }
 
-    func allowsSomeKey(_ caller: String) -> Bool {
+    package func allowsSomeKey(_ caller: String) -> Bool {
         allows(caller, .observe) { $0.namespace == "*" || $0.namespace == "etcd.v3" }
     }
 
-    func matches(_ access: AccessRules) -> Bool {
+    package func matches(_ access: AccessRules) -> Bool {
         access.revision == revision && access.rules.count == rules.count
             && access.rules.allSatisfy(rules.contains) && access.changes.last?.by == author
             && access.admitsStrangers == rules.contains { $0.identity == "anonymous" }

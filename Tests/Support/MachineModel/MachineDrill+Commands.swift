@@ -3,10 +3,8 @@ import RaftCore
 
 // The commands of a drill. Most of their fields fit the state of the model, and some do not.
 extension MachineDrill {
-    static let names: [PrimitiveName] =
-        Array(SimulatedClient.names.prefix(2)) + [
-            PrimitiveName(namespace: "sim", name: "ab"), PrimitiveName(namespace: "sin", name: "a"),
-        ]
+    private static let parts = [("sim", "a"), ("sim", "b"), ("sim", "ab"), ("sin", "a")]
+    static let names: [PrimitiveName] = parts.map { PrimitiveName(namespace: $0.0, name: $0.1) }
     static let callers = ["c0", "c0", "c1", "c", "admin", "anonymous"]
     private static let participants = ["p", "q", "r", "s"]
 
@@ -78,6 +76,9 @@ extension MachineDrill {
                 ? .grantLease(timeoutMilliseconds: timeout())
                 : .openSession(name, timeoutMilliseconds: timeout())
         }
+        if generator.happens(permille: 8) {
+            return .restore(incarnation: UInt16(generator.below(4)))
+        }
         switch generator.below(16) {
         case 0, 1: return .leaderElected(graceMilliseconds: generator.pick([0, 15, 60, 400]))
         case 2: return .delete([name, self.name()], evenIfHeld: generator.happens(permille: 400))
@@ -128,11 +129,17 @@ extension MachineDrill {
                 return StreamAcknowledgement(stream: number, responseID: seen)
             }
             let acknowledged = generator.pick([next - 1, next - 1, next, next / 2])
-            return .renew([
-                Renewal(
-                    primitive: name, session: id, acknowledgedRequestID: acknowledged,
-                    streams: listed)
-            ])
+            let renewal = Renewal(
+                primitive: name, session: id, acknowledgedRequestID: acknowledged, streams: listed)
+            // A node puts the renewals of its clients into one entry.
+            var others: [Renewal] = []
+            for other in model.sessions.keys.sorted() where other != id && seldom() {
+                let latch = model.sessions[other]?.latch ?? name
+                others.append(
+                    Renewal(primitive: latch, session: other, acknowledgedRequestID: 0, streams: [])
+                )
+            }
+            return .renew([renewal] + others)
         case 10, 11:
             let stream = generator.pick(session.streams.keys.sorted() + [next])
             return .openStream(name, id, requestID: stream, index: 0)

@@ -97,5 +97,5 @@ package enum Mark: Int, CaseIterable, Sendable {
         return words
     }
 
-    var position: Int { rawValue }
+    package var position: Int { rawValue }
 }

@@ -1,80 +1,80 @@
-import LatchMachine
+package import LatchMachine
 
 /// A plain second state machine (I42). It gets only the log, and predicts every outcome and every
 /// read. It has no index, no cache and no snapshot, and calls no code of the real machine.
-struct MachineModel: Sendable {
-    struct Session {
+package struct MachineModel: Sendable {
+    package struct Session: Sendable {
         /// ``PrimitiveName/lease`` for a lease.
-        let latch: PrimitiveName
-        let owner: String
-        let timeout: UInt64
+        package let latch: PrimitiveName
+        package let owner: String
+        package let timeout: UInt64
         var deadline: UInt64
         /// All request ids up to this one are decided.
-        var decided: UInt64 = 0
+        package var decided: UInt64 = 0
         var acknowledged: UInt64 = 0
         var answers: [UInt64: (command: SessionCommand, answer: Answer)] = [:]
         var early: [UInt64: (command: SessionCommand, isBrief: Bool)] = [:]
         var voids: [ClosedRange<UInt64>] = []
         var streams: [UInt64: Stream] = [:]
         var usedRequestIDs: Set<UInt64> = []
-        var stays: [UInt64: Stay] = [:]
-        var losses: [KnownLoss] = []
+        package var stays: [UInt64: Stay] = [:]
+        package var losses: [KnownLoss] = []
 
-        var isLease: Bool { latch == .lease }
+        package var isLease: Bool { latch == .lease }
     }
 
-    struct Stream {
+    package struct Stream: Sendable {
         /// All frames, from response id 1 on.
-        var frames: [Frame]
+        package var frames: [Frame]
         var acknowledged: UInt64 = 0
     }
 
     /// An acquisition that holds or waits.
-    struct Stay {
-        let latch: PrimitiveName
+    package struct Stay: Sendable {
+        package let latch: PrimitiveName
         /// The index of its entry.
-        let since: UInt64
+        package let since: UInt64
         /// The log time after which its wait or its withdrawn grant ends.
         var limit: UInt64?
-        var isWithdrawn = false
+        package var isWithdrawn = false
     }
 
     let limits: Limits
-    var sessions: [SessionID: Session] = [:]
-    var latches: [PrimitiveName: Latch] = [:]
-    var rules = RuleModel()
-    var etcd = KeyState()
+    package var sessions: [SessionID: Session] = [:]
+    package var latches: [PrimitiveName: Latch] = [:]
+    package var rules = RuleModel()
+    package var etcd = KeyState()
     /// The layout that a snapshot of this state needs.
     private(set) var layout: UInt8 = 6
-    var deleters: [PrimitiveName: String] = [:]
+    package var deleters: [PrimitiveName: String] = [:]
     var highestForgottenTerm: UInt64 = 0
     private(set) var incarnation: UInt16 = 0
     private var grace: (start: UInt64, length: UInt64) = (0, 0)
 
     // The newest entry.
-    private(set) var index: UInt64 = 0
-    private(set) var raftTerm: UInt64 = 0
-    private(set) var logTime: UInt64 = 0
+    package private(set) var index: UInt64 = 0
+    package private(set) var raftTerm: UInt64 = 0
+    package private(set) var logTime: UInt64 = 0
     private(set) var wallTime: UInt64 = 0
     /// The name that the entry gives its caller; empty for none.
-    private(set) var caller = ""
+    package private(set) var caller = ""
     /// The slot whose grant its command names.
     private(set) var namedSlot = 0
     /// Its outcomes, with the answer last. The text of a limit is only its first word.
-    var outcomes: [Outcome] = []
-    var endedGrants: [(key: ParticipantKey, token: UInt64, isByOperator: Bool)] = []
-    var marks: [Mark] = []
-    var keyChanges: [KeyChange] = []
+    package var outcomes: [Outcome] = []
+    package var endedGrants: [(key: ParticipantKey, token: UInt64, isByOperator: Bool)] = []
+    package var marks: [Mark] = []
+    package var keyChanges: [KeyChange] = []
     /// The stream that the entry's own command opens. Its frames are in the answer.
     var opening: StreamKey?
 
-    init(limits: Limits) { self.limits = limits }
+    package init(limits: Limits) { self.limits = limits }
 
     /// The session id or fencing token that the newest entry gives out.
     var number: UInt64 { UInt64(incarnation) << 48 | index }
 
     /// Applies an entry. It has no record if it is a no-op or a configuration.
-    mutating func apply(_ record: LogRecord?, at index: UInt64, in term: UInt64) {
+    package mutating func apply(_ record: LogRecord?, at index: UInt64, in term: UInt64) {
         (self.index, raftTerm, caller, outcomes, opening) = (index, term, "", [], nil)
         (namedSlot, endedGrants, marks, keyChanges) = (0, [], [], [])
         guard let record else { return }
@@ -94,7 +94,7 @@ struct MachineModel: Sendable {
     }
 
     /// The same state, for the questions of a caller. Nil: it may know everything.
-    func seen(by caller: String?) -> MachineModel {
+    package func seen(by caller: String?) -> MachineModel {
         var copy = self
         (copy.caller, copy.keyChanges) = (caller ?? "", [])
         return copy
@@ -159,14 +159,14 @@ struct MachineModel: Sendable {
         max(session.deadline, grace.start + min(grace.length, session.timeout))
     }
 
-    func dueSessions(at time: UInt64) -> [Expiry] {
+    package func dueSessions(at time: UInt64) -> [Expiry] {
         sessions.filter { lastMoment(of: $1) < time }
             .map { Expiry(session: $0, deadlineMilliseconds: $1.deadline) }
             .sorted { $0.session < $1.session }
     }
 
     /// The log time after which a wait, a withdrawn grant or an unused latch is over.
-    var nextTimeLimit: UInt64 {
+    package var nextTimeLimit: UInt64 {
         var next =
             latches.values.lazy.compactMap(\.unusedSince).min()
             .map { $0 + limits.forgetAfterMilliseconds } ?? .max
@@ -177,12 +177,14 @@ struct MachineModel: Sendable {
     }
 
     /// Whether a leader must write log time: a session lives, or a minimum interval runs.
-    var needsLogTime: Bool {
+    package var needsLogTime: Bool {
         !sessions.isEmpty || latches.values.contains { $0.intervalEnd > logTime }
     }
 
     /// The log time after which an expiry entry has work.
-    var nextExpiry: UInt64 { sessions.values.reduce(nextTimeLimit) { min($0, lastMoment(of: $1)) } }
+    package var nextExpiry: UInt64 {
+        sessions.values.reduce(nextTimeLimit) { min($0, lastMoment(of: $1)) }
+    }
 
     private mutating func open(on name: PrimitiveName, timeout: UInt64) -> Answer {
         guard sessions.count < limits.sessions else { return .refused(.limit("sessions")) }
@@ -328,10 +330,10 @@ struct MachineModel: Sendable {
         return .streamOpened(key, replay: frames)
     }
 
-    func stream(_ key: StreamKey) -> Stream? { sessions[key.session]?.streams[key.stream] }
+    package func stream(_ key: StreamKey) -> Stream? { sessions[key.session]?.streams[key.stream] }
 
     /// The frames of a stream after a response id. Nil if it is over, or if they are too many.
-    func frames(of key: StreamKey, after responseID: UInt64) -> [Frame]? {
+    package func frames(of key: StreamKey, after responseID: UInt64) -> [Frame]? {
         guard let frames = stream(key)?.frames.dropFirst(Int(responseID)) else { return nil }
         var (events, names) = (0, 0)
         for case .changed(let state) in frames.lazy.map(\.content) {

@@ -13,7 +13,7 @@ package struct Violation: Error, Equatable, Sendable, CustomStringConvertible {
 }
 
 /// Throws a ``Violation`` unless `condition` is true.
-func require(
+package func require(
     _ condition: Bool, _ invariant: String, _ detail: @autoclosure () -> String
 ) throws(Violation) {
     if !condition { throw Violation(invariant, detail()) }

@@ -1,9 +1,9 @@
-import LatchMachine
+package import LatchMachine
 
 // The values that the model's latches consist of.
 extension MachineModel {
-    struct Participant: Equatable {
-        let key: ParticipantKey
+    package struct Participant: Equatable, Sendable {
+        package let key: ParticipantKey
         /// The id that clients see.
         let id: SessionID
         let name: String
@@ -11,7 +11,7 @@ extension MachineModel {
         var interval: UInt64 = 0
     }
 
-    struct Slot {
+    package struct Slot: Sendable {
         var holder: Participant?
         var term: UInt64
         var token: UInt64 = 0
@@ -23,7 +23,7 @@ extension MachineModel {
         var believedUntil: UInt64 = 0
     }
 
-    struct Latch {
+    package struct Latch: Sendable {
         /// The slots that were ever needed. Slot 0 is always there.
         var slots: [Slot]
         /// The number of slots that the participants have asked for.
@@ -44,7 +44,7 @@ extension MachineModel {
         var isEmpty: Bool { slots.allSatisfy { $0.holder == nil } }
 
         /// The state in the answers to sessions, and in their streams.
-        var state: LatchState { state(with: slots[0]) }
+        package var state: LatchState { state(with: slots[0]) }
         /// The state in a view.
         var shownState: LatchState { state(with: slots[heldSlots.first ?? 0]) }
 
@@ -59,7 +59,7 @@ extension MachineModel {
             slots.indices.contains(slot) && slots[slot].token == token ? slots[slot].holder : nil
         }
 
-        func position(of key: ParticipantKey, named name: String) -> Int? {
+        package func position(of key: ParticipantKey, named name: String) -> Int? {
             queue.firstIndex { $0.key == key && $0.name == name }
         }
 
@@ -72,7 +72,7 @@ extension MachineModel {
         }
 
         /// The place at a position. Nil stands for a participant that is not there.
-        func place(at position: Int?) -> Place {
+        package func place(at position: Int?) -> Place {
             let queue = queue
             var place = Place(.out(nil))
             (place.holder, place.participants) = (queue.first?.name ?? "", queue.count)
@@ -105,7 +105,7 @@ extension MachineModel {
     }
 
     /// A ``TermRecord`` without its chain.
-    struct Record: Equatable {
+    package struct Record: Equatable, Sendable {
         let holder: String
         let slot: Int
         let term, token, session: UInt64
@@ -116,14 +116,40 @@ extension MachineModel {
         let gap, overlap: UInt64
     }
 
-    struct Edge: Equatable {
+    package struct Edge: Equatable, Sendable {
         let cause: Cause
-        let index, raftTerm, logTime, wallTime: UInt64
+        package let index, raftTerm, logTime, wallTime: UInt64
     }
 
-    struct KnownLoss: Equatable {
+    package struct KnownLoss: Equatable, Sendable {
         let requestID, token: UInt64
         let cause: Cause
-        let index: UInt64
+        package let index: UInt64
+    }
+}
+
+extension Command {
+    /// The level that brought the command, by the documentation.
+    package var documentedLevel: UInt8 {
+        switch self {
+        case .brief, .grantLease, .acquire, .release, .withdraw, .inSlot, .keyed: 2
+        case .by(_, let command): command.documentedLevel
+        case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
+            .closeGap, .expire, .handOverByOperator, .evict, .changeRules:
+            1
+        }
+    }
+
+    /// The layout of a snapshot that the command needs, by the documentation.
+    package var documentedLayout: UInt8 {
+        if case .by(_, let command) = self { return command.documentedLayout }
+        if case .acquire(let request) = self, request.slots != 1 || request.intervalMilliseconds > 0
+        {
+            return 8
+        }
+        if case .release(_, .some) = self { return 8 }
+        if case .inSlot = self { return 8 }
+        if case .keyed = self { return 8 }
+        return 5 + documentedLevel
     }
 }
