@@ -24,12 +24,12 @@ struct Turnover {
 
 extension LatchMachine {
     /// Lets a command change a latch. Then it settles the latch, publishes the change, lists the
-    /// latch if it is unused, and dismisses the skipped waiters. The order of the outcomes is in the
-    /// digest.
+    /// latch if it is unused, and dismisses the skipped waiters. The order of the outcomes is in
+    /// the digest.
     ///
     /// - Parameters:
-    ///   - isLast: False if another latch changes together with this one. The skipped waiters of all
-    ///     depart after the last.
+    ///   - isLast: False if another latch changes together with this one. The skipped waiters of
+    ///     all depart after the last.
     ///   - settled: Gets the latch after its grants, and before its streams do.
     @discardableResult
     mutating func changeLatch(

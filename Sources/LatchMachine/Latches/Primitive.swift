@@ -165,7 +165,7 @@ struct Primitive: Sendable {
     /// Gives the free slots away, the lowest first: to the successor, then to the waiters whose
     /// minimum interval has passed, then to the newcomers. No other function grants.
     ///
-    /// All removals of a command come before, so each slot passes on once, with one new term (AS12).
+    /// All removals of a command come before, so each slot passes on once (AS12).
     mutating func settle(_ turnover: inout Turnover) {
         if let (slot, ticket) = turnover.successor, let successor = queue.remove(ticket) {
             grant(slot, to: successor, turnover.cause, &turnover)
