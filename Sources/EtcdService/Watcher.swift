@@ -38,7 +38,7 @@ final class Watcher: KeyWatchSink, @unchecked Sendable {
 
     func stop() {
         steps = nil
-        if isKnownToNode { submit(.keyed(.stopWatching(self))) }
+        if isKnownToNode { submit(.cancel(.keys(self))) }
         isKnownToNode = false
     }
 

@@ -36,11 +36,7 @@ package final class LatchNode: @unchecked Sendable {
 
     var calls: CallTable
     var reads: ReadTable
-    var subscribers = Subscribers()
-    var observers = Observers()
-    var contenders = Contenders()
-    var leaseWatchers = LeaseWatchers()
-    var keyWatches: KeyWatches
+    var watchers: Watchers
     var largeRequests: LargeRequests = LargeRequests()
     var gate = AccessGate()
     /// The rules of `machine`. Swift would copy the whole machine for each look at them there.
@@ -131,7 +127,7 @@ package final class LatchNode: @unchecked Sendable {
         reads = ReadTable(
             firstNumber: numbers.next(),
             patienceMilliseconds: settings.raft.electionTimeoutMilliseconds.lowerBound)
-        keyWatches = KeyWatches(room: settings.keyEffortAtOnce)
+        watchers = Watchers(keys: KeyWatches(room: settings.keyEffortAtOnce))
         duties = LeaderDuties(
             LogClock(
                 maximumStepMilliseconds: settings.raft.electionTimeoutMilliseconds.lowerBound),
@@ -186,9 +182,7 @@ package final class LatchNode: @unchecked Sendable {
         case .localView(_, let reply): reply.loop.execute { reply.complete(.failure(failure)) }
         case .localCopy(let reply): reply.loop.execute { reply.complete(.failure(failure)) }
         case .changeMembers(_, let reply): reply.loop.execute { reply.complete(.failure(failure)) }
-        case .command, .join, .renew, .read, .subscribe, .unsubscribe, .stopObserving,
-            .stopFollowing, .stopWatching, .keyed:
-            break
+        case .command, .join, .renew, .read, .subscribe, .cancel, .keyed: break
         }
     }
 

@@ -118,6 +118,16 @@ package enum AbandonReason: Sendable {
     case shuttingDown
 }
 
+/// Names one watcher of any kind to the node.
+package enum WatcherHandle: Sendable {
+    case subscriber(StreamKey, any SubscriberSink)
+    case observer(PrimitiveName, any ObserverSink)
+    case participant(any PlaceSink)
+    case lease(LeaseID, any LeaseSink)
+    /// A watch of keys that has begun.
+    case keys(any KeyWatchSink)
+}
+
 /// One call of a client.
 package enum NodeRequest: Sendable {
     /// A command for the log.
@@ -125,10 +135,6 @@ package enum NodeRequest: Sendable {
     /// A command that joins or acquires a latch. Once it is applied, the sink follows the
     /// participant.
     case join(Command, any PlaceSink)
-    /// The participant's connection is gone.
-    case stopFollowing(any PlaceSink)
-    /// The connection that watches a lease is gone.
-    case stopWatching(LeaseID, any LeaseSink)
     /// A command that opens an Events stream. Its sink becomes the stream's subscriber on this
     /// node.
     case subscribe(Command, any SubscriberSink)
@@ -138,13 +144,11 @@ package enum NodeRequest: Sendable {
     case read(ReadQuery, any ReplySink)
     /// The node's current status.
     case status(Reply<NodeStatus>)
-    /// The subscriber's connection is gone.
-    case unsubscribe(StreamKey, any SubscriberSink)
     /// Shows the latch to the sink, first and after every change. The first time comes once this
     /// node has applied the entry at `minimumIndex` and everything that is already committed.
     case observe(PrimitiveName, minimumIndex: UInt64, any ObserverSink)
-    /// The observer's connection is gone.
-    case stopObserving(PrimitiveName, any ObserverSink)
+    /// The watcher's client is gone, or wants no more news.
+    case cancel(WatcherHandle)
     /// The latch as this node has applied it, at once, even if it is old.
     case localView(PrimitiveName, Reply<LocalView>)
     /// The whole state as this node has applied it, at once, even if it is old.
@@ -162,9 +166,7 @@ extension NodeRequest {
         case .join(_, let sink): sink
         case .subscribe(_, let sink): sink
         case .keyed(let request): request.caller
-        case .status, .unsubscribe, .observe, .stopObserving, .localView, .localCopy,
-            .changeMembers, .stopFollowing, .stopWatching:
-            nil
+        case .status, .observe, .cancel, .localView, .localCopy, .changeMembers: nil
         }
     }
 }

@@ -23,13 +23,15 @@ final class EventsStream: SubscriberSink, @unchecked Sendable {
         self.name = name
         self.key = key
         self.node = node
-        call.onCancel = { [self] in node.submit(.unsubscribe(key, self), from: call.caller) }
+        call.onCancel = { [self] in unsubscribe() }
     }
 
     var loop: any EventLoop { call.loop }
 
+    private func unsubscribe() { node.submit(.cancel(.subscriber(key, self)), from: call.caller) }
+
     func complete(_ result: NodeResult) {
-        guard call.isOpen else { return node.submit(.unsubscribe(key, self), from: call.caller) }
+        guard call.isOpen else { return unsubscribe() }
         guard case .answer(.streamOpened(_, let replay), _) = result else {
             var place = node.status.lastApplied
             if case .answer(_, let index) = result { place = index }
@@ -45,7 +47,7 @@ final class EventsStream: SubscriberSink, @unchecked Sendable {
     }
 
     private func deliver(_ frame: Frame, isReplay: Bool) {
-        guard call.isOpen else { return node.submit(.unsubscribe(key, self), from: call.caller) }
+        guard call.isOpen else { return unsubscribe() }
         switch frame.content {
         case .open:
             send(.openStream, frame, nil)
@@ -63,7 +65,7 @@ final class EventsStream: SubscriberSink, @unchecked Sendable {
     /// Ends the stream because the client reads too slowly. The closing message takes the number of
     /// the frame that did not fit.
     private func endSlowReader(_ frame: Frame) {
-        node.submit(.unsubscribe(key, self), from: call.caller)
+        unsubscribe()
         send(.closeStream, frame, nil)
         call.finish(trailers: Failure(.overloaded, "events were read too slowly").trailers)
     }

@@ -186,7 +186,7 @@ struct LoadTests {
         }
         #expect(lines.filter { $0.hasPrefix("199:") } == ["199: canceled"] && lines.last == "-1:")
         crowd.cancel()
-        #expect(stage.node.keyWatches.count == 2)
+        #expect(stage.node.watchers.keys.count == 2)
     }
 
     @Test("a crowd that falls behind within a revision gets all its events in one response")

@@ -28,7 +28,7 @@ struct LockTests {
             stage.end(of: "Lock/Unlock", Etcd_UnlockRequest.with { $0.key = "a/-1a".bytes }) == "0 "
         )
         #expect(third.end == "0 ")
-        #expect(stage.node.keyWatches.count == 0)
+        #expect(stage.node.watchers.keys.count == 0)
     }
 
     @Test("a waiter whose lease has ended never wins, and the one behind it keeps waiting")
@@ -50,7 +50,7 @@ struct LockTests {
         stage.lock(lease: 0, waits: false).cancel()
         stage.lock(lease: 0).cancel()
         #expect(try stage.keys() == ["a/1"])
-        #expect(stage.node.machine.leaseCount == 4 && stage.node.keyWatches.count == 0)
+        #expect(stage.node.machine.leaseCount == 4 && stage.node.watchers.keys.count == 0)
     }
 
     @Test("a repeated call keeps its place, and no cancelled call takes the lock of another")

@@ -36,7 +36,7 @@ struct WatchTests {
         #expect(try stream.lines() == ["0: -a@\(end)", "1: -a@\(end)", "2: -a@\(end) -ab@\(end)"])
         #expect(stream.end == nil)
         stream.cancel()
-        #expect(stage.node.keyWatches.count == 0)
+        #expect(stage.node.watchers.keys.count == 0)
     }
 
     @Test("a deletion has only its key and revision, and the previous version if asked")
@@ -135,6 +135,6 @@ struct WatchTests {
                 == "14 etcdserver: too many requests")
         for _ in 0..<25 { try stage.put("a", String(repeating: "v", count: 1_024)) }
         #expect(slow.end == "14 latchd: the client reads too slowly; watch again")
-        #expect(stage.node.keyWatches.count == 0)
+        #expect(stage.node.watchers.keys.count == 0)
     }
 }

@@ -131,7 +131,7 @@ struct ContenderTests {
         stage.loop.advanceTime(by: .seconds(3))
         #expect(sinks.reduce(0) { $0 + $1.standings.count } == Int(count) + 5)
         // Holders need no stream.
-        #expect(stage.node.contenders.count == Int(count) - 6)
+        #expect(stage.node.watchers.contenders.count == Int(count) - 6)
     }
 
     @Test("with 1,000 slots a hand-off is one entry and one message, and a lease's end fills many")
@@ -179,7 +179,7 @@ struct ContenderTests {
             Issue.record("\(waiters[1].standings)")
             return
         }
-        #expect(since < 1_000 && stage.node.contenders.count == 0 && stage.node.meters.skips == 1)
+        #expect(since < 1_000 && stage.node.watchers.contenders.count == 0 && stage.node.meters.skips == 1)
     }
 
     @Test("an idle leader records log time while an interval runs, and then writes nothing")
@@ -243,7 +243,7 @@ struct ContenderTests {
         #expect(evicted.standings.last == .out(.evicted))
         stage.apply(.revokeLease(other))
         #expect(revoked.standings.last == .out(.closed))
-        #expect(stage.node.contenders.count == 0)
+        #expect(stage.node.watchers.contenders.count == 0)
     }
 
     private final class Watcher: LeaseSink, @unchecked Sendable {
@@ -265,6 +265,6 @@ struct ContenderTests {
         #expect(watcher.counts == [1])
         stage.apply(.revokeLease(lease))
         #expect(watcher.counts == [1, nil])
-        #expect(stage.node.leaseWatchers.count == 0)
+        #expect(stage.node.watchers.leases.count == 0)
     }
 }

@@ -81,11 +81,11 @@ struct ObserverTests {
         stage.apply(.join(.demo, session, requestID: 2, participant: "b"))
         #expect(patient.holders == ["a"])
         #expect(patient.shows.first?.index == index + 2)
-        stage.node.submit(.stopObserving(.demo, never))
+        stage.node.submit(.cancel(.observer(.demo, never)))
         stage.apply(.leave(.demo, session, requestID: 3, participant: "a"))
         #expect(patient.holders == ["a", "b"])
         #expect(never.shows.isEmpty)
-        #expect(stage.node.observers.count == 1)
+        #expect(stage.node.watchers.observers.count == 1)
     }
 
     @Test("an observer that stopped sees nothing more; one that asked twice sees each change once")
@@ -98,11 +98,11 @@ struct ObserverTests {
             stage.node.submit(.observe(.demo, minimumIndex: 0, watcher))
         }
         stage.wait { !twice.shows.isEmpty }
-        stage.node.submit(.stopObserving(.demo, gone))
+        stage.node.submit(.cancel(.observer(.demo, gone)))
         stage.apply(.join(.demo, session, requestID: 1, participant: "a"))
         #expect(gone.holders == [nil])
         #expect(twice.holders == [nil, "a"])
-        #expect(stage.node.observers.count == 1)
+        #expect(stage.node.watchers.observers.count == 1)
     }
 
     @Test("observers beyond the limit, and all observers of a stopping node, are told the end")

@@ -16,14 +16,11 @@ package enum KeyRequest: Sendable {
     case progress(any ReplySink)
     /// Begins a watch at once. ``ReadQuery/watch(_:)`` first asks the leader what is committed.
     case watch(any KeyWatchSink)
-    /// Ends a watch that has begun.
-    case stopWatching(any KeyWatchSink)
 
-    var caller: (any ReplySink)? {
+    var caller: any ReplySink {
         switch self {
         case .renew(_, let sink), .readLocally(_, let sink), .progress(let sink): sink
         case .watch(let sink): sink
-        case .stopWatching: nil
         }
     }
 }

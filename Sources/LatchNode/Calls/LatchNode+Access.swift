@@ -102,14 +102,24 @@ struct AccessGate {
         return Array(early.prefix(count))
     }
 
-    /// Removes the request that would add this sink. Its client is gone.
-    mutating func cancelEarly(for sink: AnyObject) {
+    /// Forgets a watcher, and the request that would add it.
+    mutating func cancel(_ watcher: WatcherHandle) {
+        switch watcher {
+        case .subscriber(_, let sink): cancelEarly(for: sink)
+        case .observer(_, let sink):
+            cancelEarly(for: sink)
+            forget(sink)
+        case .participant, .lease, .keys: break
+        }
+    }
+
+    private mutating func cancelEarly(for sink: AnyObject) {
         early.removeAll { early in
             switch early.submission.request {
             case .observe(_, _, let waiting): waiting === sink
             case .subscribe(_, let waiting): waiting === sink
-            case .command, .join, .renew, .read, .status, .unsubscribe, .stopObserving, .localView,
-                .localCopy, .changeMembers, .stopFollowing, .stopWatching, .keyed:
+            case .command, .join, .renew, .read, .status, .cancel, .localView, .localCopy,
+                .changeMembers, .keyed:
                 false
             }
         }
@@ -137,7 +147,7 @@ struct AccessGate {
             number: lastNumber, name: name, caller: caller, sink: sink)
     }
 
-    mutating func forget(_ sink: any ObserverSink) { guests[ObjectIdentifier(sink)] = nil }
+    private mutating func forget(_ sink: any ObserverSink) { guests[ObjectIdentifier(sink)] = nil }
 
     /// Removes and returns the observers that may no longer observe their latch.
     mutating func dismiss(
@@ -171,15 +181,12 @@ extension LatchNode {
     func needsCurrentRules(_ submission: Submission) -> Bool {
         guard submission.caller.name != nil else { return false }
         switch submission.request {
-        // The state that these show is as old as the rules that judge them. The others let go.
-        case .status, .localView, .localCopy, .unsubscribe, .stopObserving, .stopFollowing,
-            .stopWatching:
-            return false
+        // The state that these show is as old as the rules that judge them. A cancel lets go.
+        case .status, .localView, .localCopy, .cancel: return false
         // A node that is busy must not end sessions.
         case .renew: return false
         case .keyed(.watch): return true
-        case .keyed(.renew), .keyed(.readLocally), .keyed(.progress), .keyed(.stopWatching):
-            return false
+        case .keyed(.renew), .keyed(.readLocally), .keyed(.progress): return false
         case .command, .join, .subscribe, .read, .observe, .changeMembers: return true
         }
     }
@@ -210,7 +217,7 @@ extension LatchNode {
         case .read(.list, _), .read(.primitives, _), .read(.access, _), .read(.lease, _):
             return .pass
         case .changeMembers, .localCopy: return refusal(who, .admin, nil) ?? .pass
-        case .status, .unsubscribe, .stopObserving, .stopFollowing, .stopWatching: return .pass
+        case .status, .cancel: return .pass
         }
     }
 
@@ -320,7 +327,7 @@ extension LatchNode {
         let gone = gate.dismiss(by: machine.access)
         for (sink, denial) in gone {
             if report(denial) { continue }
-            if let name = denial.latch { observers.remove(sink, from: name) }
+            if let name = denial.latch { watchers.cancel(.observer(name, sink)) }
             outbox.end(sink, because: .denied(denial))
         }
     }

@@ -52,13 +52,13 @@ extension LatchNode {
             admit(signed(command), .reply(sink), at: now, deadline)
         case .join(let command, let sink):
             admit(signed(command), .participant(sink), at: now, deadline)
-        case .stopFollowing(let sink):
-            contenders.remove(sink)
-        case .stopWatching(let lease, let sink):
-            leaseWatchers.remove(sink, from: lease)
+        case .cancel(let watcher):
+            gate.cancel(watcher)
+            watchers.cancel(watcher)
         case .subscribe(let command, let sink):
-            if subscribers.count >= tuning.maximumSubscribers {
-                let text = "this node serves \(counted(subscribers.count, "stream", "streams"))"
+            let streams: Int = watchers.subscribers.count
+            if streams >= tuning.maximumSubscribers {
+                let text = "this node serves \(counted(streams, "stream", "streams"))"
                 outbox.complete(sink, with: .failed(.overloaded(text)))
             } else {
                 admit(signed(command), .subscriber(sink), at: now, deadline)
@@ -76,16 +76,9 @@ extension LatchNode {
             var status = currentStatus
             status.sightings = transport.sightings
             outbox.complete(reply, with: status)
-        case .unsubscribe(let key, let sink):
-            if gate.earlyCount > 0 { gate.cancelEarly(for: sink) }
-            subscribers.remove(key, servedBy: sink)
         case .observe(let name, let minimumIndex, let sink):
             let isAdded = observe(name, minimumIndex, sink)
             if isAdded, let who = caller.name { gate.note(sink, of: name, for: who) }
-        case .stopObserving(let name, let sink):
-            if gate.earlyCount > 0 { gate.cancelEarly(for: sink) }
-            gate.forget(sink)
-            observers.remove(sink, from: name)
         case .localView(let name, let reply):
             outbox.complete(reply, with: localView(of: name, at: now))
         case .localCopy(let reply):

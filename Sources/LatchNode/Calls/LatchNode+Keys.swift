@@ -18,12 +18,10 @@ extension LatchNode {
         case .progress(let sink):
             outbox.complete(
                 sink,
-                with: keyWatches.hasLaggards
+                with: watchers.keys.hasLaggards
                     ? .failed(.overloaded("watches are behind")) : result(.done))
         case .watch(let sink):
             begin(sink, for: caller.name)
-        case .stopWatching(let sink):
-            keyWatches.remove(sink)
         }
     }
 
@@ -47,7 +45,7 @@ extension LatchNode {
         switch request {
         case .readLocally(let query, _): judge(query, of: who)
         // A keep-alive meets the gate again as a renewal or a command, a watch when it begins.
-        case .renew, .progress, .watch, .stopWatching: .pass
+        case .renew, .progress, .watch: .pass
         }
     }
 

@@ -29,7 +29,7 @@ extension LatchNode {
             raft: raft.status, sessions: machine.sessionCount, leases: machine.leaseCount,
             acquisitions: machine.acquisitionCount, renewalsPerSecond: machine.renewalsPerSecond,
             holders: machine.holderCount, primitives: machine.primitiveCount,
-            subscribers: subscribers.count, pendingCalls: calls.count + reads.count,
+            subscribers: watchers.subscribers.count, pendingCalls: calls.count + reads.count,
             lastApplied: machine.lastApplied,
             logTimeMilliseconds: machine.logTimeMilliseconds, digest: machine.digest,
             uptimeMilliseconds: now.milliseconds(since: publication.started),
@@ -38,7 +38,7 @@ extension LatchNode {
             },
             readiness: leadership.readiness, moment: now, members: members,
             tuning: tuning, file: file, problems: problems(at: now), rivalry: rivalWatch.rivalry,
-            keys: machine.keyCount, keyWatches: keyWatches.count,
+            keys: machine.keyCount, keyWatches: watchers.keys.count,
             storedBytes: (raft.snapshot?.data.count ?? 0) + raft.log.payloadBytes)
     }
 }

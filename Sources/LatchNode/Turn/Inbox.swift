@@ -77,7 +77,7 @@ final class Inbox: Sendable {
                 return state.isCollecting ? .taken : state.wake()
             }
             // A request that frees something is always accepted. There is at most one for each
-            // subscriber or observer.
+            // watcher.
             if state.contents.requests.count >= state.capacity, !submission.request.frees {
                 return .full(capacity: state.capacity)
             }
@@ -161,12 +161,6 @@ extension NodeRequest {
     }
 
     fileprivate var frees: Bool {
-        switch self {
-        case .unsubscribe, .stopObserving, .stopFollowing, .stopWatching, .keyed(.stopWatching):
-            true
-        case .command, .join, .subscribe, .renew, .read, .status, .observe, .localView,
-            .localCopy, .changeMembers, .keyed:
-            false
-        }
+        if case .cancel = self { true } else { false }
     }
 }

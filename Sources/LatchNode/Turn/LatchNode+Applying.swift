@@ -72,9 +72,7 @@ extension LatchNode {
     /// Tells the Raft server whether this node needs to know of each commit at once. An idle
     /// follower does not, which saves two wake-ups for each write.
     func updateAwaitsCommit() {
-        let isAwaited =
-            !hasAppliedInTerm || !calls.isEmpty || !reads.isEmpty || !subscribers.isEmpty
-            || observers.count + contenders.count + leaseWatchers.count + keyWatches.count > 0
+        let isAwaited = !hasAppliedInTerm || !calls.isEmpty || !reads.isEmpty || !watchers.isEmpty
         guard isAwaited != raft.awaitsCommit else { return }
         raft.step(.awaitsCommit(isAwaited), at: now, into: &effects)
     }
@@ -139,27 +137,9 @@ extension LatchNode {
         // The calls of this turn meet the new machine, so they need its rules.
         followRules()
         reads.machineRestored()
-        for (key, last) in subscribers.progress { resume(key, after: last) }
-        observers.machineRestored()
-        contenders.machineRestored()
-        leaseWatchers.machineRestored()
-        catchUpWatches(after: old.lastApplied)
+        watchers.restored(machine, after: old.lastApplied, into: &outbox)
+        catchUpLaggards()
         return true
-    }
-
-    /// Sends a stream the frames that it missed because of a snapshot. Ends the stream if they are
-    /// gone.
-    private func resume(_ key: StreamKey, after last: UInt64) {
-        guard let frames = machine.frames(of: key, after: last) else {
-            if let subscriber = subscribers.remove(key) {
-                outbox.abandon(
-                    subscriber.sink, because: .lagged(after: last, index: machine.lastApplied))
-            }
-            return
-        }
-        for frame in frames {
-            if let sink = subscribers.sink(for: key, frame) { outbox.deliver(frame, to: sink) }
-        }
     }
 
     // MARK: Own snapshots

@@ -80,7 +80,7 @@ extension LatchNode {
         if !arrivals.proposals.isEmpty, arrivals.gathering.end > now {
             next = min(next, arrivals.gathering.end)
         }
-        if let pass = contenders.nextPass { next = min(next, pass) }
+        if let pass = watchers.contenders.nextPass { next = min(next, pass) }
         if leadership.isServing {
             // A leader without followers sends no heartbeats, and log time takes a longer sleep for
             // a pause of the process.

@@ -39,8 +39,7 @@ extension LatchNode {
         answerReads()
         serveLargeRequests(at: now)
         paceWatches()
-        showObservers()
-        showContenders(at: now)
+        ask { watchers.show(from: $0, confirmed: reads.confirmedObservers, at: now, into: &outbox) }
     }
 
     func send(_ envelope: Envelope) {
@@ -81,6 +80,7 @@ extension LatchNode {
         if let session = record.command.sequence?.session { reads.sessionAdvanced(session) }
         meters.count(record.command, outcomes)
         for outcome in outcomes {
+            ask { watchers.note(outcome, of: $0, into: &outbox) }
             switch outcome {
             case .answer(let answer):
                 guard isOwn else { continue }
@@ -99,29 +99,19 @@ extension LatchNode {
                 for waiter in calls.early.remove(session: session, requestID: requestID) {
                     self.answer(waiter, with: answer, at: index)
                 }
-            case .frame(let key, let frame):
-                if let sink = subscribers.sink(for: key, frame) { outbox.deliver(frame, to: sink) }
             case .streamTaken(let key):
                 abandonStream(key, isAwaited: !isOwn || calls.contains(record.number), at: index)
-            case .departed(let key, let departure):
-                contenders.noteDeparture(of: key, departure)
-            case .leaseChanged(let lease):
-                leaseWatchers.leaseChanged(lease)
-            case .keysChanged(let events):
-                if keyWatches.count > 0 { keyWatches.show(events, into: &outbox) }
-            case .acquisitionBegan:
-                break
             case .sessionEnded(let session):
-                contenders.noteDeparture(of: ParticipantKey(session: session), nil)
                 reads.sessionAdvanced(session)
                 for waiter in calls.early.removeAll(session: session) {
                     answer(waiter, with: .refused(.unknownSession), at: index)
                 }
             case .changed(let name):
-                handleChange(of: name, at: index)
+                reportTerm(of: name, in: 0, at: index)
             case .slotChanged(let name, let slot):
-                if let key = view(of: name)?.owner(of: slot) { contenders.noteGrant(to: key) }
                 reportTerm(of: name, in: slot, at: index)
+            case .frame, .departed, .leaseChanged, .keysChanged, .acquisitionBegan:
+                break
             }
         }
     }
@@ -133,11 +123,8 @@ extension LatchNode {
     ///   second or late copy, and an open stream keeps its connection.
     private func abandonStream(_ key: StreamKey, isAwaited: Bool, at index: UInt64) {
         let isOpen = machine.lastResponseID(of: key) != nil
-        guard isAwaited || !isOpen, let subscriber = subscribers.remove(key) else { return }
-        outbox.abandon(
-            subscriber.sink,
-            because: isOpen
-                ? .takenOver : .lagged(after: subscriber.lastResponseID, index: index))
+        guard isAwaited || !isOpen else { return }
+        watchers.subscribers.abandon(key, isTaken: isOpen, at: index, into: &outbox)
     }
 
     private func complete(_ call: PendingCall, with answer: Answer, at index: UInt64) {
@@ -197,9 +184,7 @@ extension LatchNode {
     ) {
         if case .close? = replay.last?.content { return }
         let last = replay.last?.responseID ?? machine.lastResponseID(of: key) ?? 0
-        if let previous = subscribers.add(key, sink, lastResponseID: last) {
-            outbox.abandon(previous, because: .takenOver)
-        }
+        watchers.subscribers.add(key, sink, after: last, into: &outbox)
     }
 
     func fail(_ waiter: Waiter, _ failure: NodeFailure) {
@@ -225,13 +210,7 @@ extension LatchNode {
         while let request = largeRequests.removeOldest() {
             outbox.complete(request.sink, with: .failed(.shuttingDown))
         }
-        for sink in subscribers.removeAll() { outbox.abandon(sink, because: .shuttingDown) }
-        for sink in observers.removeAll() { outbox.end(sink, because: .shuttingDown) }
-        for sink in contenders.removeAll() { outbox.run(on: sink.loop) { sink.end(.shuttingDown) } }
-        for sink in leaseWatchers.removeAll() {
-            outbox.run(on: sink.loop) { sink.end(.shuttingDown) }
-        }
-        for watch in keyWatches.all { end(watch, with: .ended(.shuttingDown)) }
+        watchers.endAll(into: &outbox)
         for early in gate.takeEarly(limit: .max) { refuse(early.submission.request, .shuttingDown) }
         for reply in wishes.removeAll() { outbox.fail(reply, .outcomeUnknown) }
         outbox.flush()

@@ -84,6 +84,11 @@ struct KeyWatches {
         if watch.missed.take() == nil { detach(watch) }
     }
 
+    mutating func end(_ watch: Watch, with news: KeyNews, into outbox: inout Outbox) {
+        remove(watch.sink)
+        outbox.show(news, to: watch.sink)
+    }
+
     private mutating func attach(_ watch: Watch) {
         watch.position = byAnchor[watch.anchor]?.count ?? 0
         byAnchor[watch.anchor, default: []].append(watch)

@@ -1,5 +1,4 @@
 import LatchMachine
-import RaftCore
 
 // The participants and leases whose clients wait for news on this node.
 extension LatchNode {
@@ -19,10 +18,10 @@ extension LatchNode {
         }
         outbox.show(place, index: machine.lastApplied, to: sink)
         guard !interest.isLast(place) else { return }
-        if let failure = objection(toStreams: contenders.count, of: "participants") {
+        if let failure = objection(toStreams: watchers.contenders.count, of: "participants") {
             return outbox.run(on: sink.loop) { sink.end(failure) }
         }
-        contenders.add(sink, shown: place, joinedAt: joinedAt)
+        watchers.contenders.add(sink, shown: place, joinedAt: joinedAt)
     }
 
     /// Answers the read that begins the watch of a lease.
@@ -30,10 +29,10 @@ extension LatchNode {
         guard case .own = ownership(of: lease, for: caller), machine.losses(of: lease) != nil else {
             return .lease(.over(at: machine.lastApplied))
         }
-        if let failure = objection(toStreams: leaseWatchers.count, of: "watches of leases") {
+        if let failure = objection(toStreams: watchers.leases.count, of: "watches of leases") {
             return .failed(failure)
         }
-        leaseWatchers.add(sink, to: lease)
+        watchers.leases.add(sink, to: lease)
         return .lease(machine.report(of: lease))
     }
 
@@ -41,13 +40,5 @@ extension LatchNode {
         if life.isStopping { return .shuttingDown }
         guard count >= settings.maximumContenders else { return nil }
         return .overloaded("this node serves \(count) \(kind)")
-    }
-
-    /// Shows the news of this turn.
-    func showContenders(at now: Instant) {
-        if contenders.count > 0 || contenders.nextPass != nil {
-            contenders.show(from: machine, at: now, into: &outbox)
-        }
-        if leaseWatchers.count > 0 { leaseWatchers.show(from: machine, into: &outbox) }
     }
 }

@@ -8,8 +8,8 @@ extension LatchNode {
     /// Begins a watch, answers its call, and shows it the past that it has asked for.
     func begin(_ sink: any KeyWatchSink, for caller: String?) {
         if life.isStopping { return outbox.complete(sink, with: .failed(.shuttingDown)) }
-        guard keyWatches.count < settings.maximumKeyWatches else {
-            let text = "this node serves \(keyWatches.count) watches"
+        guard watchers.keys.count < settings.maximumKeyWatches else {
+            let text = "this node serves \(watchers.keys.count) watches"
             return outbox.complete(sink, with: .failed(.overloaded(text)))
         }
         // The rules may have changed while the watch waited for the leader.
@@ -18,61 +18,59 @@ extension LatchNode {
         }
         let index: UInt64 = ask { $0.lastApplied }
         let start: Revision = sink.interest.start == 0 ? index + 1 : sink.interest.start
-        let watch = keyWatches.add(sink, of: caller, from: start)
-        if keyWatches.hasRoom && !keyWatches.hasLaggards || hasShortPast(watch) {
+        let watch = watchers.keys.add(sink, of: caller, from: start)
+        let isNext: Bool = watchers.keys.hasRoom && !watchers.keys.hasLaggards
+        if let past = isNext ? past(of: watch, from: start) : shortPast(of: watch) {
             outbox.complete(sink, with: result(.done))
-            return catchUp(watch, from: start)
+            return catchUp(watch, from: start, with: past)
         }
         // Some clients resume after this revision if the stream breaks before the events come.
         let revision: Revision = max(1, start - 1)
         outbox.complete(sink, with: .answer(.keyed(.done, revision: revision), index: index))
-        keyWatches.leaveBehind(watch, from: start)
+        watchers.keys.leaveBehind(watch, from: start)
     }
 
-    /// Whether a new watch may pass those that are behind, as that of a waiter does.
-    private func hasShortPast(_ watch: KeyWatches.Watch) -> Bool {
-        guard ask({ $0.keyEventCount(from: watch.start) }) <= 1_024 else { return false }
-        switch ask({ $0.replay(watch.interest.range, from: watch.start) }) {
-        case .compacted: return true
-        case .events(let events): return events.count <= KeyWatches.few
-        }
+    private func past(of watch: KeyWatches.Watch, from start: Revision) -> KeyReplay {
+        ask { $0.replay(watch.interest.range, from: start) }
     }
 
-    /// Lets all watches catch up, because a snapshot has replaced the entries after `index`.
-    func catchUpWatches(after index: UInt64) {
-        for watch in keyWatches.all { keyWatches.leaveBehind(watch, from: index + 1) }
-        catchUpLaggards()
+    /// The past of a new watch that may pass those that are behind, as that of a waiter does.
+    private func shortPast(of watch: KeyWatches.Watch) -> KeyReplay? {
+        guard ask({ $0.keyEventCount(from: watch.start) }) <= 1_024 else { return nil }
+        let replay: KeyReplay = past(of: watch, from: watch.start)
+        if case .events(let events) = replay, events.count > KeyWatches.few { return nil }
+        return replay
     }
 
     /// Goes on with the watches that are behind, and learns when their loop has room again.
     func paceWatches() {
-        if keyWatches.hasLaggards, schedule.isSliceDue(at: loop.now) { catchUpLaggards() }
-        guard let (effort, clientLoop) = keyWatches.takeBill() else { return }
+        if watchers.keys.hasLaggards, schedule.isSliceDue(at: loop.now) { catchUpLaggards() }
+        guard let (effort, clientLoop) = watchers.keys.takeBill() else { return }
         outbox.run(on: clientLoop) { [self] in
             loop.execute { [self] in
-                keyWatches.settle(effort)
+                watchers.keys.settle(effort)
                 queueTurn()
             }
         }
     }
 
-    private func catchUpLaggards() {
+    func catchUpLaggards() {
         let end: NIODeadline = loop.now + Self.slice
-        while keyWatches.hasRoom, let (watch, start) = keyWatches.resumeLaggard() {
-            catchUp(watch, from: start)
-            if keyWatches.hasLaggards { schedule.leaveWork() }
+        while watchers.keys.hasRoom, let (watch, start) = watchers.keys.resumeLaggard() {
+            catchUp(watch, from: start, with: past(of: watch, from: start))
+            if watchers.keys.hasLaggards { schedule.leaveWork() }
             if loop.now >= end { break }
         }
     }
 
-    private func catchUp(_ watch: KeyWatches.Watch, from start: Revision) {
+    private func catchUp(_ watch: KeyWatches.Watch, from start: Revision, with past: KeyReplay) {
         // To look at an event is much cheaper than to send it.
-        keyWatches.charge(1 + ask { $0.keyEventCount(from: start) } / 32, for: watch)
-        switch ask({ $0.replay(watch.interest.range, from: start) }) {
+        watchers.keys.charge(1 + ask { $0.keyEventCount(from: start) } / 32, for: watch)
+        switch past {
         case .compacted(let oldest):
-            end(watch, with: .compacted(oldest: oldest))
+            watchers.keys.end(watch, with: .compacted(oldest: oldest), into: &outbox)
         case .events(let events):
-            keyWatches.charge(events.count, for: watch)
+            watchers.keys.charge(events.count, for: watch)
             var rest = events.filter(watch.interest.wants)[...]
             while let revision = rest.first?.revision {
                 let together = rest.prefix { $0.revision == revision }
@@ -82,18 +80,13 @@ extension LatchNode {
         }
     }
 
-    func end(_ watch: KeyWatches.Watch, with news: KeyNews) {
-        keyWatches.remove(watch.sink)
-        outbox.show(news, to: watch.sink)
-    }
-
     /// Ends the watches whose callers have lost the right to their keys.
     func dismissWatches() {
-        for watch in keyWatches.all {
+        for watch in watchers.keys.all {
             guard let who = watch.caller,
                 case .refuse(let denial)? = refusal(who, .observe, watch.interest.range)
             else { continue }
-            end(watch, with: .ended(.denied(denial)))
+            watchers.keys.end(watch, with: .ended(.denied(denial)), into: &outbox)
         }
     }
 }

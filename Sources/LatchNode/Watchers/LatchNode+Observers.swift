@@ -10,36 +10,16 @@ extension LatchNode {
     func observe(_ name: PrimitiveName, _ minimumIndex: UInt64, _ sink: any ObserverSink) -> Bool {
         if life.isStopping {
             outbox.end(sink, because: .shuttingDown)
-        } else if observers.count >= settings.maximumObservers {
-            outbox.end(sink, because: .overloaded("this node serves \(observers.count) observers"))
+        } else if watchers.observers.count >= settings.maximumObservers {
+            let text: String = "this node serves \(watchers.observers.count) observers"
+            outbox.end(sink, because: .overloaded(text))
         } else {
-            let number = observers.add(
+            let number = watchers.observers.add(
                 sink, to: name, minimumIndex: minimumIndex, isAdmitted: false)
             reads.addObservers(upTo: number)
             return true
         }
         return false
-    }
-
-    /// Shows every changed latch once a turn. Shows new observers their latch once this node has
-    /// applied everything that was committed when they came.
-    func showObservers() {
-        guard observers.count > 0 else { return }
-        observers.admit(upTo: reads.confirmedObservers)
-        var view: LatchView?
-        var last: PrimitiveName?
-        for (name, loop, sinks) in observers.takeShows(lastApplied: machine.lastApplied) {
-            if name != last { view = self.view(of: name) }
-            last = name
-            outbox.show(view, index: machine.lastApplied, to: sinks, on: loop)
-        }
-    }
-
-    /// Notes a changed latch for its observers and participants.
-    func handleChange(of name: PrimitiveName, at index: UInt64) {
-        observers.latchChanged(name)
-        contenders.latchChanged(name)
-        reportTerm(of: name, in: 0, at: index)
     }
 
     /// Asks the machine through a pointer. Swift would otherwise copy it for each question.

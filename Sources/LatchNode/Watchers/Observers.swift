@@ -67,6 +67,17 @@ struct Observers {
         isEverythingChanged = !groups.isEmpty
     }
 
+    /// Shows every changed latch once, and the new sinks their latch.
+    mutating func show(from machine: borrowing LatchMachine, into outbox: inout Outbox) {
+        var view: LatchView?
+        var last: PrimitiveName?
+        for (name, loop, sinks) in takeShows(lastApplied: machine.lastApplied) {
+            if name != last { view = machine.view(name) }
+            last = name
+            outbox.show(view, index: machine.lastApplied, to: sinks, on: loop)
+        }
+    }
+
     /// Everything to show after a turn. First comes each changed latch with its sinks, in order of
     /// name. Then come the new sinks whose index is reached. From now on, they see every change.
     mutating func takeShows(

@@ -63,7 +63,7 @@ private final class LeaseStream: ViewStream, ReplySink, LeaseSink, @unchecked Se
 
     var canAskElsewhere: Bool { true }
 
-    override var farewell: NodeRequest? { .stopWatching(lease, self) }
+    override var farewell: NodeRequest? { .cancel(.lease(lease, self)) }
 
     func complete(_ result: NodeResult) {
         guard case .lease(let report) = result else { return call.fail(Subject().failure(result)) }

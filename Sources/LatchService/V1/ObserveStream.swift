@@ -47,7 +47,7 @@ final class ObserveStream: ViewStream, ObserverSink, @unchecked Sendable {
         loop.scheduleTask(in: Self.patience) { [weak self] in self?.giveUpWaiting(for: index) }
     }
 
-    override var farewell: NodeRequest? { .stopObserving(name, self) }
+    override var farewell: NodeRequest? { .cancel(.observer(name, self)) }
 
     func show(_ view: LatchView?, index: UInt64) {
         whenRead { [self] in tell(view, index) }

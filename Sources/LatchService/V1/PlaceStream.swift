@@ -50,7 +50,7 @@ final class PlaceStream: ViewStream, PlaceSink, @unchecked Sendable {
 
     var canAskElsewhere: Bool { true }
 
-    override var farewell: NodeRequest? { .stopFollowing(self) }
+    override var farewell: NodeRequest? { .cancel(.participant(self)) }
 
     private var subject: Subject {
         Subject(

@@ -86,8 +86,7 @@ enum ClusterAnswer {
         case .observe(_, _, let sink):
             if case .failed(let failure) = self { return sink.end(failure) }
             sink.show(view, index: Self.view.index)
-        case .subscribe, .status, .unsubscribe, .stopObserving, .localCopy, .changeMembers,
-            .stopFollowing, .stopWatching, .keyed:
+        case .subscribe, .status, .cancel, .localCopy, .changeMembers, .keyed:
             break
         }
     }

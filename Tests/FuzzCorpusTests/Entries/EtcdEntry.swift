@@ -40,7 +40,7 @@ func fuzzEtcdCalls(_ input: [UInt8]) throws(FuzzFinding) {
         }
     }
     let machine = stage.node.machine
-    guard stage.node.keyWatches.count == 0 else { throw FuzzFinding("a watch is left behind") }
+    guard stage.node.watchers.keys.count == 0 else { throw FuzzFinding("a watch is left behind") }
     guard machine.brokenInvariants().isEmpty,
         (try? LatchMachine(snapshot: machine.encodeSnapshot()))?.fullDigest()
             == machine.fullDigest()

@@ -117,9 +117,8 @@ final class ServiceStage {
 
 extension NodeRequest {
     fileprivate var isFarewell: Bool {
-        if case .stopObserving = self { return true }
-        if case .stopFollowing = self { return true }
-        if case .stopWatching = self { return true }
+        if case .cancel(.subscriber) = self { return false }
+        if case .cancel = self { return true }
         return false
     }
 }

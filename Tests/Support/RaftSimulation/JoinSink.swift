@@ -90,7 +90,7 @@ final class JoinSink: PlaceSink, @unchecked Sendable {
         guard !isEnded, process.life == life, let node = process.node else { return }
         isEnded = true
         simulation.mark(.observedAfterJoin)
-        node.submit(.stopFollowing(self), from: .unchecked)
+        node.submit(.cancel(.participant(self)), from: .unchecked)
     }
 
     // MARK: Checks

@@ -142,6 +142,6 @@ final class KeySink: KeyWatchSink, @unchecked Sendable {
     private func leave() {
         guard !isEnded, process.life == life, let node = process.node else { return }
         end()
-        node.submit(.keyed(.stopWatching(self)), from: .unchecked)
+        node.submit(.cancel(.keys(self)), from: .unchecked)
     }
 }

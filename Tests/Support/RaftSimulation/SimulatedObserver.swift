@@ -73,7 +73,7 @@ final class SimulatedObserver {
             attached.sink.isLeft = true
             if attached.process.life == attached.life, attached.process.isAlive {
                 attached.process.node?.submit(
-                    .stopObserving(name, attached.sink), from: caller)
+                    .cancel(.observer(name, attached.sink)), from: caller)
             }
             self.attached = nil
             simulation.mark(.observedElsewhere)

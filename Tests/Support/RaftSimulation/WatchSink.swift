@@ -64,7 +64,7 @@ final class WatchSink: ReplySink, LeaseSink, @unchecked Sendable {
     private func leave() {
         guard !isEnded, process.life == life, let node = process.node else { return }
         isEnded = true
-        node.submit(.stopWatching(lease, self), from: .unchecked)
+        node.submit(.cancel(.lease(lease, self)), from: .unchecked)
     }
 
     private func expectNews(upTo applied: UInt64) {

@@ -1,0 +1,89 @@
+import LatchMachine
+import NIOCore
+import RaftCore
+
+/// All clients that wait for news of the machine on this node. Each kind has its own index.
+struct Watchers {
+    var subscribers: Subscribers = Subscribers()
+    var observers: Observers = Observers()
+    var contenders: Contenders = Contenders()
+    var leases: LeaseWatchers = LeaseWatchers()
+    var keys: KeyWatches
+
+    var isEmpty: Bool {
+        subscribers.count + observers.count + contenders.count + leases.count + keys.count == 0
+    }
+
+    mutating func cancel(_ watcher: WatcherHandle) {
+        switch watcher {
+        case .subscriber(let key, let sink): subscribers.remove(key, servedBy: sink)
+        case .observer(let name, let sink): observers.remove(sink, from: name)
+        case .participant(let sink): contenders.remove(sink)
+        case .lease(let lease, let sink): leases.remove(sink, from: lease)
+        case .keys(let sink): keys.remove(sink)
+        }
+    }
+
+    /// Notes an outcome of the entry that `machine` has just applied. Frames and the events of keys
+    /// go out at once. All other news waits for the end of the turn.
+    mutating func note(
+        _ outcome: Outcome, of machine: borrowing LatchMachine, into outbox: inout Outbox
+    ) {
+        switch outcome {
+        case .frame(let key, let frame):
+            subscribers.deliver(frame, of: key, into: &outbox)
+        case .keysChanged(let events):
+            if keys.count > 0 { keys.show(events, into: &outbox) }
+        case .changed(let name):
+            observers.latchChanged(name)
+            contenders.latchChanged(name)
+        case .slotChanged(let name, let slot):
+            if let key = machine.view(name)?.owner(of: slot) { contenders.noteGrant(to: key) }
+        case .departed(let key, let departure):
+            contenders.noteDeparture(of: key, departure)
+        case .sessionEnded(let session):
+            contenders.noteDeparture(of: ParticipantKey(session: session), nil)
+        case .leaseChanged(let lease):
+            leases.leaseChanged(lease)
+        case .answer, .earlyAnswer, .streamTaken, .acquisitionBegan:
+            break
+        }
+    }
+
+    /// Shows the news of this turn.
+    ///
+    /// - Parameter confirmed: The last observer for which this node has applied everything that was
+    ///   committed when it came.
+    mutating func show(
+        from machine: borrowing LatchMachine, confirmed: UInt64, at now: Instant,
+        into outbox: inout Outbox
+    ) {
+        if observers.count > 0 {
+            observers.admit(upTo: confirmed)
+            observers.show(from: machine, into: &outbox)
+        }
+        if contenders.count > 0 || contenders.nextPass != nil {
+            contenders.show(from: machine, at: now, into: &outbox)
+        }
+        if leases.count > 0 { leases.show(from: machine, into: &outbox) }
+    }
+
+    /// Notes that a snapshot has replaced the entries after `index`. The watches of keys are then
+    /// behind.
+    mutating func restored(_ machine: LatchMachine, after index: UInt64, into outbox: inout Outbox) {
+        subscribers.resume(from: machine, into: &outbox)
+        observers.machineRestored()
+        contenders.machineRestored()
+        leases.machineRestored()
+        for watch in keys.all { keys.leaveBehind(watch, from: index + 1) }
+    }
+
+    /// Ends all watchers, because the node stops.
+    mutating func endAll(into outbox: inout Outbox) {
+        for sink in subscribers.removeAll() { outbox.abandon(sink, because: .shuttingDown) }
+        for sink in observers.removeAll() { outbox.end(sink, because: .shuttingDown) }
+        for sink in contenders.removeAll() { outbox.run(on: sink.loop) { sink.end(.shuttingDown) } }
+        for sink in leases.removeAll() { outbox.run(on: sink.loop) { sink.end(.shuttingDown) } }
+        for watch in keys.all { keys.end(watch, with: .ended(.shuttingDown), into: &outbox) }
+    }
+}
