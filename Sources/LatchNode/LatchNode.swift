@@ -32,6 +32,7 @@ package final class LatchNode: @unchecked Sendable {
     var tuning: NodeTuning
     var file: FileStatus
     var arrivals = Arrivals()
+    var proposals: ProposalQueue = ProposalQueue()
     var envelopesAfterPersist: [(id: PersistID, envelopes: [Envelope])] = []
 
     var calls: CallTable

@@ -99,9 +99,10 @@ extension LatchNode {
         if raft.role == .leader {
             if acceptsCommands {
                 if !raft.isTransferring { proposeWaiting() }
-                let gathers: Bool = arrivals.gathering.holdsBack(
-                    arrivals.proposals.count, committed: raft.commitIndex, at: now)
-                if !gathers, !awaitsRelease(at: now) { stepProposals(at: now) }
+                let isHeldBack: Bool = proposals.holdsBack(
+                    committed: raft.commitIndex, patience: settings.releasePatienceMilliseconds,
+                    at: now, canOnlyQueue: { canOnlyQueue($0, at: now) })
+                if !isHeldBack { stepProposals(at: now) }
             }
             guard !raft.isTransferring, reads.canBegin else { return }
             raft.step(.read(ReadID(reads.begin(at: now))), at: now, into: &effects)
@@ -133,7 +134,7 @@ extension LatchNode {
         guard schedule.isSliceDue(at: loop.now) else { return }
         let term = raft.currentTerm
         calls.takeWaiting(limit: Self.callsPerTurn, bytes: .max, term: term) { call in
-            arrivals.proposals.append(
+            proposals.append(
                 (settings.server, call.number, term, call.level, call.encodedCommand))
         }
         if calls.hasWaiting { schedule.leaveWork() }
@@ -175,7 +176,7 @@ extension LatchNode {
         for proposal in all {
             if let command = try? Command(decoding: proposal.command) {
                 let level = settings.levelOfCommand(command)
-                arrivals.proposals.append((server, proposal.number, term, level, proposal.command))
+                proposals.append((server, proposal.number, term, level, proposal.command))
             } else {
                 unknown.append(proposal.number)
             }
@@ -183,30 +184,18 @@ extension LatchNode {
         refuse(unknown, .notACommand, term, to: server)
     }
 
-    /// Whether the proposals may wait a moment, so that they share the write of the next release.
-    ///
-    /// That holds if they are a few acquisitions of latches that change hands quickly and have a
-    /// queue. They can only queue behind the others, so no grant comes later. A hand-off then takes
-    /// one write instead of two.
-    private func awaitsRelease(at now: Instant) -> Bool {
-        let patience = settings.releasePatienceMilliseconds
-        let until = arrivals.awaitsReleaseUntil ?? now.advanced(byMilliseconds: patience)
-        guard (1...4).contains(arrivals.proposals.count), now < until, duties.clock.isRunning
-        else { return false }
-        let logTime = duties.clock.advance(to: now)
-        for proposal in arrivals.proposals {
-            guard var command = try? Command(decoding: proposal.command) else { return false }
-            if case .by(_, let signed) = command { command = signed }
-            guard let name = latch(queuedForBy: command),
-                view(of: name)?.hasQueueThatMoved(since: logTime - min(logTime, patience))
-                    == true
-            else { return false }
-        }
-        arrivals.awaitsReleaseUntil = until
-        return true
+    /// Whether the command acquires a latch that changes hands quickly and has a queue. It can then
+    /// only queue behind the others.
+    private func canOnlyQueue(_ command: Command, at now: Instant) -> Bool {
+        guard duties.clock.isRunning else { return false }
+        let logTime: UInt64 = duties.clock.advance(to: now)
+        let since: UInt64 = logTime - min(logTime, settings.releasePatienceMilliseconds)
+        guard let name = latch(queuedForBy: command) else { return false }
+        return view(of: name)?.hasQueueThatMoved(since: since) == true
     }
 
-    private func latch(queuedForBy command: Command) -> PrimitiveName? {
+    private func latch(queuedForBy signed: Command) -> PrimitiveName? {
+        let command: Command = if case .by(_, let command) = signed { command } else { signed }
         if case .keyed(.transact(let transaction)) = command {
             return ask { $0.latch(joinedBy: transaction) }
         }
@@ -221,11 +210,10 @@ extension LatchNode {
     func stepProposals(at now: Instant) {
         let term = raft.currentTerm
         let level = raft.configuration.level
-        let proposals = arrivals.proposals.takeAll()
-        arrivals.awaitsReleaseUntil = nil
-        let batch = proposals.filter { $0.term == term && $0.level <= level }
-        if batch.count < proposals.count {
-            for proposal in proposals {
+        let all = proposals.takeAll()
+        let batch = all.filter { $0.term == term && $0.level <= level }
+        if batch.count < all.count {
+            for proposal in all {
                 if proposal.term != term {
                     refuse([proposal.number], .otherTerm, proposal.term, to: proposal.origin)
                 } else if proposal.level > level {
@@ -249,7 +237,7 @@ extension LatchNode {
         let before: LogIndex = raft.log.lastIndex
         raft.step(.propose(stamped), at: now, into: &effects)
         let last: LogIndex = raft.log.lastIndex
-        arrivals.gathering.noteWrite(
+        proposals.noteWrite(
             isLarge: last.rawValue - before.rawValue >= settings.largeWriteEntries, upTo: last,
             at: now)
         var refused: [ServerID: [RefusedProposals.Reason: [UInt64]]] = [:]

@@ -21,16 +21,14 @@ extension LatchNode {
         let due = duties.commandsDue(
             in: raft.currentTerm, at: now, logTimeMilliseconds: logTime, for: &machine,
             mayExpire: !route.isPaused(at: now) && !rivalWatch.rivalry.standsBack)
-        // They do not wait for more proposals.
-        if !due.isEmpty { arrivals.gathering = Gathering() }
         for (duty, command) in due {
             let number = calls.takeNumber()
             duties.proposed(duty, number: number)
             // The first command of a term comes before this turn's client commands: see
             // `acceptsCommands`.
-            arrivals.proposals.insert(
+            proposals.addDuty(
                 (settings.server, number, raft.currentTerm, command.level, command.encoded()),
-                at: duty == .leaderElected ? 0 : arrivals.proposals.count)
+                isFirst: duty == .leaderElected)
         }
     }
 

@@ -76,10 +76,7 @@ extension LatchNode {
         let deadline = isBlocked ? soon : max(soon, min(calls.nextDeadline, reads.nextDeadline))
         next = min(next, deadline)
         if let large = largeRequests.oldest { next = min(next, max(soon, large.deadline)) }
-        if let until = arrivals.awaitsReleaseUntil, until > now { next = min(next, until) }
-        if !arrivals.proposals.isEmpty, arrivals.gathering.end > now {
-            next = min(next, arrivals.gathering.end)
-        }
+        next = min(next, proposals.deadline(after: now))
         if let pass = watchers.contenders.nextPass { next = min(next, pass) }
         if leadership.isServing {
             // A leader without followers sends no heartbeats, and log time takes a longer sleep for
