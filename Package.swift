@@ -108,16 +108,21 @@ let package = Package(
             name: "LatchAPI", dependencies: [protobuf], exclude: ["Protos"], swiftSettings: strict),
         .target(name: "AtomixAPI", dependencies: [protobuf], swiftSettings: strict),
         .target(
+            name: "ServiceSupport",
+            dependencies: ["LatchNode", "LatchMachine", "GRPCEdge", nioCore, protobuf],
+            swiftSettings: strict),
+        .target(
             name: "LatchService",
             dependencies: [
                 "AtomixAPI", "LatchAPI", "LatchNode", "LatchMachine", "RaftCore", "GRPCEdge",
-                "Sockets", nioCore, protobuf,
+                "ServiceSupport", "Sockets", nioCore, protobuf,
             ],
             swiftSettings: strict),
         .target(
             name: "EtcdService",
             dependencies: [
-                "LatchNode", "LatchMachine", "RaftCore", "GRPCEdge", "Sockets", nioCore, protobuf,
+                "LatchNode", "LatchMachine", "RaftCore", "GRPCEdge", "ServiceSupport", "Sockets",
+                nioCore, protobuf,
             ],
             swiftSettings: strict),
         .target(

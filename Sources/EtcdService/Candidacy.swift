@@ -63,9 +63,9 @@ final class Candidacy: Conversation, @unchecked Sendable {
         _ question: Question, _ step: @escaping (Ruling) throws(EtcdFailure) -> Void
     ) {
         // A node that is left out must drop it. Its late withdrawal would hit a repeated call.
-        service.ask(question, for: call, isRepeatable: true) { [self] ruling in
+        service.ask(question, for: call, isRepeatable: true) { [self] result in
             do throws(EtcdFailure) {
-                try step(ruling)
+                try step(Ruling(result))
             } catch {
                 call.fail(error)
             }
@@ -76,7 +76,8 @@ final class Candidacy: Conversation, @unchecked Sendable {
     /// A key that stayed would block the queue as long as its lease lives. So this outlasts an
     /// election or an overload.
     private func withdraw(_ command: KeyCommand, tries: Int = 20) {
-        service.ask(.command(command), for: call) { [self] ruling in
+        service.ask(.command(command), for: call) { [self] result in
+            let ruling: Ruling = Ruling(result)
             guard case .undecided(let failure)? = ruling.failure, failure != .shuttingDown,
                 ruling.failure?.isDenial == false, tries > 1
             else { return }

@@ -1,6 +1,8 @@
 import GRPCEdge
 import LatchNode
 import NIOCore
+import ServiceSupport
+import SwiftProtobuf
 import Synchronization
 
 /// A call that stays open for long. Only the call's event loop may touch it.
@@ -47,10 +49,20 @@ class Conversation: @unchecked Sendable {
         }
     }
 
+    /// Runs `step` for each request of the client.
+    final func receive<Request: SwiftProtobuf.Message>(_ step: @escaping (Request) -> Void) {
+        call.onMessage = { [self] bytes in
+            attempt { () throws(EtcdFailure) in
+                try bytes.requireSmallRequest()
+                step(try Request(request: bytes))
+            }
+        }
+    }
+
     /// Asks the node, and goes on with `step` if the call is still open then.
     final func ask(_ question: Question, _ step: @escaping (Ruling) throws(EtcdFailure) -> Void) {
-        service.ask(question, for: call) { [self] ruling in
-            attempt { () throws(EtcdFailure) in try step(ruling) }
+        service.ask(question, for: call) { [self] result in
+            attempt { () throws(EtcdFailure) in try step(Ruling(result)) }
         }
     }
 
@@ -66,12 +78,12 @@ class Conversation: @unchecked Sendable {
 /// Those that need a leader also end when it has none for long.
 final class Conversations: Sendable {
     private struct State {
-        var calls: [ObjectIdentifier: Call] = [:]
         var isReady: Bool = false
         var isLooking: Bool = false
     }
 
     private let node: LatchNode
+    private let calls: OpenCalls = OpenCalls()
     private let state: Mutex<State> = Mutex(State())
 
     init(_ node: LatchNode) {
@@ -84,18 +96,16 @@ final class Conversations: Sendable {
     }
 
     func add(_ call: Call) {
-        state.withLock { $0.calls[ObjectIdentifier(call)] = call }
+        calls.add(call)
         keepLooking()
     }
 
-    func remove(_ call: Call) {
-        state.withLock { $0.calls[ObjectIdentifier(call)] = nil }
-    }
+    func remove(_ call: Call) { calls.remove(call) }
 
     /// Looks for a leader four times a second, while the node is not ready and has conversations.
     private func keepLooking() {
         let begins = state.withLock { state in
-            guard !state.isReady, !state.isLooking, !state.calls.isEmpty else { return false }
+            guard !state.isReady, !state.isLooking, !calls.isEmpty else { return false }
             state.isLooking = true
             return true
         }
@@ -114,8 +124,6 @@ final class Conversations: Sendable {
     }
 
     private func fail(_ failure: EtcdFailure, where isConcerned: (Call) -> Bool = { _ in true }) {
-        for call in state.withLock({ Array($0.calls.values) }) where isConcerned(call) {
-            call.loop.execute { call.fail(failure) }
-        }
+        calls.tell(where: isConcerned) { $0.fail(failure) }
     }
 }

@@ -2,6 +2,7 @@ package import GRPCEdge
 import LatchMachine
 package import LatchNode
 import RaftCore
+import ServiceSupport
 import SwiftProtobuf
 
 /// etcd's v3 API on the client port (Docs/Etcd.md). It translates requests into calls of the node,
@@ -88,10 +89,10 @@ package final class EtcdService: Sendable {
     /// - Parameter isRepeatable: Whether the client can repeat the call even if it writes keys.
     func ask(
         _ question: Question, for call: Call, isRepeatable: Bool = false,
-        _ receive: @escaping (Ruling) -> Void
+        _ receive: @escaping (NodeResult) -> Void
     ) {
-        let sink = RulingSink(
-            on: call.loop, canAskElsewhere: isRepeatable || question.isRepeatable, receive)
+        let sink = ResultSink(
+            on: call.loop, canAskElsewhere: isRepeatable || question.isRepeatable, receive: receive)
         let request: NodeRequest =
             switch question {
             case .command(let command): .command(.keyed(command), sink)
@@ -117,10 +118,10 @@ package final class EtcdService: Sendable {
         _ call: Call, framedAfter question: Question,
         _ respond: @escaping (Ruling) throws(EtcdFailure) -> FramedMessage
     ) {
-        ask(question, for: call) { ruling in
+        ask(question, for: call) { result in
             guard call.isOpen else { return }
             do throws(EtcdFailure) {
-                call.send(try respond(ruling))
+                call.send(try respond(Ruling(result)))
                 call.finishWithEmptyMessage()
             } catch .undecided(.shuttingDown) {
                 // Go's client never repeats a write after a status. gRPC itself repeats a call
@@ -153,26 +154,21 @@ extension Call {
 
 extension SwiftProtobuf.Message {
     init(request bytes: UnsafeRawBufferPointer) throws(EtcdFailure) {
-        try bytes.requireSmallRequest()
-        do {
-            try self.init(serializedBytes: bytes.bytes)
-        } catch {
-            throw .other(
-                .invalidArgument, "latchd: the request is not a \(Self.protoMessageName): \(error)")
+        do { try self.init(decoding: bytes) } catch {
+            throw .other(.invalidArgument, "latchd: \(error.text)")
         }
     }
 
     fileprivate func framed() throws(EtcdFailure) -> FramedMessage {
-        guard let bytes: [UInt8] = try? serializedBytes() else {
+        do { return try FramedMessage(self) } catch {
             throw .other(.internalError, "latchd: the answer does not encode")
         }
-        return FramedMessage(prefixing: bytes)
     }
 }
 
 extension UnsafeRawBufferPointer {
     /// No valid request is larger, and to decode one would take long.
-    fileprivate func requireSmallRequest() throws(EtcdFailure) {
+    func requireSmallRequest() throws(EtcdFailure) {
         guard count <= 1 << 20 else { throw .refused(.tooLarge) }
     }
 }

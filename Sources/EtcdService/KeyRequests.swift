@@ -1,8 +1,17 @@
 import GRPCEdge
 import LatchMachine
+import ServiceSupport
 
 // Reads the requests of KV into the types of the state machine. The numbers of the fields are those
 // of etcd/rpc.proto. Unknown fields are skipped, and the last of several values counts.
+
+extension WireReader {
+    fileprivate mutating func next() throws(EtcdFailure) -> Field? {
+        do { return try read() } catch {
+            throw .other(.invalidArgument, "latchd: the request is not a protobuf message")
+        }
+    }
+}
 
 extension ByteString {
     fileprivate init(_ bytes: UnsafeRawBufferPointer) { self.init([UInt8](bytes)) }
@@ -34,7 +43,7 @@ extension KeyOperation {
             case .number(11, let number): query.maximumModRevision = maximum(number)
             case .number(12, let number): query.minimumCreateRevision = Revision(clamping: number)
             case .number(13, let number): query.maximumCreateRevision = maximum(number)
-            case .bytes, .number: break
+            case .bytes, .number, .fixed: break
             }
         }
         guard let order = UInt8(exactly: order).flatMap(RangeQuery.Order.init),
@@ -61,7 +70,7 @@ extension KeyOperation {
             case .number(4, let number): returnsPrevious = number != 0
             case .number(5, let number): keepsValue = number != 0
             case .number(6, let number): keepsLease = number != 0
-            case .bytes, .number: break
+            case .bytes, .number, .fixed: break
             }
         }
         guard !key.isEmpty else { throw .refused(.emptyKey) }
@@ -86,7 +95,7 @@ extension KeyOperation {
             case .bytes(1, let bytes): key = ByteString(bytes)
             case .bytes(2, let bytes): end = ByteString(bytes)
             case .number(3, let number): returnsPrevious = number != 0
-            case .bytes, .number: break
+            case .bytes, .number, .fixed: break
             }
         }
         self = .delete(KeyRange(key, end: end), returnsPrevious: returnsPrevious)
@@ -132,7 +141,7 @@ extension KeyComparison {
                 (side, number, value) = (field, given, ByteString())
             case .bytes(7, let bytes): (side, number, value) = (7, 0, ByteString(bytes))
             case .bytes(64, let bytes): end = ByteString(bytes)
-            case .bytes, .number: break
+            case .bytes, .number, .fixed: break
             }
         }
         guard let target = UInt8(exactly: target).flatMap(Target.init),
@@ -166,7 +175,7 @@ extension Transaction {
                 success.append(try KeyOperation(bytes, isSerializable: &isSerializable))
             case .bytes(3, let bytes):
                 failure.append(try KeyOperation(bytes, isSerializable: &isSerializable))
-            case .bytes, .number: break
+            case .bytes, .number, .fixed: break
             }
         }
     }

@@ -77,11 +77,7 @@ private final class RenewalStream: Conversation, @unchecked Sendable {
     private static let mostOpen: Int = 4_096
 
     override func begin() {
-        call.onMessage = { [self] bytes in
-            attempt { () throws(EtcdFailure) in
-                renew(try Etcd_LeaseKeepAliveRequest(request: bytes).id)
-            }
-        }
+        receive { [self] (request: Etcd_LeaseKeepAliveRequest) in renew(request.id) }
         call.onHalfClose = { [self] in
             isHalfClosed = true
             respond()

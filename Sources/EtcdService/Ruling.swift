@@ -1,6 +1,5 @@
 import LatchMachine
 import LatchNode
-import NIOCore
 
 /// A call of the node.
 enum Question {
@@ -75,19 +74,4 @@ struct Ruling {
         guard position < results.count else { throw .misfit }
         return results[position]
     }
-}
-
-/// Passes the node's answer on.
-final class RulingSink: ReplySink, @unchecked Sendable {
-    let loop: any EventLoop
-    let canAskElsewhere: Bool
-    private let receive: (Ruling) -> Void
-
-    init(on loop: any EventLoop, canAskElsewhere: Bool, _ receive: @escaping (Ruling) -> Void) {
-        self.loop = loop
-        self.canAskElsewhere = canAskElsewhere
-        self.receive = receive
-    }
-
-    func complete(_ result: NodeResult) { receive(Ruling(result)) }
 }

@@ -31,19 +31,17 @@ final class WatchStream: Conversation, @unchecked Sendable {
     private static let progressInterval: TimeAmount = .minutes(5)
 
     override func begin() {
-        call.onMessage = { [self] bytes in
-            attempt { () throws(EtcdFailure) in
-                switch try Etcd_WatchRequest(request: bytes).requestUnion {
-                case .createRequest(let request): create(request)
-                case .cancelRequest(let request): cancel(request.watchID)
-                case .progressRequest:
-                    call.hold()
-                    afterEvents { [self] revision in
-                        answerProgress(revision)
-                        call.release()
-                    }
-                case nil: break
+        receive { [self] (request: Etcd_WatchRequest) in
+            switch request.requestUnion {
+            case .createRequest(let request): create(request)
+            case .cancelRequest(let request): cancel(request.watchID)
+            case .progressRequest:
+                call.hold()
+                afterEvents { [self] revision in
+                    answerProgress(revision)
+                    call.release()
                 }
+            case nil: break
             }
         }
     }

@@ -2,6 +2,7 @@ import AtomixAPI
 import GRPCEdge
 import LatchMachine
 import LatchNode
+import ServiceSupport
 import SwiftProtobuf
 
 // `atomix.leader.LeaderLatchService`, byte compatible (Docs/ClientAPI.md). A failure is status
@@ -52,7 +53,8 @@ extension LatchService {
         let path = "/atomix.leader.LeaderLatchService/" + name
         return Method(path, kind: kind) { call, status, message in
             // The message is too large to read. Only its first field, the header, is decoded.
-            let start = WireMessage(bytes: Array(message)).firstField
+            var reader = WireReader(message)
+            let start = (try? reader.read()) == nil ? [] : Array(message[..<reader.offset])
             let request = (try? Request(serializedBytes: start)) ?? Request()
             let reason: Failure.Reason = message.isEmpty ? .overloaded : .invalid
             end(call, request, [], Failure(reason, status.message))

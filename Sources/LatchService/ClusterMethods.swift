@@ -3,6 +3,7 @@ import LatchAPI
 import LatchMachine
 import LatchNode
 import RaftCore
+import ServiceSupport
 import Sockets
 import SwiftProtobuf
 

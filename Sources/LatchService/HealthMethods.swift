@@ -1,6 +1,7 @@
 import AtomixAPI
 import GRPCEdge
 import LatchNode
+import ServiceSupport
 import Sockets
 import SwiftProtobuf
 
@@ -9,7 +10,7 @@ import SwiftProtobuf
 extension LatchService {
     var healthMethods: [Method] {
         let path = "/grpc.health.v1.Health/"
-        let watchers = ReadinessWatchers(node) { call, readiness in
+        let watchers = OpenCalls(node) { call, readiness in
             call.send(Grpc_Health_V1_HealthCheckResponse(readiness))
             // An open Watch would only delay the end of the process.
             if readiness == .stopping { call.finish() }
@@ -34,7 +35,7 @@ extension LatchService {
     }
 
     private func watch(
-        _ call: Call, _ bytes: UnsafeRawBufferPointer, _ watchers: ReadinessWatchers
+        _ call: Call, _ bytes: UnsafeRawBufferPointer, _ watchers: OpenCalls
     ) {
         guard let request = call.decode(Grpc_Health_V1_HealthCheckRequest.self, from: bytes) else {
             return

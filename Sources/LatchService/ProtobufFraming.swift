@@ -1,12 +1,6 @@
 import GRPCEdge
+import ServiceSupport
 import SwiftProtobuf
-
-extension FramedMessage {
-    /// - Throws: `BinaryEncodingError` if the message is larger than 2 GiB.
-    init(_ message: some SwiftProtobuf.Message) throws {
-        self.init(prefixing: try message.serializedBytes())
-    }
-}
 
 extension Call {
     /// Answers a unary call.
@@ -30,11 +24,9 @@ extension Call {
         _ type: Request.Type, from bytes: UnsafeRawBufferPointer
     ) -> Request? {
         do {
-            return try Request(serializedBytes: bytes.bytes)
+            return try Request(decoding: bytes)
         } catch {
-            finish(
-                GRPCStatus(
-                    .invalidArgument, "the request is not a \(Request.protoMessageName): \(error)"))
+            finish(GRPCStatus(.invalidArgument, error.text))
             return nil
         }
     }

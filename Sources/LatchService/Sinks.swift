@@ -2,8 +2,8 @@ import GRPCEdge
 import LatchMachine
 import LatchNode
 import NIOCore
+import ServiceSupport
 import SwiftProtobuf
-import Synchronization
 
 extension LatchNode {
     /// Uses up the request id of a request that this node refuses without asking the cluster.
@@ -15,26 +15,6 @@ extension LatchNode {
         let sink = ResultSink(on: call.loop) { _ in }
         submit(.command(.useUp(requestID, of: session, on: name), sink), from: call.caller)
     }
-}
-
-/// Passes the result of a request to the node on.
-final class ResultSink: ReplySink, @unchecked Sendable {
-    let loop: any EventLoop
-    let canAskElsewhere: Bool
-    let shownLatch: PrimitiveName?
-    private let receive: (NodeResult) -> Void
-
-    init(
-        on loop: any EventLoop, canAskElsewhere: Bool = false, showing name: PrimitiveName? = nil,
-        receive: @escaping (NodeResult) -> Void
-    ) {
-        self.loop = loop
-        self.canAskElsewhere = canAskElsewhere
-        shownLatch = name
-        self.receive = receive
-    }
-
-    func complete(_ result: NodeResult) { receive(result) }
 }
 
 extension Call {
@@ -81,25 +61,10 @@ extension Reply {
     }
 }
 
-/// Open calls that hear of each change of the node's readiness.
-final class ReadinessWatchers: Sendable {
-    private let calls = Mutex<[ObjectIdentifier: Call]>([:])
-
-    /// - Parameter tell: Tells one call of the change, on the call's event loop.
-    init(_ node: LatchNode, tell: @escaping @Sendable (Call, Readiness) -> Void) {
-        node.observeReadiness { [weak self] readiness in
-            guard let self else { return }
-            for call in calls.withLock({ Array($0.values) }) {
-                call.loop.execute { tell(call, readiness) }
-            }
-        }
-    }
-
-    func add(_ call: Call) {
-        calls.withLock { $0[ObjectIdentifier(call)] = call }
-    }
-
-    func remove(_ call: Call) {
-        _ = calls.withLock { $0.removeValue(forKey: ObjectIdentifier(call)) }
+extension OpenCalls {
+    /// - Parameter step: Tells one call of a change of the node's readiness.
+    convenience init(_ node: LatchNode, step: @escaping @Sendable (Call, Readiness) -> Void) {
+        self.init()
+        node.observeReadiness { [weak self] readiness in self?.tell { step($0, readiness) } }
     }
 }

@@ -54,15 +54,20 @@ enum TargetRules {
         TargetRule(name: "LatchAPI", targets: [], products: ["SwiftProtobuf"]),
         TargetRule(name: "AtomixAPI", targets: [], products: ["SwiftProtobuf"]),
         TargetRule(
+            name: "ServiceSupport", targets: ["LatchNode", "LatchMachine", "GRPCEdge"],
+            products: ["NIOCore", "SwiftProtobuf"]),
+        TargetRule(
             name: "LatchService",
             targets: [
                 "AtomixAPI", "LatchAPI", "LatchNode", "LatchMachine", "RaftCore", "GRPCEdge",
-                "Sockets",
+                "ServiceSupport", "Sockets",
             ],
             products: ["NIOCore", "SwiftProtobuf"]),
         TargetRule(
             name: "EtcdService",
-            targets: ["LatchNode", "LatchMachine", "RaftCore", "GRPCEdge", "Sockets"],
+            targets: [
+                "LatchNode", "LatchMachine", "RaftCore", "GRPCEdge", "ServiceSupport", "Sockets",
+            ],
             products: ["NIOCore", "SwiftProtobuf"]),
         TargetRule(
             name: "StatusSite",

@@ -5,6 +5,7 @@ import LatchMachine
 import LatchNode
 import NIOCore
 import RaftCore
+import ServiceSupport
 import Sockets
 import SwiftProtobuf
 import Synchronization

@@ -3,13 +3,14 @@ import LatchAPI
 import LatchMachine
 import LatchNode
 import NIOCore
+import ServiceSupport
 
 /// One KeepAlive call. It receives beats and answers them in order with the state of their
 /// sessions. Only the call's event loop may touch it.
 final class KeepAliveStream: @unchecked Sendable {
     private let call: Call
     private let node: LatchNode
-    private let others: ReadinessWatchers
+    private let others: OpenCalls
     private var beats = KeepAliveBeats()
     private var isHalfClosed = false
     /// The time at which the timer next checks the deadline of the oldest beat.
@@ -20,7 +21,7 @@ final class KeepAliveStream: @unchecked Sendable {
     /// stream can keep about 100,000 sessions of 10 s alive.
     private static let maximumSessions = 4 * LatchRequest.maximumSessionsOfBeat
 
-    init(_ call: Call, node: LatchNode, among others: ReadinessWatchers) {
+    init(_ call: Call, node: LatchNode, among others: OpenCalls) {
         self.call = call
         self.node = node
         self.others = others

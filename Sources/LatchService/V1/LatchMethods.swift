@@ -2,12 +2,13 @@ import GRPCEdge
 import LatchAPI
 import LatchMachine
 import LatchNode
+import ServiceSupport
 import SwiftProtobuf
 
 // `latchd.v1.LatchService` (Docs/ClientAPI.md).
 extension LatchService {
     var latchMethods: [Method] {
-        let keepAlives = ReadinessWatchers(node) { call, readiness in
+        let keepAlives = OpenCalls(node) { call, readiness in
             // The client continues on another node.
             if readiness == .stopping, call.isOpen { call.fail(Failure(.shuttingDown)) }
         }

@@ -3,6 +3,7 @@ import LatchAPI
 import LatchMachine
 import LatchNode
 import NIOCore
+import ServiceSupport
 import SwiftProtobuf
 import Synchronization
 

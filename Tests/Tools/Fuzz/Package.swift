@@ -89,16 +89,21 @@ let package = Package(
             swiftSettings: watched),
         .target(name: "AtomixAPI", dependencies: [protobuf], swiftSettings: watched),
         .target(
+            name: "ServiceSupport",
+            dependencies: ["LatchNode", "LatchMachine", "GRPCEdge", nioCore, protobuf],
+            swiftSettings: watched),
+        .target(
             name: "LatchService",
             dependencies: [
                 "AtomixAPI", "LatchAPI", "LatchNode", "LatchMachine", "RaftCore", "GRPCEdge",
-                "Sockets", nioCore, protobuf,
+                "ServiceSupport", "Sockets", nioCore, protobuf,
             ],
             swiftSettings: watched),
         .target(
             name: "EtcdService",
             dependencies: [
-                "LatchNode", "LatchMachine", "RaftCore", "GRPCEdge", "Sockets", nioCore, protobuf,
+                "LatchNode", "LatchMachine", "RaftCore", "GRPCEdge", "ServiceSupport", "Sockets",
+                nioCore, protobuf,
             ],
             swiftSettings: watched),
         // Only the configuration of latchd, under the name that the entry points import.

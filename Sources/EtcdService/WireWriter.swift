@@ -3,57 +3,6 @@ import GRPCEdge
 // Protobuf's wire format, for the calls of KV. They are all that a lock needs without contention,
 // and the generated code takes a tenth of their CPU time.
 
-/// Reads the fields of one message. It borrows the bytes.
-struct WireReader {
-    enum Field {
-        case number(UInt64, Int64)
-        /// Also a text or a message.
-        case bytes(UInt64, UnsafeRawBufferPointer)
-    }
-
-    private let bytes: UnsafeRawBufferPointer
-    private var offset: Int = 0
-
-    private static let malformed: EtcdFailure = .other(
-        .invalidArgument, "latchd: the request is not a protobuf message")
-
-    init(_ bytes: UnsafeRawBufferPointer) { self.bytes = bytes }
-
-    /// Returns nil at the end. Skips numbers of a fixed size, which no known field has.
-    mutating func next() throws(EtcdFailure) -> Field? {
-        while offset < bytes.count {
-            let tag: UInt64 = try varint()
-            guard tag >> 3 > 0 else { throw Self.malformed }
-            switch tag & 7 {
-            case 0: return .number(tag >> 3, Int64(bitPattern: try varint()))
-            case 1: _ = try take(8)
-            case 2: return .bytes(tag >> 3, try take(try varint()))
-            case 5: _ = try take(4)
-            default: throw Self.malformed  // default: open set (bytes; proto3 has no groups)
-            }
-        }
-        return nil
-    }
-
-    private mutating func take(_ count: UInt64) throws(EtcdFailure) -> UnsafeRawBufferPointer {
-        guard count <= UInt64(bytes.count - offset) else { throw Self.malformed }
-        defer { offset += Int(count) }
-        return UnsafeRawBufferPointer(rebasing: bytes[offset..<offset + Int(count)])
-    }
-
-    private mutating func varint() throws(EtcdFailure) -> UInt64 {
-        var (number, shift): (UInt64, UInt64) = (0, 0)
-        while offset < bytes.count, shift < 64 {
-            let byte: UInt8 = bytes[offset]
-            offset += 1
-            number |= UInt64(byte & 0x7F) << shift
-            if byte < 0x80 { return number }
-            shift += 7
-        }
-        throw Self.malformed
-    }
-}
-
 /// Writes one message behind the room for its gRPC prefix. It leaves out zeros and empty bytes.
 struct WireWriter {
     private var bytes: [UInt8] = []

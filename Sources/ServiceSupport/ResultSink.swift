@@ -1,0 +1,23 @@
+package import LatchMachine
+package import LatchNode
+package import NIOCore
+
+/// Passes the result of a request to the node on.
+package final class ResultSink: ReplySink, @unchecked Sendable {
+    package let loop: any EventLoop
+    package let canAskElsewhere: Bool
+    package let shownLatch: PrimitiveName?
+    private let receive: (NodeResult) -> Void
+
+    package init(
+        on loop: any EventLoop, canAskElsewhere: Bool = false, showing name: PrimitiveName? = nil,
+        receive: @escaping (NodeResult) -> Void
+    ) {
+        self.loop = loop
+        self.canAskElsewhere = canAskElsewhere
+        shownLatch = name
+        self.receive = receive
+    }
+
+    package func complete(_ result: NodeResult) { receive(result) }
+}
