@@ -29,7 +29,7 @@ package struct Authority: Sendable {
         let draft = try Draft(.name(name), key, Self.ownLife)
         // One more authority may stand between this one and a certificate, see `vouch(for:)`.
         try draft.addAuthorityExtensions(depth: 1)
-        try draft.add(NID_subject_alt_name, "URI:spiffe://\(cluster)")
+        try draft.add(NID_subject_alt_name, "URI:\(PeerIdentity.scheme)\(cluster)")
         certificate = try draft.signed(with: key)
         self.key = try PEM.text(ofKey: key)
     }

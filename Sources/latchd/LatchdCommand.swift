@@ -148,7 +148,6 @@ struct LatchdCommand: AsyncParsableCommand {
             try loaded.readCredentials(file: config)
         }
         let logger = loaded.configuration.tuning.log.logger(label: "latchd", sink: .standardError)
-        defer { LogSink.standardError.flush() }
         for warning in loaded.warnings {
             logger.warning("configuration: \(warning.line(file: config))")
         }
@@ -159,6 +158,7 @@ struct LatchdCommand: AsyncParsableCommand {
                 level: ClusterConfiguration.newestLevel + (nextRelease ? 1 : 0), logger: logger
             )
             .runUntilSignal()
+            LogSink.standardError.flush()
         } catch {
             let status = (error as? StartFailure)?.status ?? .systemError
             LogSink.standardError.end(

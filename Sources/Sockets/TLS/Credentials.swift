@@ -176,7 +176,7 @@ extension PeerIdentity {
 
 /// Returns the cluster of a CA's certificate, or nil if latchd has not made that CA.
 package func clusterName(ofAuthority certificate: OpaquePointer) -> String? {
-    let scheme: String = "spiffe://"
+    let scheme: String = PeerIdentity.scheme
     guard let name = uriName(of: certificate), name.hasPrefix(scheme) else { return nil }
     return String(name.dropFirst(scheme.count))
 }

@@ -8,6 +8,9 @@ package struct PeerIdentity: Hashable, Sendable, CustomStringConvertible {
         case client(String)
     }
 
+    /// The beginning of every URI name. The name of the cluster follows it.
+    package static let scheme: String = "spiffe://"
+
     /// The name of the cluster, in lower case.
     package let cluster: String
     package let role: Role
@@ -44,8 +47,8 @@ package struct PeerIdentity: Hashable, Sendable, CustomStringConvertible {
 
     package var description: String {
         switch role {
-        case .node(let id): "spiffe://\(cluster)/node/\(id)"
-        case .client(let name): "spiffe://\(cluster)/client/\(name)"
+        case .node(let id): "\(Self.scheme)\(cluster)/node/\(id)"
+        case .client(let name): "\(Self.scheme)\(cluster)/client/\(name)"
         }
     }
 
@@ -64,7 +67,7 @@ package struct PeerIdentity: Hashable, Sendable, CustomStringConvertible {
 /// The state machine takes such rules, because older logs contain them.
 package func objectionToRule(identity: String, namespace: String) -> String? {
     func isClient(_ name: String) -> Bool { PeerIdentity(cluster: "any", .client(name)) != nil }
-    let node: PeerIdentity? = PeerIdentity("spiffe://any/node/\(identity.dropFirst(5))")
+    let node: PeerIdentity? = PeerIdentity("\(PeerIdentity.scheme)any/node/\(identity.dropFirst(5))")
     guard isClient(identity) || node?.name == identity || ["*", "anonymous"].contains(identity)
     else {
         let guess = PeerIdentity(identity)?.name ?? identity.lowercased()
