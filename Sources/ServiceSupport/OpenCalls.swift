@@ -16,7 +16,8 @@ package final class OpenCalls: Sendable {
 
     /// Runs `step` for each call, on the call's event loop.
     package func tell(
-        where isConcerned: (Call) -> Bool = { _ in true }, _ step: @escaping @Sendable (Call) -> Void
+        where isConcerned: (Call) -> Bool = { _ in true },
+        _ step: @escaping @Sendable (Call) -> Void
     ) {
         for call in calls.withLock({ Array($0.values) }) where isConcerned(call) {
             call.loop.execute { step(call) }

@@ -191,7 +191,7 @@ extension LatchNode {
         let logTime: UInt64 = duties.clock.advance(to: now)
         let since: UInt64 = logTime - min(logTime, settings.releasePatienceMilliseconds)
         guard let name = latch(queuedForBy: command) else { return false }
-        return view(of: name)?.hasQueueThatMoved(since: since) == true
+        return ask { $0.view(name) }?.hasQueueThatMoved(since: since) == true
     }
 
     private func latch(queuedForBy signed: Command) -> PrimitiveName? {

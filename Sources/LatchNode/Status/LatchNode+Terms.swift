@@ -5,7 +5,7 @@ import Logging
 extension LatchNode {
     /// Reports a term of this slot that the entry at `index` began or ended.
     func reportTerm(of name: PrimitiveName, in slot: Int, at index: UInt64) {
-        guard termObserver != nil || tuning.logsHolders, let latch = view(of: name),
+        guard termObserver != nil || tuning.logsHolders, let latch = ask({ $0.view(name) }),
             let newest = latch.newestTerm(of: slot)
         else { return }
         if let ended = newest.ended {

@@ -8,9 +8,7 @@ struct Outbox {
         case complete(any ReplySink, NodeResult)
         case reply(@Sendable () -> Void)
         case frame(any SubscriberSink, Frame)
-        case abandon(any SubscriberSink, AbandonReason)
         case show([any ObserverSink], LatchView?, index: UInt64)
-        case end(any ObserverSink, NodeFailure)
         case place(any PlaceSink, Place, index: UInt64)
 
         func run() {
@@ -18,10 +16,8 @@ struct Outbox {
             case .complete(let sink, let result): sink.complete(result)
             case .reply(let complete): complete()
             case .frame(let sink, let frame): sink.deliver(frame)
-            case .abandon(let sink, let reason): sink.abandon(reason)
             case .show(let sinks, let view, let index):
                 for sink in sinks { sink.show(view, index: index) }
-            case .end(let sink, let failure): sink.end(failure)
             case .place(let sink, let place, let index): sink.show(place, index: index)
             }
         }
@@ -52,7 +48,7 @@ struct Outbox {
     }
 
     mutating func abandon(_ sink: any SubscriberSink, because reason: AbandonReason) {
-        append(.abandon(sink, reason), on: sink.loop)
+        run(on: sink.loop) { sink.abandon(reason) }
     }
 
     /// Adds one delivery for all sinks of a loop.
@@ -63,15 +59,11 @@ struct Outbox {
     }
 
     mutating func end(_ sink: any ObserverSink, because failure: NodeFailure) {
-        append(.end(sink, failure), on: sink.loop)
+        run(on: sink.loop) { sink.end(failure) }
     }
 
     mutating func show(_ place: Place, index: UInt64, to sink: any PlaceSink) {
         append(.place(sink, place, index: index), on: sink.loop)
-    }
-
-    mutating func show(_ report: LeaseReport, to sink: any LeaseSink) {
-        run(on: sink.loop) { sink.show(report) }
     }
 
     mutating func run(on loop: any EventLoop, _ delivery: @escaping @Sendable () -> Void) {

@@ -18,7 +18,8 @@ extension LatchNode {
         }
         outbox.show(place, index: machine.lastApplied, to: sink)
         guard !interest.isLast(place) else { return }
-        if let failure = objection(toStreams: watchers.contenders.count, of: "participants") {
+        let most: Int = settings.maximumContenders
+        if let failure = objection(to: watchers.contenders.count, "participants", most: most) {
             return outbox.run(on: sink.loop) { sink.end(failure) }
         }
         watchers.contenders.add(sink, shown: place, joinedAt: joinedAt)
@@ -29,16 +30,17 @@ extension LatchNode {
         guard case .own = ownership(of: lease, for: caller), machine.losses(of: lease) != nil else {
             return .lease(.over(at: machine.lastApplied))
         }
-        if let failure = objection(toStreams: watchers.leases.count, of: "watches of leases") {
+        let most: Int = settings.maximumContenders
+        if let failure = objection(to: watchers.leases.count, "watches of leases", most: most) {
             return .failed(failure)
         }
         watchers.leases.add(sink, to: lease)
         return .lease(machine.report(of: lease))
     }
 
-    private func objection(toStreams count: Int, of kind: String) -> NodeFailure? {
+    /// Why this node takes no more watchers of a kind; nil if it does.
+    func objection(to count: Int, _ kind: String, most: Int) -> NodeFailure? {
         if life.isStopping { return .shuttingDown }
-        guard count >= settings.maximumContenders else { return nil }
-        return .overloaded("this node serves \(count) \(kind)")
+        return count < most ? nil : .overloaded("this node serves \(count) \(kind)")
     }
 }

@@ -7,10 +7,9 @@ import Sockets
 extension LatchNode {
     /// Begins a watch, answers its call, and shows it the past that it has asked for.
     func begin(_ sink: any KeyWatchSink, for caller: String?) {
-        if life.isStopping { return outbox.complete(sink, with: .failed(.shuttingDown)) }
-        guard watchers.keys.count < settings.maximumKeyWatches else {
-            let text = "this node serves \(watchers.keys.count) watches"
-            return outbox.complete(sink, with: .failed(.overloaded(text)))
+        let most: Int = settings.maximumKeyWatches
+        if let failure = objection(to: watchers.keys.count, "watches", most: most) {
+            return outbox.complete(sink, with: .failed(failure))
         }
         // The rules may have changed while the watch waited for the leader.
         if let caller, case .refuse(let denial)? = refusal(caller, .observe, sink.interest.range) {

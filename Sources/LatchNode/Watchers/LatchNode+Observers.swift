@@ -8,23 +8,15 @@ extension LatchNode {
     /// The node first asks the leader what is committed. It may have been restarted, paused or cut
     /// off, and would show an old holder.
     func observe(_ name: PrimitiveName, _ minimumIndex: UInt64, _ sink: any ObserverSink) -> Bool {
-        if life.isStopping {
-            outbox.end(sink, because: .shuttingDown)
-        } else if watchers.observers.count >= settings.maximumObservers {
-            let text: String = "this node serves \(watchers.observers.count) observers"
-            outbox.end(sink, because: .overloaded(text))
-        } else {
-            let number = watchers.observers.add(
-                sink, to: name, minimumIndex: minimumIndex, isAdmitted: false)
-            reads.addObservers(upTo: number)
-            return true
+        let most: Int = settings.maximumObservers
+        if let failure = objection(to: watchers.observers.count, "observers", most: most) {
+            outbox.end(sink, because: failure)
+            return false
         }
-        return false
-    }
-
-    /// Asks the machine through a pointer. Swift would otherwise copy it for each question.
-    func view(of name: PrimitiveName) -> LatchView? {
-        withUnsafePointer(to: &machine) { $0.pointee.view(name) }
+        reads.addObservers(
+            upTo: watchers.observers.add(
+                sink, to: name, minimumIndex: minimumIndex, isAdmitted: false))
+        return true
     }
 
     /// The latch in the state that this node has applied, without the leader.

@@ -31,7 +31,7 @@ struct LeaseWatchers {
     mutating func show(from machine: LatchMachine, into outbox: inout Outbox) {
         for lease in changed.takeAll() {
             let report = machine.report(of: lease)
-            for sink in sinks[lease] ?? [] { outbox.show(report, to: sink) }
+            for sink in sinks[lease] ?? [] { outbox.run(on: sink.loop) { sink.show(report) } }
             if report.losses == nil { count -= sinks.removeValue(forKey: lease)?.count ?? 0 }
         }
     }

@@ -15,7 +15,8 @@ struct Subscribers {
     mutating func add(
         _ key: StreamKey, _ sink: any SubscriberSink, after last: UInt64, into outbox: inout Outbox
     ) {
-        let previous = streams.updateValue(Subscriber(sink: sink, lastResponseID: last), forKey: key)
+        let previous = streams.updateValue(
+            Subscriber(sink: sink, lastResponseID: last), forKey: key)
         if let previous { outbox.abandon(previous.sink, because: .takenOver) }
     }
 

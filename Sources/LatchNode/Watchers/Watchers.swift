@@ -70,7 +70,8 @@ struct Watchers {
 
     /// Notes that a snapshot has replaced the entries after `index`. The watches of keys are then
     /// behind.
-    mutating func restored(_ machine: LatchMachine, after index: UInt64, into outbox: inout Outbox) {
+    mutating func restored(_ machine: LatchMachine, after index: UInt64, into outbox: inout Outbox)
+    {
         subscribers.resume(from: machine, into: &outbox)
         observers.machineRestored()
         contenders.machineRestored()

@@ -67,7 +67,8 @@ package struct PeerIdentity: Hashable, Sendable, CustomStringConvertible {
 /// The state machine takes such rules, because older logs contain them.
 package func objectionToRule(identity: String, namespace: String) -> String? {
     func isClient(_ name: String) -> Bool { PeerIdentity(cluster: "any", .client(name)) != nil }
-    let node: PeerIdentity? = PeerIdentity("\(PeerIdentity.scheme)any/node/\(identity.dropFirst(5))")
+    let node: PeerIdentity? = PeerIdentity(
+        "\(PeerIdentity.scheme)any/node/\(identity.dropFirst(5))")
     guard isClient(identity) || node?.name == identity || ["*", "anonymous"].contains(identity)
     else {
         let guess = PeerIdentity(identity)?.name ?? identity.lowercased()

@@ -125,7 +125,8 @@ enum ServiceCall: UInt8, CaseIterable {
                 case .localView(let name, _): .localView(name)
                 case .observe(let name, let index, _):
                     .observe(name, minimumIndex: index)
-                case .read, .renew, .subscribe, .status, .cancel, .localCopy, .changeMembers, .keyed:
+                case .read, .renew, .subscribe, .status, .cancel, .localCopy, .changeMembers,
+                    .keyed:
                     .other
                 }
         }

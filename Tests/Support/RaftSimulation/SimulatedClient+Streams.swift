@@ -42,7 +42,8 @@ extension SimulatedClient {
                     // Half of the clients disappear without a message. The others unsubscribe.
                     attached.sink.isEnded = true
                     attached.process.node?.submit(
-                        .cancel(.subscriber(StreamKey(session: session, stream: id), attached.sink)),
+                        .cancel(
+                            .subscriber(StreamKey(session: session, stream: id), attached.sink)),
                         from: caller)
                 }
                 streams[id]?.attached = nil
