@@ -175,6 +175,7 @@ let package = Package(
             swiftSettings: strict),
 
         // Tests, from pure functions to killed processes.
+        .systemLibrary(name: "CMalloc", path: "Tests/Support/CMalloc"),
         .target(
             name: "SeededRandom", path: "Tests/Support/SeededRandom", swiftSettings: strict),
         .target(
@@ -295,7 +296,7 @@ let package = Package(
             name: "LatchNodeTests",
             dependencies: [
                 "LatchNode", "LatchMachine", "BinaryCoding", "PeerTransport", "RaftCore",
-                "RaftStorage", "LocalMachine", "Sockets", nioCore, nioPosix, logging,
+                "RaftStorage", "SeededRandom", "CMalloc", "Sockets", nioCore, logging,
                 product("NIOEmbedded", "swift-nio"),
             ],
             swiftSettings: strict),
@@ -354,6 +355,7 @@ let package = Package(
                 "CertificateAuthority", "latchd", "LatchNode", "PeerTransport", "RaftCore",
                 "RaftStorage", "Sockets",
                 "SeededRandom", "LocalMachine", arguments, logging, nioCore, nioPosix,
+                product("NIOEmbedded", "swift-nio"),
             ],
             swiftSettings: strict),
         .testTarget(

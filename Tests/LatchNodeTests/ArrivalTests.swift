@@ -8,9 +8,10 @@ import Testing
 @testable import LatchNode
 
 /// A loop whose thread loses the processor right after it has read the clock.
-private final class InterruptedLoop: EventLoop, @unchecked Sendable {
+final class InterruptedLoop: EventLoop, @unchecked Sendable {
     private let base: EmbeddedEventLoop
-    private var skipped = TimeAmount.zero
+    /// The time that has passed without a run of the loop.
+    var skipped = TimeAmount.zero
     /// The event that happens once during this interruption, and its length.
     var interruption: (length: TimeAmount, body: () -> Void)?
 

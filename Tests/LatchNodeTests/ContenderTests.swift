@@ -2,6 +2,7 @@ import LatchMachine
 import NIOCore
 import NIOEmbedded
 import RaftCore
+import SeededRandom
 import Testing
 
 @testable import LatchNode
@@ -88,7 +89,7 @@ extension NodeStage {
 struct ContenderTests {
     @Test(
         "a hand-off by Leave sends three messages, however long the queue is; positions follow (I25)",
-        arguments: [10, 1_000])
+        arguments: [10, effort(short: 250, long: 1_000)])
     func joins(count: Int) throws {
         let stage = try NodeStage.atNewestLevel()
         let sessions = (0..<count).map { _ in stage.open(timeout: 600_000) }
@@ -117,7 +118,7 @@ struct ContenderTests {
 
     @Test(
         "a hand-off by Release is one entry and one message, however long the queue is",
-        arguments: [10, 1_000])
+        arguments: [10, effort(short: 250, long: 1_000)])
     func acquisitions(count: UInt64) throws {
         let stage = try NodeStage.atNewestLevel()
         let lease = stage.grantLease()
@@ -179,7 +180,9 @@ struct ContenderTests {
             Issue.record("\(waiters[1].standings)")
             return
         }
-        #expect(since < 1_000 && stage.node.watchers.contenders.count == 0 && stage.node.meters.skips == 1)
+        #expect(
+            since < 1_000 && stage.node.watchers.contenders.count == 0
+                && stage.node.meters.skips == 1)
     }
 
     @Test("an idle leader records log time while an interval runs, and then writes nothing")

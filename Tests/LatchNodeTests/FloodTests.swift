@@ -2,6 +2,7 @@ import LatchMachine
 import NIOCore
 import NIOEmbedded
 import RaftCore
+import SeededRandom
 import Testing
 
 @testable import LatchNode
@@ -107,7 +108,9 @@ struct FloodTests {
         stage.node.startOnLoop()
         let session = stage.open()
         let before = stage.node.raft.log.lastIndex.rawValue
-        let sinks = (0..<20_000).map { _ in ResultSink(loop: stage.loop) }
+        let sinks = (0..<effort(short: 10_000, long: 20_000)).map { _ in
+            ResultSink(loop: stage.loop)
+        }
         for sink in sinks { stage.node.submit(.command(join(session, 1), sink)) }
         // A loop reads its sockets when no task is due. At such a moment a peer's frame would be
         // read.
@@ -128,6 +131,6 @@ struct FloodTests {
         // At most two turns pass: the next one, and one for the disk.
         #expect(steps.allSatisfy { $0 <= 2 * 4_096 }, "\(between.lengths)")
         stage.wait { between.lengths.count == 80 }
-        #expect(between.lengths.last == 20_000)
+        #expect(between.lengths.last == UInt64(sinks.count))
     }
 }

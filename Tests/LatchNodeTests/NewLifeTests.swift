@@ -1,7 +1,8 @@
 import BinaryCoding
-import Foundation
+import CMalloc
 import LatchMachine
 import RaftCore
+import SeededRandom
 import Testing
 
 @testable import LatchNode
@@ -140,11 +141,14 @@ struct BackupTests {
         #expect(throws: DecodingFailure.self) { _ = try Backup(decoding: file + [0]) }
     }
 
-    /// `LATCH_CROWD=100000` sets the number of latches.
-    @Test("a backup of many latches costs the node's loop no time")
-    func turns() throws {
-        let count = ProcessInfo.processInfo.environment["LATCH_CROWD"].flatMap { Int($0) }
-        let snapshot = Self.backup(latches: count ?? 10_000).snapshot
+    @Test("neither a backup nor the next change copies the state on the node's loop")
+    func turns() async {
+        // The heap is that of the whole process, so no other test may run in it.
+        await #expect(processExitsWith: .success) { try BackupTests.countCopiedBytes() }
+    }
+
+    private static func countCopiedBytes() throws {
+        let snapshot = Self.backup(latches: effort(short: 4_000, long: 100_000)).snapshot
         var recovered = PersistentState(currentTerm: snapshot.lastIncludedTerm)
         recovered.snapshot = Snapshot(
             lastIncludedIndex: snapshot.lastIncludedIndex,
@@ -153,17 +157,18 @@ struct BackupTests {
         let stage = try NodeStage(recovered: recovered)
         stage.node.startOnLoop()
         let session = stage.open()
-        let clock = ContinuousClock()
-        var copy: MachineCopy?
-        let taking = clock.measure { copy = stage.ask { .localCopy($0) } }
-        // The first change after it must not copy the state either.
-        let changing = clock.measure {
-            _ = stage.apply(.join(.demo, session, requestID: 1, participant: "a"))
-        }
-        print("\(snapshot.data.count) bytes: copy \(taking), next change \(changing)")
-        #expect(taking < .milliseconds(20) && changing < .milliseconds(20))
-        let backup = try #require(copy).backup(cluster: "c", life: 1, version: "1")
+        // The first calls of each kind make the runtime allocate.
+        _ = stage.ask { .localCopy($0) }
+        stage.apply(.join(.other, stage.open(.other), requestID: 1, participant: "a"))
+        let (before, most) = (heap_bytes(), snapshot.data.count / 10)
+        let copy = try #require(stage.ask { .localCopy($0) })
+        stage.apply(.join(.demo, session, requestID: 1, participant: "a"))
+        let copied = heap_bytes() - before
+        #expect(copied < most)
+        let backup = copy.backup(cluster: "c", life: 1, version: "1")
+        #expect(heap_bytes() - before > most, "the count notices a copy")
         #expect(try backup.machine().latchState(.demo)?.holder == nil)
+        #expect(stage.node.machine.latchState(.demo)?.holder == "a")
     }
 
     @Test("a digest that is not that of the state is refused")

@@ -1,61 +1,51 @@
 import LatchMachine
-import LocalMachine
-import Logging
 import NIOCore
-import NIOPosix
+import NIOEmbedded
 import PeerTransport
 import RaftCore
-import Sockets
+import SeededRandom
 import Testing
 
 @testable import LatchNode
 
-/// A node in this process, with its own thread and sockets. Its disk only remembers the state at
-/// the start.
-private final class SocketNode: Sendable {
-    let node: LatchNode
-    private let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+/// One of three nodes. Each entry that begins or ends a term takes 1 ms on its virtual clock.
+private final class SlowNode: TermObserver, @unchecked Sendable {
+    let stage: NodeStage
+    let clock: InterruptedLoop
+    var mail: [(frame: PeerFrame, from: UInt16)] = []
 
-    init(_ position: Int, _ ports: [Int], _ recovered: PersistentState) throws {
-        let members = ports.enumerated().map { index, port in
-            Member(
-                id: ServerID(UInt16(index + 1)), peer: .loopback(port: port),
-                client: .loopback(port: 1))
+    init(_ number: UInt16, _ recovered: PersistentState) throws {
+        let stage = try NodeStage(
+            members: 3, recovered: recovered,
+            { settings in
+                settings.server = ServerID(number)
+                // The nodes have the same seed. The first one always campaigns first.
+                settings.raft.electionTimeoutMilliseconds = number == 1 ? 300...310 : 500...600
+            }, running: InterruptedLoop.init)
+        clock = try #require(stage.node.loop as? InterruptedLoop)
+        self.stage = stage
+        stage.links.areUp = true
+        stage.node.termObserver = self
+        stage.node.startOnLoop()
+    }
+
+    /// Reads the mail, runs the loop for a moment, and posts what the node has sent.
+    func step(among nodes: [SlowNode]) {
+        for (frame, sender) in mail.takeAll() { stage.hear(frame, from: sender) }
+        stage.loop.advanceTime(by: .microseconds(500))
+        for (frame, peer) in stage.links.sent {
+            nodes[Int(peer.number) - 1].mail.append((frame, stage.node.settings.server.number))
         }
-        let own = members[position]
-        var settings = NodeSettings(server: own.id, members: members)
-        // The first node always campaigns first. The timeouts leave room for a busy machine and for
-        // a debug build, which applies the log ten times as slowly.
-        settings.raft.electionTimeoutMilliseconds =
-            position == 0 ? 1_000...1_010 : 2_000...2_200
-        let loop = group.next()
-        node = try LatchNode(
-            settings: settings, disk: InstantDisk(), recovered: recovered, loop: loop,
-            seed: UInt64(position), logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() },
-            runInBackground: { work in
-                NIOSingletons.posixBlockingThreadPool.submit { _ in work() }
-            },
-            onHalt: { Issue.record("halted: \($0)") },
-            links: { onEvent in
-                PeerTransport(
-                    configuration: PeerTransport.Configuration(
-                        clusterID: 1, clusterName: "test", serverID: own.id,
-                        peers: zip(members, ports).filter { $0.0.id != own.id }.map {
-                            PeerTransport.Peer(id: $0.id, endpoint: .loopback(port: $1))
-                        },
-                        endpoint: .loopback(port: ports[position]), memberDigest: 1,
-                        linkTimeoutMilliseconds: 2_000),
-                    loop: loop, onEvent: onEvent)
-            })
+        _ = stage.links.takeSent()
     }
 
-    func stop() async throws {
-        await node.stop()
-        try await group.shutdownGracefully()
-    }
+    func termBegan(_ record: TermRecord, of name: PrimitiveName) { work() }
+    func termEnded(_ record: TermRecord, of name: PrimitiveName) { work() }
+    func latchDeleted(_ deleted: DeletedLatch) {}
+    private func work() { clock.skipped += .milliseconds(1) }
 }
 
-@Suite("A cluster that is started again", .serialized)
+@Suite("A cluster that is started again")
 struct RestartTests {
     /// A log in which participants join and leave. Each entry begins or ends a grant.
     private static func log(of count: UInt64) -> PersistentState {
@@ -74,23 +64,28 @@ struct RestartTests {
             })
     }
 
-    @Test("three nodes with 100,000 entries to apply need one election", .timeLimit(.minutes(2)))
-    func oneElection() async throws {
-        let count: UInt64 = 100_000
+    @Test("three nodes whose log takes longer than many election timeouts need one election")
+    func oneElection() throws {
+        let count: UInt64 = effort(short: 2_000, long: 100_000)
         let log = Self.log(of: count)
-        let ports = FreePorts.take(3)
-        let nodes = try (0..<3).map { try SocketNode($0, ports, log) }
-        for one in nodes { try await one.node.start() }
-        var status = nodes.map(\.node.status)
-        let deadline = ContinuousClock.now + .seconds(90)
-        while status.contains(where: { $0.readiness != .ready }), ContinuousClock.now < deadline {
-            try await Task.sleep(for: .milliseconds(20))
-            status = nodes.map(\.node.status)
-            // No node serves before it has applied the committed entries.
-            #expect(status.allSatisfy { $0.readiness != .ready || $0.lastApplied > count })
+        let nodes = try (1...3).map { try SlowNode($0, log) }
+        var status = nodes.map(\.stage.node.status)
+        var (longestStep, servesEarly) = (TimeAmount.zero, false)
+        for _ in 0..<count + 20_000 where status.contains(where: { $0.readiness != .ready }) {
+            // The node with the earliest clock goes next, so no frame arrives in the past.
+            let next = nodes.reduce(nodes[0]) { $1.clock.now < $0.clock.now ? $1 : $0 }
+            let began = next.clock.now
+            next.step(among: nodes)
+            longestStep = max(longestStep, next.clock.now - began)
+            status = nodes.map(\.stage.node.status)
+            if status.contains(where: { $0.readiness == .ready && $0.lastApplied <= count }) {
+                servesEarly = true
+            }
         }
-        #expect(status.map(\.readiness) == [.ready, .ready, .ready])
+        #expect(status.map(\.readiness) == [.ready, .ready, .ready] && !servesEarly)
         #expect(status.map(\.raft.currentTerm) == [Term(2), Term(2), Term(2)])
-        for one in nodes { try await one.stop() }
+        #expect(nodes.allSatisfy { $0.clock.skipped >= .milliseconds(Int64(count) - 1) })
+        // A step has at most two slices.
+        #expect(longestStep < .milliseconds(25))
     }
 }

@@ -25,7 +25,7 @@ struct ConfigurationFuzzTests {
         let plain = Array(
             try Repository.text("Config/node1.yaml").split(separator: "\n")
                 .filter { !$0.hasPrefix("#") }.joined(separator: "\n").utf8)
-        for round in 0..<150 {
+        for round in 0..<effort(short: 40, long: 150) {
             var bytes = round.isMultiple(of: 10) ? shipped : plain
             for _ in 0..<Int.random(in: 1...6, using: &generator) { mutate(&bytes, &generator) }
             do throws(ConfigurationFailure) {

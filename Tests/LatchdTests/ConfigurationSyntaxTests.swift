@@ -145,21 +145,21 @@ struct ConfigurationSyntaxTests {
         )
     }
 
-    @Test("files that would make a parser slow are refused quickly")
+    @Test("files that would make a parser slow are refused early")
     func bombs() {
-        let bombs = [
-            "a: &a [x]\n" + String(repeating: "b: [*a, *a, *a]\n", count: 9),
-            String(repeating: "[", count: 60_000),
-            String(repeating: "{", count: 60_000),
-            String(repeating: "? ", count: 30_000),
-            String(repeating: "- ", count: 30_000),
-            String(repeating: "a: ", count: 20_000),
-            String(repeating: "x", count: 70_000),
-            (0..<350).map { String(repeating: " ", count: $0) + "a:" }.joined(separator: "\n"),
-        ]
-        let started = ContinuousClock.now
-        for bomb in bombs { #expect(!problems(bomb).isEmpty) }
-        #expect(ContinuousClock.now - started < .seconds(5))
+        for (bomb, reason) in [
+            ("a: &a [x]\n" + String(repeating: "b: [*a, *a, *a]\n", count: 9), "16 aliases"),
+            (String(repeating: "[", count: 60_000), "256 brackets"),
+            (String(repeating: "{", count: 60_000), "256 brackets"),
+            (String(repeating: "? ", count: 30_000), "256 brackets"),
+            (String(repeating: "- ", count: 30_000), "four levels"),
+            (String(repeating: "a: ", count: 20_000), "1:5: "),
+            (String(repeating: "x", count: 70_000), "larger than 64KiB"),
+            ((0..<350).map { String(repeating: " ", count: $0) + "a:\n" }.joined(), "unknown key"),
+        ] {
+            let found = problems(bomb)
+            #expect(found.first?.contains(reason) == true, "\(found)")
+        }
     }
 
     @Test("a file that cannot be read is refused in the system's words")

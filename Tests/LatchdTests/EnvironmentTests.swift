@@ -1,43 +1,11 @@
 import Foundation
 import LocalMachine
-import NIOCore
-import NIOPosix
 import Testing
 
 @testable import latchd
 
 @Suite("A node in an awkward environment")
 struct EnvironmentTests {
-    /// Returns the first line of the answer of the node's site. Nil if there is none.
-    private func answer(of latchd: LatchdProcess, _ path: String) async -> String? {
-        let viewer = try? await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
-            .connect(host: "127.0.0.1", port: latchd.statusPort) { channel in
-                channel.eventLoop.makeCompletedFuture {
-                    try NIOAsyncChannel<ByteBuffer, ByteBuffer>(
-                        wrappingChannelSynchronously: channel)
-                }
-            }
-        let text = try? await viewer?.executeThenClose { inbound, outbound in
-            try await outbound.write(ByteBuffer(string: "GET \(path) HTTP/1.1\r\nhost: x\r\n\r\n"))
-            var answer = ""
-            for try await part in inbound {
-                answer += String(buffer: part)
-                if answer.contains("\r\n") { break }
-            }
-            return answer
-        }
-        return text?.components(separatedBy: "\r\n").first
-    }
-
-    private func poll(_ isDone: () async -> Bool) async throws -> Bool {
-        let end = ContinuousClock.now + .seconds(20)
-        while ContinuousClock.now < end {
-            if await isDone() { return true }
-            try await Task.sleep(for: .milliseconds(20))
-        }
-        return false
-    }
-
     /// Returns a pipe that is full.
     private func fullPipe() -> Pipe {
         let pipe = Pipe()
@@ -57,15 +25,15 @@ struct EnvironmentTests {
         let pipe = fullPipe()
         let latchd = try LatchdProcess(environment: [:], output: pipe.fileHandleForWriting)
         defer { latchd.kill() }
-        let isReady = try await poll {
-            await answer(of: latchd, "/readyz") == "HTTP/1.1 200 OK"
+        let isReady = try await eventually {
+            await latchd.answer(to: "/readyz") == "HTTP/1.1 200 OK"
         }
         #expect(isReady)
         for _ in 0..<20 {
-            #expect(await answer(of: latchd, "/api/node") == "HTTP/1.1 200 OK")
+            #expect(await latchd.answer(to: "/api/node") == "HTTP/1.1 200 OK")
         }
         latchd.terminate()
-        #expect(try await poll { !latchd.isRunning })
+        #expect(try await eventually { !latchd.isRunning })
         latchd.kill()
         #expect(latchd.exitCode() == 0)
         withExtendedLifetime(pipe) {}
@@ -82,13 +50,14 @@ struct EnvironmentTests {
     func signals() async throws {
         let latchd = try LatchdProcess(environment: [:])
         defer { latchd.kill() }
-        #expect(try await poll { latchd.output.contains("status site started") })
+        #expect(try await eventually { latchd.output.contains("status site started") })
         for number in 1...Int32(31) where !Self.meant.contains(number) {
             latchd.send(number)
-            #expect(await answer(of: latchd, "/livez") == "HTTP/1.1 200 OK", "signal \(number)")
+            #expect(await latchd.answer(to: "/livez") == "HTTP/1.1 200 OK", "signal \(number)")
         }
         for name in ["SIGQUIT", "SIGUSR1", "SIGUSR2", "SIGTSTP"] {
-            #expect(try await poll { latchd.output.contains("\(name) does nothing") }, "\(name)")
+            #expect(
+                try await eventually { latchd.output.contains("\(name) does nothing") }, "\(name)")
         }
         latchd.terminate()
         #expect(latchd.exitCode() == 0)
@@ -101,11 +70,11 @@ struct EnvironmentTests {
         let terminal = FileHandle(fileDescriptor: slave, closeOnDealloc: true)
         let latchd = try LatchdProcess(environment: [:], output: terminal)
         defer { latchd.kill() }
-        #expect(try await poll { await answer(of: latchd, "/livez") == "HTTP/1.1 200 OK" })
+        #expect(try await eventually { await latchd.answer(to: "/livez") == "HTTP/1.1 200 OK" })
         close(master)
         latchd.send(SIGHUP)
         latchd.send(SIGHUP)
-        for _ in 0..<5 { #expect(await answer(of: latchd, "/livez") == "HTTP/1.1 200 OK") }
+        for _ in 0..<5 { #expect(await latchd.answer(to: "/livez") == "HTTP/1.1 200 OK") }
         latchd.terminate()
         #expect(latchd.exitCode() == 0)
     }
@@ -114,7 +83,7 @@ struct EnvironmentTests {
     func descriptors() async throws {
         let latchd = try LatchdProcess(environment: [:], before: "ulimit -n 900; ulimit -Sn 100")
         defer { latchd.kill() }
-        #expect(try await poll { latchd.output.contains("status site started") })
+        #expect(try await eventually { latchd.output.contains("status site started") })
         #expect(latchd.output.contains("too few files for limits.client_connections"))
         #expect(latchd.output.contains("client_connections=10000 limit=900"))
     }
@@ -158,7 +127,7 @@ struct EnvironmentTests {
 
         let latchd = try LatchdProcess(environment: Self.odd)
         defer { latchd.kill() }
-        #expect(try await poll { latchd.output.contains("node started") })
+        #expect(try await eventually { latchd.output.contains("node started") })
         let line = try #require(latchd.output.split(separator: "\n").last)
         let stamp = String(line.prefix { $0 != " " })
         let time = try Date.ISO8601FormatStyle(includingFractionalSeconds: true).parse(stamp)

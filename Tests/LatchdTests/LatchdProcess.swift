@@ -1,5 +1,7 @@
 import Foundation
 import LocalMachine
+import NIOCore
+import NIOPosix
 import Testing
 
 /// The built `latchd` as a process. It is a new cluster of one node in a temporary folder.
@@ -54,6 +56,27 @@ final class LatchdProcess: Sendable {
 
     var isRunning: Bool { process.isRunning }
 
+    /// Returns the first line of the answer of its site. Nil if there is none.
+    func answer(to path: String) async -> String? {
+        let viewer = try? await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+            .connect(host: "127.0.0.1", port: statusPort) { channel in
+                channel.eventLoop.makeCompletedFuture {
+                    try NIOAsyncChannel<ByteBuffer, ByteBuffer>(
+                        wrappingChannelSynchronously: channel)
+                }
+            }
+        let text = try? await viewer?.executeThenClose { inbound, outbound in
+            try await outbound.write(ByteBuffer(string: "GET \(path) HTTP/1.1\r\nhost: x\r\n\r\n"))
+            var answer = ""
+            for try await part in inbound {
+                answer += String(buffer: part)
+                if answer.contains("\r\n") { break }
+            }
+            return answer
+        }
+        return text?.components(separatedBy: "\r\n").first
+    }
+
     /// Sends SIGTERM.
     func terminate() { process.terminate() }
 
@@ -71,4 +94,14 @@ final class LatchdProcess: Sendable {
         Foundation.kill(process.processIdentifier, SIGKILL)
         process.waitUntilExit()
     }
+}
+
+/// Waits until a condition holds. Returns false if it still does not after a minute.
+func eventually(_ isDone: () async -> Bool) async throws -> Bool {
+    let end = ContinuousClock.now + .seconds(60)
+    while ContinuousClock.now < end {
+        if await isDone() { return true }
+        try await Task.sleep(for: .milliseconds(20))
+    }
+    return await isDone()
 }

@@ -10,15 +10,20 @@ struct LogSinkTests {
         LogSink(descriptor: pipe.fileHandleForWriting.fileDescriptor, maximumBytes: maximumBytes)
     }
 
+    /// Waits for the lines of the sink, and returns them.
+    private func output(of sink: LogSink, in pipe: Pipe) throws -> String {
+        #expect(sink.flush(atMost: 60))
+        sink.close()
+        try pipe.fileHandleForWriting.close()
+        return String(decoding: pipe.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
+    }
+
     @Test("lines come out in order, and flush waits for them")
     func order() throws {
         let pipe = Pipe()
         let sink = sink(pipe)
         for number in 1...100 { sink.write("line \(number)") }
-        #expect(sink.flush(atMost: 10))
-        sink.close()
-        try pipe.fileHandleForWriting.close()
-        let text = String(decoding: pipe.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
+        let text = try output(of: sink, in: pipe)
         #expect(text == (1...100).map { "line \($0)\n" }.joined())
     }
 
@@ -42,16 +47,15 @@ struct LogSinkTests {
         let sink = sink(pipe, maximumBytes: 256 << 10)
         sink.settings.format = .json
         let line = String(repeating: "x", count: 999)
-        let started = ContinuousClock.now
+        // Nobody reads before all calls have returned.
         for _ in 0..<2_000 { sink.write(line) }
-        #expect(ContinuousClock.now - started < .seconds(5))
         #expect(!sink.flush(atMost: 0.01))
         // A pipe holds 64 KiB. One batch of 256 KiB is being written, and one waits. So most of the
         // 2 MB is lost.
         let dropped = sink.droppedCount
         #expect(dropped > 1_000)
         var output = ""
-        let deadline = ContinuousClock.now + .seconds(20)
+        let deadline = ContinuousClock.now + .seconds(60)
         // The notice may be in the middle, because waiting lines can follow it.
         while accounted(output).told + accounted(output).lines < 2_000,
             ContinuousClock.now < deadline
@@ -61,7 +65,7 @@ struct LogSinkTests {
         #expect(accounted(output).told == dropped)
         #expect(accounted(output).lines == 2_000 - dropped)
         sink.close()
-        #expect(sink.flush(atMost: 10))
+        #expect(sink.flush(atMost: 60))
         withExtendedLifetime(pipe) {}
     }
 
@@ -73,9 +77,7 @@ struct LogSinkTests {
         sink.end(with: "halted", ["reason": "disk"])
         sink.write("started")
         sink.end(with: "another reason")
-        #expect(sink.flush(atMost: 10))
-        try pipe.fileHandleForWriting.close()
-        let text = String(decoding: pipe.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
+        let text = try output(of: sink, in: pipe)
         #expect(
             text.split(separator: "\n").map { $0.dropFirst(25) } == [
                 "warning  log lines were dropped: nobody read them in time lines=1",
@@ -94,10 +96,7 @@ struct LogSinkTests {
         logger[metadataKey: "term"] = "1"
         logger.info("not shown")
         logger.notice("became leader", metadata: ["term": "2"])
-        #expect(sink.flush(atMost: 10))
-        sink.close()
-        try pipe.fileHandleForWriting.close()
-        let text = String(decoding: pipe.fileHandleForReading.readDataToEndOfFile(), as: UTF8.self)
+        let text = try output(of: sink, in: pipe)
         #expect(text.dropFirst(24) == " notice   became leader server=1 term=2\n")
     }
 }

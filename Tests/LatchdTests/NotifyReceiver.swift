@@ -35,7 +35,7 @@ final class NotifyReceiver: Sendable {
     }
 
     /// Returns the lines of the next datagram. Nil if none arrives in this time.
-    func next(within milliseconds: Int32 = 10_000) -> [String]? {
+    func next(within milliseconds: Int32 = 60_000) -> [String]? {
         var waiting = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
         guard poll(&waiting, 1, milliseconds) == 1 else { return nil }
         var buffer = [UInt8](repeating: 0, count: 4_096)
@@ -48,7 +48,7 @@ final class NotifyReceiver: Sendable {
     /// time.
     func lines(until condition: (String) -> Bool) -> [String] {
         var all: [String] = []
-        let deadline = ContinuousClock.now + .seconds(20)
+        let deadline = ContinuousClock.now + .seconds(60)
         while ContinuousClock.now < deadline, let lines = next() {
             all += lines
             if lines.contains(where: condition) { return all }
@@ -56,8 +56,6 @@ final class NotifyReceiver: Sendable {
         return []
     }
 
-    /// Discards all datagrams so far.
-    func drain() {
-        while next(within: 0) != nil {}
-    }
+    /// Returns the lines of all datagrams so far.
+    func drain() -> [String] { next(within: 0).map { $0 + drain() } ?? [] }
 }

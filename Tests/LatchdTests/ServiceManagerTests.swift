@@ -2,7 +2,7 @@ import Foundation
 import LatchNode
 import Logging
 import NIOCore
-import NIOPosix
+import NIOEmbedded
 import PeerTransport
 import RaftCore
 import RaftStorage
@@ -63,56 +63,42 @@ struct ServiceManagerTests {
     }
 
     @Test("a leader is reported as ready at once, and continues to feed the watchdog")
-    func ready() async throws {
-        let receiver = try NotifyReceiver()
+    func ready() throws {
         let node = try OneNode(members: 1)
-        node.attend(receiver, patience: .hours(1))
-        let told = receiver.lines { $0.hasPrefix("STATUS=ready") }
+        let receiver = try node.attend(patience: .hours(1))
+        let told = (0..<100).flatMap { _ in node.beat(receiver) }
         #expect(told.filter { $0 == "READY=1" } == ["READY=1"])
-        #expect(told.last == "STATUS=ready: leads in term 1" || told.contains("WATCHDOG=1"))
-        for _ in 0..<5 { #expect(receiver.next() == ["WATCHDOG=1"]) }
-        await node.end()
+        #expect(told.last { $0.hasPrefix("STATUS=") } == "STATUS=ready: leads in term 1")
+        for _ in 0..<5 { #expect(node.beat(receiver) == ["WATCHDOG=1"]) }
     }
 
     @Test("without a majority, ready is reported after the patience, with the reason")
-    func patience() async throws {
-        let receiver = try NotifyReceiver()
+    func patience() throws {
         let node = try OneNode(members: 3)
-        node.attend(receiver, patience: .hours(1))
-        let first = receiver.lines { $0.hasPrefix("STATUS=") }
+        let receiver = try node.attend(patience: .milliseconds(65))
+        let first = node.beat(receiver)
         #expect(first.contains("STATUS=not ready: no leader within reach, term 0; 0 of 2 links up"))
-        for _ in 0..<5 { #expect(receiver.next() == ["WATCHDOG=1"]) }
-        let other = try NotifyReceiver()
-        node.attend(other, patience: .zero)
-        #expect(!other.lines { $0 == "READY=1" }.isEmpty)
-        await node.end()
+        #expect(!first.contains("READY=1"))
+        for _ in 0..<5 { #expect(node.beat(receiver) == ["WATCHDOG=1"]) }
+        #expect(node.beat(receiver) == ["WATCHDOG=1", "READY=1"])
     }
 
     @Test("a hanging loop does not feed the watchdog until it continues")
-    func hung() async throws {
-        let receiver = try NotifyReceiver()
+    func hung() throws {
         let node = try OneNode(members: 1)
-        node.attend(receiver, patience: .hours(1))
-        #expect(!receiver.lines { $0 == "WATCHDOG=1" }.isEmpty)
-        let (hangs, goesOn) = (DispatchSemaphore(value: 0), DispatchSemaphore(value: 0))
-        node.node.loop.execute {
-            hangs.signal()
-            goesOn.wait()
-        }
-        hangs.wait()
-        receiver.drain()
-        // This is as long as fifty beats.
+        let receiver = try node.attend(patience: .hours(1))
+        #expect(node.beat(receiver).contains("WATCHDOG=1"))
+        // The loop does not run meanwhile. This is as long as fifty beats.
         #expect(receiver.next(within: 500) == nil)
-        goesOn.signal()
-        #expect(!receiver.lines { $0 == "WATCHDOG=1" }.isEmpty)
-        await node.end()
+        #expect(node.beat(receiver).contains("WATCHDOG=1"))
     }
 
     @Test("the real process: READY, WATCHDOG, then STOPPING at SIGTERM, and exit code 0")
     func process() throws {
         let receiver = try NotifyReceiver(isAbstract: true)
+        // The socket holds ten datagrams. Faster beats could fill it, and STOPPING would be lost.
         let latchd = try LatchdProcess(
-            environment: ["NOTIFY_SOCKET": receiver.name, "WATCHDOG_USEC": "200000"])
+            environment: ["NOTIFY_SOCKET": receiver.name, "WATCHDOG_USEC": "2000000"])
         defer { latchd.kill() }
         #expect(!receiver.lines { $0 == "READY=1" }.isEmpty, "\(latchd.output)")
         for _ in 0..<3 { #expect(!receiver.lines { $0 == "WATCHDOG=1" }.isEmpty) }
@@ -124,10 +110,10 @@ struct ServiceManagerTests {
     }
 }
 
-/// A node on a loop of its own, without peers, whose disk completes every write at once.
+/// A node on a virtual loop, without peers, whose disk completes every write at once.
 private struct OneNode {
     let node: LatchNode
-    private let group = MultiThreadedEventLoopGroup(numberOfThreads: 1)
+    private let loop = EmbeddedEventLoop()
 
     init(members: UInt16) throws {
         let settings = NodeSettings(
@@ -138,23 +124,25 @@ private struct OneNode {
             })
         node = try LatchNode(
             settings: settings, disk: InstantDisk(), recovered: PersistentState(),
-            loop: group.next(), seed: 1,
+            loop: loop, seed: 1,
             logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() },
             runInBackground: { _ in }, onHalt: { Issue.record("halted: \($0)") },
             links: { _ in NoLinks() })
-        let started = node
-        node.loop.execute { started.startOnLoop() }
+        node.startOnLoop()
     }
 
-    /// Reports the node's state to `receiver`, with a beat every 10 ms.
-    func attend(_ receiver: NotifyReceiver, patience: TimeAmount) {
+    /// Reports the node's state to a new receiver, with a beat every 10 ms.
+    func attend(patience: TimeAmount) throws -> NotifyReceiver {
+        let receiver = try NotifyReceiver()
         ServiceManager(environment: ["NOTIFY_SOCKET": receiver.name, "WATCHDOG_USEC": "20000"])?
             .attend(node, patience: patience)
+        return receiver
     }
 
-    func end() async {
-        await node.stop()
-        try? await group.shutdownGracefully()
+    /// Lets 10 ms pass, and returns the lines of their reports.
+    func beat(_ receiver: NotifyReceiver) -> [String] {
+        loop.advanceTime(by: .milliseconds(10))
+        return receiver.drain()
     }
 
     private final class InstantDisk: NodeDisk, @unchecked Sendable {

@@ -9,10 +9,9 @@ struct StopTests {
     func silence() async throws {
         let latchd = try LatchdProcess(environment: [:])
         defer { latchd.kill() }
-        let end = ContinuousClock.now + .seconds(20)
-        while !latchd.output.contains("status site started"), ContinuousClock.now < end {
-            try await Task.sleep(for: .milliseconds(20))
-        }
+        // A ready node has no write under way, so it cannot warn of a slow disk.
+        try #require(
+            try await eventually { await latchd.answer(to: "/readyz") == "HTTP/1.1 200 OK" })
         // Like a browser, keep the connection open between two requests.
         let viewer = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .connect(host: "127.0.0.1", port: latchd.statusPort) { channel in
