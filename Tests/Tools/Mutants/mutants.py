@@ -10,12 +10,13 @@ A copy of the sources gets all mutants at once, as switches that the environment
 turns on one at a time, and is built once. Then each mutant runs seeds with the ordinary swarm settings, from
 several disjoint bases, until an oracle fires or the limit of its class is reached; in one base at least it
 must be an oracle that the mutant names. The simulator does not use the storage: a mutant of it runs the
-storage's tests, and one of the suites that its oracle names has to fall. The same build without a mutant must
-pass the same seeds and the same tests. Exit status: 0 all killed, 1 not, 2 the catalogue or the build is
-broken.
+storage's tests, and one of the suites that its oracle names has to fall. A failure is a kill only if the same
+seed, or the same test, passes in the same build without a mutant. Exit status: 0 all killed, 1 not, or
+something fails without a mutant, 2 the catalogue or the build is broken.
 """
 import argparse
 import concurrent.futures
+import functools
 import os
 import re
 import shutil
@@ -34,7 +35,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(HERE)))
 LIMITS = {"A": 100, "B": 500, "C": 2000}
 # The bases are far from each other, and from the seeds of ordinary runs.
 BASES = [100_000_000 * number + 1 for number in range(1, 100)]
-# A seed waits for nothing, so one that takes this long never ends.
+# A seed waits for nothing, so one that takes this much CPU time never ends.
 SECONDS_PER_SEED = 60
 # The time limit for all tests of the storage. They usually take a minute.
 SECONDS_OF_TESTS = 900
@@ -222,18 +223,10 @@ def environment(number, **more):
     return variables
 
 
-def simulate(program, number, first, count):
-    command = [program, "--quiet", "--threads", "1", "--first", str(first), "--seeds", str(count)]
-    try:
-        done = subprocess.run(
-            command, env=environment(number), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
-            errors="replace", timeout=SECONDS_PER_SEED + count)
-    except subprocess.TimeoutExpired:
-        if count == 1:
-            return Run(first, "a seed never ends")
-        half = count // 2
-        run = simulate(program, number, first, half)
-        return run if run.oracle else simulate(program, number, first + half, count - half)
+def simulate(program, number, first, count, seconds=SECONDS_PER_SEED):
+    command = ["sh", "-c", f'ulimit -c 0; ulimit -S -t {seconds + count}; exec "$@"', "sh"]
+    command += [program, "--quiet", "--threads", "1", "--first", str(first), "--seeds", str(count)]
+    done = subprocess.run(command, env=environment(number), capture_output=True, text=True, errors="replace")
     lines = done.stdout.strip().splitlines() or [""]
     if done.returncode == 0:
         traces = re.search(r"traces ([0-9a-f]+)", done.stdout)
@@ -244,6 +237,15 @@ def simulate(program, number, first, count):
         return Run(int(last[2]), last[1], told)
     if done.returncode < 0:
         seed = re.search(r"latchsim --seed (\d+)", done.stderr)
+        if count > 1 and (not seed or done.returncode == -signal.SIGXCPU):
+            # Find the seed. The one that ran when the time was over may not have used it up.
+            at = int(seed[1]) if seed else first + count // 2
+            rest = first + count - at - 1
+            pieces = [(at, 1), (at + 1, rest)] if seed else [(first, at - first), (at, rest + 1)]
+            runs = (simulate(program, number, *piece) for piece in pieces if piece[1])
+            return next((run for run in runs if run.oracle), Run())
+        if done.returncode == -signal.SIGXCPU:
+            return Run(first, "a seed never ends")
         text = re.search(r"(?:Fatal error|Precondition failed): (.*)", done.stderr)
         reason = text[1].split(" (")[0].split(":")[0] if text else ""
         return Run(
@@ -252,23 +254,33 @@ def simulate(program, number, first, count):
     fail(f"latchsim ended with {done.returncode}: {done.stderr.strip() or lines[-1]}")
 
 
-def attempt(program, number, first, count, compares):
+def attempt(program, number, first, count, compares, seconds=SECONDS_PER_SEED):
     """Runs the seeds in one process. To compare traces, also runs them in a process with other hash seeds."""
-    run = simulate(program, number, first, count)
+    run = simulate(program, number, first, count, seconds)
     if compares and not run.oracle and simulate(program, number, first, count).traces != run.traces:
         return Run(first, "I21 determinism, two processes")
     return run
 
 
-def hunt(program, mutant, base, until):
-    """Runs seeds from `base` on until one fails. The chunks grow, because most mutants die at once."""
+@functools.cache
+def without_mutant(program: str, seed: int, compares: bool) -> Run:
+    """Runs one seed in half of the time. So a seed that is slow anyway kills no mutant by the limit."""
+    return attempt(program, 0, seed, 1, compares, SECONDS_PER_SEED // 2)
+
+
+def hunt(program, mutant, base, until, failures):
+    """Runs seeds from `base` on until one fails only with the mutant. Adds the others to `failures`."""
+    # The chunks grow, so that `until` is looked at now and then.
     first, chunk = base, 1 if mutant.compares else 10
     while first < base + mutant.limit and time.monotonic() < until:
         chunk = min(chunk, base + mutant.limit - first)
         run = attempt(program, mutant.number, first, chunk, mutant.compares)
         if run.oracle:
-            return run.seed - base + 1, run
-        first += chunk
+            plain = without_mutant(program, run.seed, mutant.compares)
+            if not plain.oracle:
+                return run.seed - base + 1, run
+            failures.add(f"without a mutant, seed {run.seed} fails: {plain.oracle} {plain.detail}")
+        first = run.seed + 1 if run.oracle else first + chunk
         chunk = chunk if mutant.compares else chunk * 3
     return None, Run(detail="" if first >= base + mutant.limit else "out of time")
 
@@ -317,34 +329,18 @@ def run_seeds(program, mutants, bases, jobs, minutes):
     """Returns whether the simulator kills all mutants. Prints a row for each, and the survivors."""
     table = Table(mutants, bases)
     until = time.monotonic() + 60 * minutes
-    failures = []
+    failures = set()
 
     def one(mutant, base):
-        seeds, run = hunt(program, mutant, base, until)
+        seeds, run = hunt(program, mutant, base, until, failures)
         table.note(mutant, base, seeds, run)
-
-    def unmutated(first, count, compares):
-        run = attempt(program, 0, first, count, compares)
-        if run.oracle:
-            failures.append(f"without a mutant, seed {run.seed} fails: {run.oracle} {run.detail}")
 
     with concurrent.futures.ThreadPoolExecutor(jobs) as pool:
         work = [pool.submit(one, mutant, base) for mutant in mutants for base in bases]
         for future in work:
             future.result()
-        needed = {}
-        for mutant in mutants:
-            for base, (seeds, _) in table.results[mutant.id].items():
-                place = (base, mutant.compares)
-                needed[place] = max(needed.get(place, 0), seeds or mutant.limit)
-        print(f"the same seeds without a mutant: {sum(needed.values())}", flush=True)
-        pieces = [
-            (base + start, min(100, count - start), compares)
-            for (base, compares), count in needed.items() for start in range(0, count, 100)]
-        for future in [pool.submit(unmutated, *piece) for piece in pieces]:
-            future.result()
-    failures += run_kept(program, mutants)
-    for failure in failures:
+    failures.update(run_kept(program, mutants))
+    for failure in sorted(failures):
         print(failure)
     if table.surprises:
         print("found by none of the oracles that they name: "
@@ -353,7 +349,7 @@ def run_seeds(program, mutants, bases, jobs, minutes):
 
 
 def run_kept(program, mutants):
-    """Returns the seeds of Kept.txt that should fail with a mutant, but do not."""
+    """Returns the seeds of Kept.txt that should fail with a mutant, and only with it, but do not."""
     problems = []
     with open(os.path.join(ROOT, "Tests", "SimulationTests", "Kept.txt")) as file:
         lines = [[part.strip() for part in line.split("|", 3)] for line in file if not line.startswith("#")]
@@ -361,10 +357,14 @@ def run_kept(program, mutants):
     for seed, without, name, _ in lines:
         if name not in numbers:
             continue
-        done = subprocess.run(
-            [program, "--seed", seed, "--without", without], env=environment(numbers[name]),
-            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        if done.returncode == 0:
+        fails = [
+            subprocess.run(
+                [program, "--seed", seed, "--without", without], env=environment(number),
+                stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL).returncode != 0
+            for number in (0, numbers[name])]
+        if fails[0]:
+            problems.append(f"without a mutant, kept seed {seed} fails")
+        elif not fails[1]:
             problems.append(f"kept seed {seed} passes with {name}: its story is another one now")
     return problems
 
@@ -379,11 +379,12 @@ def report(mutants, survivors):
 
 # --- the tests of the storage -------------------------------------------------------------------------------
 
-def fallen_tests(program, number):
+def fallen_tests(program, number, suites=()):
     """Returns the failed tests by suite and function, or how their process died."""
     with tempfile.TemporaryDirectory() as folder:
         results = os.path.join(folder, "results.xml")
         command = [program, "--testing-library", "swift-testing", "--xunit-output", results]
+        command += [word for suite in suites for word in ("--filter", rf"\.{suite}\b")]
         try:
             done = subprocess.run(
                 command, env=environment(number, LATCH_KILLS="12"), stdout=subprocess.PIPE,
@@ -409,23 +410,32 @@ def run_tests(program, mutants, jobs):
     survivors = []
     print(f"{'':4}  tests of the storage that fall", flush=True)
 
-    def one(number):
-        return fallen_tests(program, number)
+    failures = fallen_tests(program, 0)
+    # A process that died leaves no result, so no test is known to pass.
+    is_known = not any(" " in test for test in failures)
+
+    def kills(mutant: Mutant, test: str) -> bool:
+        return not failures if test.startswith("trap ") else is_known and test.split(".")[0] in mutant.expected
+
+    def one(mutant):
+        """Runs the suites that the mutant names, and all tests only if it survives them."""
+        for suites in (mutant.expected, ()):
+            fallen = [test for test in fallen_tests(program, mutant.number, suites) if test not in failures]
+            if any(kills(mutant, test) for test in fallen):
+                break
+        return fallen
 
     with concurrent.futures.ThreadPoolExecutor(jobs) as pool:
-        unmutated = pool.submit(one, 0)
-        for mutant, fallen in zip(mutants, pool.map(one, [mutant.number for mutant in mutants])):
+        for mutant, fallen in zip(mutants, pool.map(one, mutants)):
             # Print the expected tests first. Others may fail for a reason of their own.
             fallen.sort(key=lambda test: (test.split(".")[0] not in mutant.expected, test))
             more = f" and {len(fallen) - 4} more" if len(fallen) > 4 else ""
-            is_killed = bool(fallen) and (
-                fallen[0].split(".")[0] in mutant.expected or fallen[0].startswith("trap "))
+            is_killed = any(kills(mutant, test) for test in fallen)
             if not is_killed:
                 survivors.append(mutant)
             verdict = "" if is_killed else f"SURVIVES {mutant.oracle}; what falls: "
             print(f"{mutant.id:4}  {verdict}{', '.join(fallen[:4]) or 'nothing'}{more}", flush=True)
             print(f"{'':6}{mutant.title}", flush=True)
-        failures = unmutated.result()
     if failures:
         print(f"without a mutant, tests of the storage fall: {', '.join(failures)}")
     return report(mutants, survivors) and not failures
