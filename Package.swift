@@ -290,7 +290,8 @@ let package = Package(
             ],
             swiftSettings: strict),
         .testTarget(
-            name: "SimulationTests", dependencies: ["RaftSimulation", "RaftCore", "LatchMachine"],
+            name: "SimulationTests",
+            dependencies: ["RaftSimulation", "RaftCore", "LatchMachine", "SeededRandom"],
             exclude: ["Kept.txt"], swiftSettings: strict),
         .testTarget(
             name: "LatchNodeTests",

@@ -124,11 +124,14 @@ package final class LatchNode: @unchecked Sendable {
             restoring: recovered,
             at: now)
         var numbers = SeededGenerator(seed: ~seed)
-        calls = CallTable(firstNumber: numbers.next(), level: settings.levelOfCommand)
+        calls = CallTable(
+            firstNumber: numbers.next(), thresholds: settings.thresholds,
+            level: settings.levelOfCommand)
         reads = ReadTable(
             firstNumber: numbers.next(),
             patienceMilliseconds: settings.raft.electionTimeoutMilliseconds.lowerBound)
-        watchers = Watchers(keys: KeyWatches(room: settings.keyEffortAtOnce))
+        watchers = Watchers(
+            keys: KeyWatches(room: settings.keyEffortAtOnce, few: settings.thresholds.fewWatches))
         duties = LeaderDuties(
             LogClock(
                 maximumStepMilliseconds: settings.raft.electionTimeoutMilliseconds.lowerBound),
@@ -208,7 +211,7 @@ package final class LatchNode: @unchecked Sendable {
     func turn() {
         guard life.isRunning else { return }
         let began = loop.now
-        let contents = inbox.drain(limit: Self.callsPerTurn)
+        let contents = inbox.drain(limit: callsPerTurn)
         if contents.isPartial { schedule.leaveWork() }
         // The clock is read after the input is taken. So a keep-alive counts from its arrival or
         // later. If it counted from a moment before it was sent, its session would end before its

@@ -80,6 +80,15 @@ package protocol TurnObserver: AnyObject {
     func didTurn(_ node: LatchNode)
 }
 
+// Only simulations use these.
+extension LatchNode {
+    /// Whether commands of the node itself take room among the calls.
+    package var hasOwnCommands: Bool { calls.hasOwnCommands }
+
+    /// Drops all calls without an answer, as the end of the process would. Some refer to the node.
+    package func forgetCalls() { (calls, outbox) = (CallTable(firstNumber: 0), Outbox()) }
+}
+
 /// Observes the terms of latches, on the node's loop, for metrics.
 package protocol TermObserver: AnyObject, Sendable {
     /// Called when this node has applied the entry that began a term.

@@ -43,8 +43,7 @@ package struct NodeSettings: Sendable {
     /// The node refuses a new lease while all leases together need so many renewals. Three nodes on
     /// two cores can serve that beside other work.
     package var maximumRenewalsPerSecond = 30_000
-    /// The largest number of names in one answer. They take some milliseconds of a turn.
-    package static let maximumNamesOfRead = 50_000
+    package var thresholds: Thresholds = Thresholds()
     /// The time after which an undecided call fails, either not started or with an unknown outcome.
     package var requestTimeoutMilliseconds: UInt64 = 5_000
     /// The largest number of entries applied in one turn. Time limits them as well.
@@ -67,6 +66,46 @@ package struct NodeSettings: Sendable {
         self.members = members
         introduction = Member(id: server)
     }
+}
+
+/// The sizes from which on a node works in another way. Only the simulator changes them, because its
+/// small clusters would never reach them.
+package struct Thresholds: Sendable {
+    /// The largest number of calls in one turn. The rest goes in the next turn, so that many calls
+    /// never delay a heartbeat.
+    package var callsPerTurn: Int = 4_096
+    /// The largest number of command bytes in one frame to the leader, well under a frame's limit.
+    package var bytesPerFrame: Int = 512 << 10
+    /// The number of calls in flight at which only urgent ones follow. A renewal cannot pass an
+    /// entry in the log, so this bounds its wait there.
+    package var callsInFlight: Int = 1_024
+    /// The number of stale places beyond which the table of calls deletes them.
+    package var stalePlaces: Int = 64
+    /// The largest number of keep-alives in one entry. Fewer than the calls that a connection may
+    /// have open, so that a client with many sessions on one connection goes on.
+    package var renewalsPerEntry: Int = 512
+    /// The number of sessions a second that may each have their own entries.
+    package var fewRenewals: Int = 16
+    /// The number of acquisitions up to which each renewal of a lease looks at their rights.
+    package var smallLease: Int = 64
+    /// The effort up to which a request of etcd's API is not large. The requests of a lock that has
+    /// its prefix to itself need less than half of it, whatever the length of the queue.
+    package var smallKeyEffort: Int = 64
+    /// The number of watches that each event reaches even without room.
+    package var fewWatches: Int = 16
+    /// The number of past events up to which a new watch may pass those that are behind.
+    package var shortPast: Int = 1_024
+    /// The largest number of names in one answer. They take some milliseconds of a turn.
+    package var namesOfRead: Int = 50_000
+    /// The size from which on a snapshot waits for a log of a comparable size.
+    package var largeSnapshotBytes: Int = 1 << 20
+    /// The wait after which a disk or a commit is stuck, unless an election may take longer.
+    package var stuckMilliseconds: UInt64 = 2_000
+    /// The wait for the disk after which a leader hands over. The write of a large snapshot takes
+    /// less.
+    package var handOverMilliseconds: UInt64 = 5_000
+
+    package init() {}
 }
 
 /// The settings that may change while the node runs. Times are in milliseconds.

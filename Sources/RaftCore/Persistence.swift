@@ -203,15 +203,13 @@ extension Raft {
         persist.append.removeSubrange(Int(index.rawValue - first.rawValue)...)
     }
 
-    /// The number of waiting batches from which on a message gets no batch of its own.
-    private static let mostQueuedBatches: Int = 1_000
-
     /// Sends `body` once everything decided so far is durable. Behind a disk that hangs it may be
     /// dropped instead, as by the network. The answers to heartbeats would else pile up for ever.
     mutating func sendAfterPersist(
         _ body: Message.Body, to server: ServerID, into effects: inout Effects
     ) {
-        if effects.persist == nil, persistence.queued.count >= Self.mostQueuedBatches { return }
+        let isFull: Bool = persistence.queued.count >= settings.maximumQueuedBatches
+        if effects.persist == nil, isFull { return }
         openPersist(into: &effects)
         effects.sendAfterPersist.append(
             Envelope(to: server, message: Message(from: id, term: currentTerm, body: body)))

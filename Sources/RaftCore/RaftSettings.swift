@@ -24,6 +24,10 @@ package struct RaftSettings: Sendable, Equatable {
     /// The number of entries kept before the snapshot's index, for followers that are a little
     /// behind.
     package var entriesKeptBehindSnapshot = 10_000
+    /// The largest number of waiting reads. A leader that reaches it is cut off.
+    package var maximumWaitingReads: Int = 100_000
+    /// The number of waiting batches from which on a message gets no batch of its own.
+    package var maximumQueuedBatches: Int = 1_000
 
     package init() {}
 }

@@ -15,9 +15,6 @@ struct Reads: Sendable {
     var held: [ReadID] = []
     /// Ascending by round.
     var pending: [Pending] = []
-
-    /// The largest number of waiting reads. A leader that reaches it is cut off.
-    static let limit = 100_000
 }
 
 extension Raft {
@@ -40,7 +37,8 @@ extension Raft {
     private mutating func refusalOfRead(into effects: inout Effects) -> Refusal? {
         // B11: while leadership moves, the leader refuses reads as well as proposals.
         if let refusal = refusalOfRequests(into: &effects) { return refusal }
-        return reads.held.count + reads.pending.count >= Reads.limit ? .overloaded : nil
+        let waiting: Int = reads.held.count + reads.pending.count
+        return waiting >= settings.maximumWaitingReads ? .overloaded : nil
     }
 
     /// Whether this server leads and has committed an entry of its own term.

@@ -1,5 +1,7 @@
 import Foundation
+import RaftCore
 import RaftSimulation
+import SeededRandom
 import Testing
 
 /// The numbers that the environment can set for a run.
@@ -11,7 +13,7 @@ enum Wish {
     /// Runs only this seed, with its whole trace.
     static var seed: UInt64? { number("LATCH_SEED") }
     /// The number of seeds.
-    static var seedCount: UInt64 { number("LATCH_SEEDS") ?? 100 }
+    static var seedCount: UInt64 { number("LATCH_SEEDS") ?? effort(short: 8, long: 100) }
     /// The first seed.
     static var firstSeed: UInt64 { number("LATCH_FIRST_SEED") ?? 1 }
 }
@@ -29,18 +31,19 @@ struct SimulationTests {
         }
         if let failure = summary.failures.first { throw failure.shrunk() }
         #expect(summary.seeds == Int(Wish.seedCount))
+        #expect(summary.marks.leakedSeeds == 0)
         let missing = summary.marks.unreached
         print(
             "\(summary.seeds) seeds, \(summary.marks.turns) turns, \(summary.marks.commits) commits, "
                 + "marks not reached: \(missing.map(\.name).joined(separator: ", "))")
-        if Wish.seedCount >= 100 {
-            #expect(missing.count * 10 <= Mark.allCases.count, "the generator grew soft")
-        }
+        guard Wish.seedCount >= 8 else { return }
+        let share = Wish.seedCount >= 100 ? 10 : 2
+        #expect(missing.count * share <= Mark.allCases.count, "the generator grew soft")
     }
 
     @Test(
         "the same seed twice is the same run (I21)",
-        arguments: [1, 2, 3, 5, 8, 13, 21, 34] as [UInt64])
+        arguments: effort(short: [2], long: [1, 2, 3, 5, 8, 13, 21, 34]) as [UInt64])
     func determinism(seed: UInt64) throws {
         let first = Simulation(seed: seed)
         try first.run()
@@ -48,6 +51,27 @@ struct SimulationTests {
         try second.run()
         #expect(first.trace.hash == second.trace.hash)
         #expect(first.marks.turns == second.marks.turns)
+    }
+
+    @Test(
+        "a node that joins a restored cluster has a true backup at once (I48), and the run is freed"
+    )
+    func emptyBackup() throws {
+        var options = SwarmOptions()
+        (options.hasBackup, options.hasAmbushes, options.faultMilliseconds) = (true, true, 600)
+        (options.members.joinLimit, options.members.join) = (1, 1)
+        (options.clients.leases, options.clients.observers) = (1, 1)
+        options.clients.sessionTimeoutMilliseconds = 60...300
+        func run() throws -> () -> Int {
+            let simulation = Simulation(
+                seed: 1, options: options, generator: SeededGenerator(seed: 1), mode: .hashOnly)
+            try simulation.run()
+            #expect(simulation.marks.count(.backupOfEmptyNode) > 0)
+            let survivors = simulation.census()
+            withExtendedLifetime(simulation) { #expect(survivors() > 0) }
+            return survivors
+        }
+        #expect(try run()() == 0)
     }
 
     @Test("seeds that are kept because they failed pass (Kept.txt)")

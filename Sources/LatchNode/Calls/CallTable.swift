@@ -73,15 +73,18 @@ struct CallTable {
     /// The calls whose command is applied but waits for earlier ones.
     var early = EarlyCalls()
     /// The keep-alives that wait for others.
-    var renewals = RenewalBuffer()
-
-    /// The number of calls in flight at which only urgent ones follow. A renewal cannot pass an
-    /// entry in the log, so this bounds its wait there.
-    private static let window = 1_024
+    var renewals: RenewalBuffer
+    private let window: Int
+    private let stalePlaces: Int
 
     /// - Parameter firstNumber: A random number for each process. So an entry from an earlier
     ///   process of this server never answers a call of this one.
-    init(firstNumber: UInt64, level: @escaping @Sendable (Command) -> UInt8 = { $0.level }) {
+    init(
+        firstNumber: UInt64, thresholds: Thresholds = Thresholds(),
+        level: @escaping @Sendable (Command) -> UInt8 = { $0.level }
+    ) {
+        (window, stalePlaces) = (thresholds.callsInFlight, thresholds.stalePlaces)
+        renewals = RenewalBuffer(thresholds)
         self.level = level
         nextNumber = firstNumber
     }
@@ -89,13 +92,20 @@ struct CallTable {
     /// The number of calls whose command is not applied yet.
     var count: Int { calls.count }
     var isEmpty: Bool { calls.isEmpty && early.isEmpty }
+
+    var hasOwnCommands: Bool {
+        calls.values.contains { call in
+            if case .probe = call.waiter { return true }
+            return if case .nobody = call.waiter { true } else { false }
+        }
+    }
     /// Whether a call can be sent now.
     var hasWaiting: Bool { !urgent.isEmpty || !waiting.isEmpty && !isWindowFull }
-    var isWindowFull: Bool { inFlight >= Self.window }
+    var isWindowFull: Bool { inFlight >= window }
 
     /// The deadline of the oldest call that waits for others in flight; nil if there is none.
     func deadlineOfOldestBlocked() -> Instant? {
-        guard inFlight >= Self.window / 2 else { return nil }
+        guard inFlight >= window / 2 else { return nil }
         return waiting.first.flatMap { calls[$0]?.deadline }
     }
 
@@ -216,7 +226,7 @@ struct CallTable {
         }
         // Drop the numbers of answered calls.
         while let first = waiting.first, calls[first] == nil { waiting.removeFirst() }
-        if waiting.count + urgent.count > 2 * calls.count + 64 {
+        if waiting.count + urgent.count > 2 * calls.count + stalePlaces {
             let alive = calls
             waiting.removeAll { alive[$0]?.state != .waiting }
             urgent.removeAll { alive[$0]?.state != .waiting }

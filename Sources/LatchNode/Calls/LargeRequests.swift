@@ -29,10 +29,6 @@ struct LargeRequests {
         }
     }
 
-    /// The effort up to which a request is not large. The requests of a lock that has its prefix
-    /// to itself need less than half of it, whatever the length of the queue.
-    static let smallEffort: Int = 64
-
     private var waiting: Deque<Request> = []
     private(set) var waitingEffort: Int = 0
     private(set) var waitingBytes: Int = 0
@@ -58,7 +54,7 @@ extension LatchNode {
     /// Serves a small request at once. A large one waits for its turn, or is refused.
     func pace(_ work: LargeRequests.Work, _ sink: any ReplySink, until deadline: Instant) {
         let effort = effort(of: work)
-        guard effort > LargeRequests.smallEffort else { return serve(work, sink, deadline) }
+        if effort <= settings.thresholds.smallKeyEffort { return serve(work, sink, deadline) }
         guard largeRequests.waitingEffort < settings.maximumWaitingKeyEffort else {
             return refuse(sink, limit: "\(settings.maximumWaitingKeyEffort) keys")
         }

@@ -12,7 +12,7 @@ extension LatchNode {
     func accept(_ submissions: some Sequence<Submission>, at now: Instant) {
         let isCurrent = isCurrent(at: now)
         if gate.earlyCount > 0, isCurrent {
-            for early in gate.takeEarly(limit: Self.callsPerTurn) {
+            for early in gate.takeEarly(limit: callsPerTurn) {
                 accept(early.submission, at: now, early.deadline)
             }
             if gate.earlyCount > 0 { schedule.leaveWork() }
@@ -124,16 +124,12 @@ extension LatchNode {
         }
     }
 
-    /// The largest number of calls in one turn. The rest goes in the next turn, so that many calls
-    /// never delay a heartbeat.
-    static let callsPerTurn = 4_096
-    /// The largest number of command bytes in one frame to the leader, well under a frame's limit.
-    private static let bytesPerFrame = 512 << 10
+    var callsPerTurn: Int { settings.thresholds.callsPerTurn }
 
     private func proposeWaiting() {
         guard schedule.isSliceDue(at: loop.now) else { return }
         let term = raft.currentTerm
-        calls.takeWaiting(limit: Self.callsPerTurn, bytes: .max, term: term) { call in
+        calls.takeWaiting(limit: callsPerTurn, bytes: .max, term: term) { call in
             proposals.append(
                 (settings.server, call.number, term, call.level, call.encodedCommand))
         }
@@ -146,7 +142,7 @@ extension LatchNode {
         for _ in 0..<2 where calls.hasWaiting {
             var batch: [ForwardedProposals.Proposal] = []
             calls.takeWaiting(
-                limit: Self.callsPerTurn / 2, bytes: Self.bytesPerFrame, term: term
+                limit: callsPerTurn / 2, bytes: settings.thresholds.bytesPerFrame, term: term
             ) { call in
                 batch.append(.init(number: call.number, command: call.encodedCommand))
             }

@@ -25,8 +25,8 @@ extension LatchNode {
             case let (first?, requestIDs) = forbidden(in: renewal.session, for: who),
             deny(who, .hold, first) != nil
         else { return [] }
-        return stride(from: 0, to: requestIDs.count, by: Self.callsPerTurn).map { start in
-            let some = requestIDs[start...].prefix(Self.callsPerTurn)
+        return stride(from: 0, to: requestIDs.count, by: callsPerTurn).map { start in
+            let some = requestIDs[start...].prefix(callsPerTurn)
             return .withdraw(renewal.session, requestIDs: Array(some))
         }
     }
@@ -44,7 +44,7 @@ extension LatchNode {
             return (known.forbidden, [])
         }
         let found = machine.acquisitions(of: lease) { [rules] in !rules.allows(who, .hold, on: $0) }
-        if machine.acquisitionCount(of: lease) > 64 {
+        if machine.acquisitionCount(of: lease) > settings.thresholds.smallLease {
             gate.searched[lease] = (who, found.first?.latch)
         }
         return (found.first?.latch, found.map(\.requestID))

@@ -62,7 +62,7 @@ extension LatchNode {
             return nil
         case .access: return .access(machine.access, index: machine.lastApplied)
         case .primitives(let namespace):
-            let most = NodeSettings.maximumNamesOfRead
+            let most = settings.thresholds.namesOfRead
             let names = machine.primitives(
                 namespace: namespace, limit: most + 1, in: sight(of: caller))
             guard names.count > most else { return .primitives(names) }

@@ -13,9 +13,8 @@ struct RenewalBuffer {
         }
     }
 
-    /// The largest number of keep-alives and bytes in one entry. Fewer than the calls that a
-    /// connection may have open, so that a client with many sessions on one connection goes on.
-    private static let maximumCount = 512
+    /// The largest number of keep-alives and bytes in one entry.
+    private let maximumCount: Int
     private static let maximumBytes = 256 << 10
 
     private var renewals: [Key: (renewal: Renewal, sinks: [any ReplySink])] = [:]
@@ -26,22 +25,25 @@ struct RenewalBuffer {
     private var recent: [SessionID] = []
     private var recentUntil = Instant(milliseconds: 0)
     private var wasCrowded = false
-    /// The number of sessions a second that may each have their own entries.
-    private static let few = 16
+    private let few: Int
+
+    init(_ thresholds: Thresholds = Thresholds()) {
+        (maximumCount, few) = (thresholds.renewalsPerEntry, thresholds.fewRenewals)
+    }
 
     /// Notes a keep-alive. Returns whether many sessions were renewed in this second or the last.
     mutating func noteArrival(of session: SessionID, at now: Instant) -> Bool {
         if now >= recentUntil {
-            wasCrowded = recent.count > Self.few && now.milliseconds(since: recentUntil) < 1_000
+            wasCrowded = recent.count > few && now.milliseconds(since: recentUntil) < 1_000
             recent.removeAll(keepingCapacity: true)
             recentUntil = now.advanced(byMilliseconds: 1_000)
         }
-        if recent.count <= Self.few, !recent.contains(session) { recent.append(session) }
-        return wasCrowded || recent.count > Self.few
+        if recent.count <= few, !recent.contains(session) { recent.append(session) }
+        return wasCrowded || recent.count > few
     }
 
     /// Whether there are enough keep-alives for a full entry, which is proposed at once.
-    var isFull: Bool { renewals.count >= Self.maximumCount }
+    var isFull: Bool { renewals.count >= maximumCount }
 
     /// Adds a keep-alive, which waits until `due` at most. If a session has sent two, the one that
     /// acknowledges more counts.
@@ -71,7 +73,7 @@ struct RenewalBuffer {
             batch.renewals.append(value.renewal)
             batch.sinks.append(value.sinks)
             bytes += value.renewal.approximateBytes
-            if batch.renewals.count >= Self.maximumCount || bytes >= Self.maximumBytes {
+            if batch.renewals.count >= maximumCount || bytes >= Self.maximumBytes {
                 batches.append(batch)
                 batch = ([], [])
                 bytes = 0

@@ -38,15 +38,13 @@ struct ProblemWatch {
 
 // The problems of a node, and the hand-over of a leader whose disk hangs.
 extension LatchNode {
-    /// The wait for the disk after which a leader hands over. The write of a large snapshot takes
-    /// less.
-    private static let handOverMilliseconds: UInt64 = 5_000
     /// How long a refused connection counts as a problem.
     private static let refusalMilliseconds: UInt64 = 15_000
 
     /// The longest time for which work may wait for the disk or for a majority, in milliseconds.
     var longestWait: UInt64 {
-        max(2_000, settings.raft.electionTimeoutMilliseconds.upperBound)
+        let election: UInt64 = settings.raft.electionTimeoutMilliseconds.upperBound
+        return max(settings.thresholds.stuckMilliseconds, election)
     }
 
     /// Notes that the client port took no new connection. Any thread may call this.
@@ -146,7 +144,7 @@ extension LatchNode {
     /// vote without its disk. So it stays leader unless the other voters alone are a majority.
     private func handOverIfStuck(at now: Instant) {
         guard raft.role == .leader, !raft.isTransferring, now >= watch.nextHandOver,
-            diskWait(at: now) > max(Self.handOverMilliseconds, longestWait),
+            diskWait(at: now) > max(settings.thresholds.handOverMilliseconds, longestWait),
             !isCommitStuck(at: now)
         else { return }
         let patience = settings.raft.electionTimeoutMilliseconds.lowerBound

@@ -34,9 +34,10 @@ struct CommittedLog {
     /// waits for ten times as many entries. Otherwise a slow follower would begin again each time.
     static func delaysSnapshot(
         after count: UInt64, least: UInt64, snapshotBytes: Int, logBytes: Int, rank: Int,
-        isSending: Bool
+        isSending: Bool, thresholds: Thresholds = Thresholds()
     ) -> Bool {
-        snapshotBytes >= 1 << 20 && logBytes < snapshotBytes / 6 * (2 + rank % 3)
+        snapshotBytes >= thresholds.largeSnapshotBytes
+            && logBytes < snapshotBytes / 6 * (2 + rank % 3)
             || isSending && count < 10 * least
     }
 }
@@ -154,7 +155,8 @@ extension LatchNode {
             !CommittedLog.delaysSnapshot(
                 after: count, least: tuning.snapshotEveryEntries,
                 snapshotBytes: raft.snapshot?.data.count ?? 0, logBytes: raft.log.payloadBytes,
-                rank: committed.rank, isSending: raft.isSendingSnapshot)
+                rank: committed.rank, isSending: raft.isSendingSnapshot,
+                thresholds: settings.thresholds)
         else { return }
         committed.isSnapshotInProgress = true
         committed.snapshotIndex = index

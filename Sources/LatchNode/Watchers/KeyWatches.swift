@@ -45,7 +45,7 @@ struct KeyWatches {
     }
 
     /// The number of watches that each event reaches even without room.
-    static let few: Int = 16
+    private let few: Int
 
     /// Never iterated over without a sort.
     private var bySink: [ObjectIdentifier: Watch] = [:]
@@ -63,7 +63,7 @@ struct KeyWatches {
     /// The part of that effort whose end nobody will report yet, and the loop that does it.
     private var unbilled: (effort: Int, loop: any EventLoop)?
 
-    init(room: Int) { self.room = room }
+    init(room: Int, few: Int) { (self.room, self.few) = (room, few) }
 
     var count: Int { bySink.count }
 
@@ -129,7 +129,7 @@ struct KeyWatches {
         _ event: KeyEvent, at anchor: Anchor, _ reached: inout Int, _ concerned: inout [Watch]
     ) {
         guard let watches = byAnchor[anchor], let first = watches.first else { return }
-        if reached + watches.count > Self.few {
+        if reached + watches.count > few {
             guard effortUnderWay + watches.count <= room else {
                 for watch in watches { leaveBehind(watch, from: event.revision) }
                 return

@@ -35,9 +35,10 @@ extension LatchNode {
 
     /// The past of a new watch that may pass those that are behind, as that of a waiter does.
     private func shortPast(of watch: KeyWatches.Watch) -> KeyReplay? {
-        guard ask({ $0.keyEventCount(from: watch.start) }) <= 1_024 else { return nil }
+        let limits: NodeSettings.Thresholds = settings.thresholds
+        guard ask({ $0.keyEventCount(from: watch.start) }) <= limits.shortPast else { return nil }
         let replay: KeyReplay = past(of: watch, from: watch.start)
-        if case .events(let events) = replay, events.count > KeyWatches.few { return nil }
+        if case .events(let events) = replay, events.count > limits.fewWatches { return nil }
         return replay
     }
 

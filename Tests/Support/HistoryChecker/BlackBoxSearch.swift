@@ -125,6 +125,7 @@ struct BlackBoxSearch {
             bytes += node.bytes
             visited += 1
             if bytes > budget.searchBytes { return "more than \(budget.searchBytes) bytes" }
+            if visited > budget.searchSteps { return "more than \(budget.searchSteps) steps" }
             // Check the time at each node, because its successors may take milliseconds.
             if ContinuousClock.now > deadline { return "no time left" }
             if node.done.base == piece.upperBound {

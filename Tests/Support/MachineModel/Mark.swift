@@ -39,7 +39,7 @@ package enum Mark: Int, CaseIterable, Sendable {
     case crashed, crashedLeader, crashedAll, crashedAgainEarly, restarted, stopped
     case stoppedLeader, stoppedLong, resumedOldLeader, driftingClocks
     case manyFramesInOneTurn, restoredBackup, startedLate
-    case stoppedUnderCalls, tookBackup, recoveredDisk, beganNewLife
+    case stoppedUnderCalls, tookBackup, backupOfEmptyNode, recoveredDisk, beganNewLife
     case divergedTwin, haltedForDivergence
     // Network
     case lostFrame, duplicatedFrame, stragglingFrame, linkDown, linkUp
@@ -53,6 +53,12 @@ package enum Mark: Int, CaseIterable, Sendable {
         failedStopping, failedGap
     case abandonedCall, renewedTogether, refusedProposalsFrame, refusedLate
     case staleAnswer, severalCalls, crowdedRenewals
+    // Thresholds
+    case callsOverSeveralTurns, waitedForWindow, refusedForQueue, fullRenewalEntry, refusedNames
+    case refusedLargeRequest, refusedKeyWatch, refusedProgress, renewedLargeLease, delayedSnapshot
+    case refusedReadOfLeader, fullDiskQueue, refusedForDisk, handedOverForDisk
+    case manyLosses, manyAcquisitions, manyUsedRanges, manyDeletions, manyRulesAndGaps
+
     // Rights
     case denied, changedRules, triedForeignSession, dismissedObserver
     // Sessions and latches

@@ -44,6 +44,13 @@ final class AnswerSink: SubscriberSink, @unchecked Sendable {
     func complete(_ result: NodeResult) {
         if isCompleted { return onTwice() }
         isCompleted = true
+        var result = result
+        // This refusal is the node's own, and not in the log.
+        if case .answer(.keyed(.refused(.limit(let text)), _), _) = result,
+            text.hasPrefix("the large requests")
+        {
+            result = .failed(.overloaded(text))
+        }
         if case .answer(.streamOpened(let key, let replay), let index) = result {
             (stream, openedAt) = (key, index)
             for frame in replay { note(frame) }
@@ -53,6 +60,7 @@ final class AnswerSink: SubscriberSink, @unchecked Sendable {
     }
 
     func deliver(_ frame: Frame) {
+        call.judgeNews()
         note(frame)
         onFrame(frame)
     }

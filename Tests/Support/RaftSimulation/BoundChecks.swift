@@ -36,6 +36,9 @@ extension Simulation {
         try require(
             status.pendingCalls <= calls * (3 + (hasHeld ? Int(asked) : 0)) + 2, "I19 bounds",
             "\(process.id) keeps \(status.pendingCalls) calls and reads for a limit of \(calls)")
+        try require(
+            status.keyWatches <= options.maximumKeyWatches, "I19 bounds",
+            "\(process.id) serves \(status.keyWatches) watches of keys")
         let streams = options.maximumSubscribers
         try require(
             status.subscribers <= streams + calls, "I19 bounds",
@@ -51,11 +54,40 @@ extension Simulation {
         let after = image.entries.count { $0.index > snapshot }
         // A leader waits longer while it sends a snapshot, perhaps to a member that is gone.
         let patience: UInt64 = process.node?.raft.isSendingSnapshot == true ? 10 : 1
+        // A large snapshot waits until the log has at most two thirds of its bytes.
+        let (size, bytes) = (image.snapshot?.data.count ?? 0, process.node?.raft.log.payloadBytes)
+        let isDelayed = size >= options.thresholds.largeSnapshotBytes && bytes ?? 0 < size / 6 * 4
+        if isDelayed, after >= options.snapshotEveryEntries { mark(.delayedSnapshot) }
         try require(
-            after < patience * options.snapshotEveryEntries
+            (isDelayed || after < patience * options.snapshotEveryEntries)
                 && image.entries.count - after <= options.settings.entriesKeptBehindSnapshot,
             "I19 bounds",
             "\(process.id) keeps \(image.entries.count) entries, \(after) after its snapshot")
+    }
+
+    /// Withdrawals share the room of keep-alives. The check counts only those that cannot have
+    /// timed out: the node was ready to hand them on at once, and did so a moment ago.
+    func checkRoom(forWithdrawal number: UInt64, of process: SimulatedProcess) throws(Violation) {
+        let (record, clock) = (process.record, process.clock)
+        guard record.readyTerm != nil, process.stops == 0, record.installs == 0,
+            clock - record.causes.leaderless > 30
+        else { return record.withdrawals = [:] }
+        record.withdrawals = record.withdrawals.filter {
+            clock - $0.value < 80 && $0.value > record.causes.leaderless
+        }
+        record.withdrawals[number] = clock
+        try require(
+            record.withdrawals.count <= 2 * process.maximumPendingCalls, "I19 bounds",
+            "\(process.id) has \(record.withdrawals.count) withdrawals under way")
+    }
+
+    /// A message that only waits for earlier writes gets no batch of its own behind a full queue.
+    func checkQueue(before persist: Persist, of process: SimulatedProcess) throws(Violation) {
+        guard process.record.writes.count >= options.settings.maximumQueuedBatches else { return }
+        mark(.fullDiskQueue)
+        try require(
+            persist.summary != Persist(id: persist.id).summary, "I19 bounds",
+            "\(process.id) queues an empty write behind \(process.record.writes.count) others")
     }
 
     /// Checks the bytes that a leader has taken but not committed or written, and the bytes on

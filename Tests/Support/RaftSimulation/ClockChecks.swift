@@ -97,8 +97,8 @@ extension Simulation {
             record.leading = LeaderClock(
                 term: term, logTime: stamp...stamp, stampedAt: clock, awaited: index)
         }
-        if case .withdraw(let lease, let requestIDs) = entry.command {
-            try checkWithdrawal(requestIDs, from: lease, by: entry.origin)
+        if processes.allSatisfy({ ($0.id.number == entry.origin) == ($0 === process) }) {
+            try checkWithdrawal(entry.command, number: entry.number, by: process)
         }
         if case .closeGap(let session, let requestID) = entry.command {
             let key = StreamKey(session: session, stream: requestID)
@@ -122,18 +122,24 @@ extension Simulation {
             options.limits.sessionsPerExpiry == 1 || listed == due, "the sessions \(due) are over")
     }
 
-    /// I43: a node withdraws only acquisitions whose owner has lacked the right.
-    private func checkWithdrawal(
-        _ requestIDs: [UInt64], from lease: LeaseID, by origin: UInt16
+    /// I43: a node withdraws only acquisitions whose owner has lacked the right, by rules that it
+    /// knew to be current.
+    func checkWithdrawal(
+        _ command: Command, number: UInt64, by process: SimulatedProcess
     ) throws(Violation) {
         let index = observer.commitIndex.rawValue
-        guard let session = truth.models[index].sessions[lease] else { return }
+        guard case .withdraw(let lease, let requestIDs) = command,
+            let session = truth.models[index].sessions[lease]
+        else { return }
+        try checkRoom(forWithdrawal: number, of: process)
         for stay in requestIDs.compactMap({ session.stays[$0] }) {
+            let known = process.record.rulesKnownFrom.map {
+                truth.models.rules(in: max($0, stay.since)...index)
+            }
             try require(
-                truth.models.rules(in: stay.since...index).contains {
-                    !$0.allows(session.owner, .hold, on: stay.latch)
-                }, "I43 rights",
-                "node \(origin) withdraws \(stay) of \(session.owner), who has the right")
+                known?.contains { !$0.allows(session.owner, .hold, on: stay.latch) } == true,
+                "I43 rights",
+                "\(process.id) withdraws \(stay) of \(session.owner), who has the right")
         }
     }
 }

@@ -20,6 +20,11 @@ struct CommandCopies: Sendable {
         copies[Name(origin: id.number, command: command.plain), default: (0, 0)].allowed += 1
     }
 
+    /// Whether only one call can have put the command into the log through this node.
+    func isSingle(_ command: Command, at id: ServerID) -> Bool {
+        copies[Name(origin: id.number, command: command.plain)]?.allowed == 1
+    }
+
     /// Notes that the node has answered a call with a failure.
     mutating func note(
         _ failure: NodeFailure, of command: Command, by id: ServerID

@@ -6,7 +6,7 @@ import Sockets
 /// One call, from the moment at which a node gets it to the end of its answer or stream.
 ///
 /// The node decides in some turn in between. So its decision must be right in one of the states
-/// that it had meanwhile: the rights (I43), and the claim of a refusal (I44).
+/// that it had meanwhile: the rights (I43), and the cause of a refusal (I44).
 final class GivenCall: @unchecked Sendable {
     enum Purpose {
         case request(SimulatedClient.Request)
@@ -25,16 +25,24 @@ final class GivenCall: @unchecked Sendable {
     /// The caller's name. Nil in a cluster without certificates.
     let caller: String?
     let canAskElsewhere: Bool
-    private unowned let simulation: Simulation
-    private let room: Room
+    unowned let simulation: Simulation
+    let room: Room
     private var isOver = false
+    /// Its position among the visits of the record.
+    let number: Int
+    /// Whether the node had been told to stop when it served the call. Nil until it serves.
+    private(set) var wasServedInStop: Bool?
+    /// The index of the newest state that the node has shown.
+    private var shownIndex: UInt64 = 0
+    /// The time at which the client cancelled the stream, and the pauses of the process until then.
+    private var cancelled: (at: UInt64, stops: Int)?
 
     // The moment at which the node got the call.
     let givenAt: UInt64
     let applied: UInt64
     /// The highest index that any node had committed.
     let committed: UInt64
-    private let before: (installs: Int, ended: Int, hearsay: Int)
+    let before: (installs: Int, ended: Int, turns: Int, cancels: Int, unanswered: [Int])
     private let wasStopping: Bool
     private let knewRules: Bool
     private let ledTerm: Term?
@@ -53,10 +61,19 @@ final class GivenCall: @unchecked Sendable {
         }
         (givenAt, applied) = (process.clock, record.applied)
         committed = simulation.observer.commitIndex.rawValue
-        before = (record.installs, record.ended[room.rawValue], record.hearsay.whenFollowing)
+        before = (
+            record.installs, record.ended[room.rawValue], record.turns, record.cancels.whenTurning,
+            record.unanswered
+        )
+        number = record.visits.count
         (wasStopping, knewRules) = (record.isStopping, record.knowsRules)
         ledTerm = record.leading?.term
         record.begun[room.rawValue] += 1
+        record.visits.append(purpose.visit(at: givenAt))
+        record.unanswered.append(number)
+        if record.unanswered.count > options.thresholds.callsPerTurn {
+            simulation.mark(.callsOverSeveralTurns)
+        }
     }
 
     /// Notes that the node has ended the call, or that its client has told the node to.
@@ -65,12 +82,34 @@ final class GivenCall: @unchecked Sendable {
         isOver = true
     }
 
-    private var log: ModelLog { simulation.truth.models }
-    private var options: SwarmOptions { simulation.options }
-    private var window: ClosedRange<UInt64> { applied...record.applied }
-    private var waited: UInt64 { process.clock - givenAt }
+    func noteAnswer() {
+        guard record.visits[number].answeredAt == nil else { return }
+        record.visits[number].answeredAt = process.clock
+        record.unanswered.removeAll { $0 == number }
+    }
 
-    private func expect(
+    /// Notes that the client tells the node to forget its stream.
+    func cancel() {
+        // The call itself may still be in the inbox.
+        record.cancels.count += record.visits[number].answeredAt == nil ? 2 : 1
+        noteAnswer()
+        if process.isRunning, !options.hasSmallTurns { cancelled = (process.clock, process.stops) }
+    }
+
+    /// I19: a node forgets a stream that was cancelled. Only news on their way may still arrive.
+    func judgeNews() {
+        guard let cancelled, cancelled.stops == process.stops else { return }
+        expect(
+            process.clock - cancelled.at <= 3 * Simulation.deliveryDelay, "I19 bounds",
+            "goes on with a stream that was cancelled")
+    }
+
+    var log: ModelLog { simulation.truth.models }
+    var options: SwarmOptions { simulation.options }
+    var window: ClosedRange<UInt64> { applied...record.applied }
+    var waited: UInt64 { process.clock - givenAt }
+
+    func expect(
         _ condition: Bool, _ invariant: String, _ text: @autoclosure () -> String
     ) {
         guard !condition else { return }
@@ -88,6 +127,9 @@ final class GivenCall: @unchecked Sendable {
         if !result.beginsStream || room == .call { end() }
         guard case .request(let request) = purpose else { return }
         switch (request, result) {
+        case (.watchKeys, .answer(_, let index)): shownIndex = index
+        case (.read(.primitives), .primitives(let names)):
+            expect(names.count <= options.thresholds.namesOfRead, "I19 bounds", "lists \(names)")
         case (.command(let command, _), .answer(_, let index)),
             (.command(let command, _), .view(_, let index)):
             expect(
@@ -106,6 +148,8 @@ final class GivenCall: @unchecked Sendable {
 
     /// Checks that the node may serve the call.
     func judgeService() {
+        noteAnswer()
+        wasServedInStop = process.isRetiring
         expect(!wasStopping || !purpose.needsLeader, "I47 clean stop", "serves while it stops")
         guard let caller else { return }
         // A keep-alive passes while the node does not know the rules.
@@ -114,14 +158,20 @@ final class GivenCall: @unchecked Sendable {
         expect(verdicts(on: caller).contains(nil), "I43 rights", "serves a call without the right")
         guard purpose.needsCurrentRules else { return }
         record.knowsRules = true
+        expect(mayJudge, "I43 rights", "judges by rules that may be old")
+    }
+
+    /// Whether the node knows the rules well enough to judge the call by them.
+    var mayJudge: Bool {
+        guard purpose.needsCurrentRules else { return purpose.isLocal || record.freshAt != nil }
         let bound = 2 * options.settings.electionTimeoutMilliseconds.upperBound
-        expect(
-            record.freshAt.map { $0 + bound >= givenAt } == true, "I43 rights",
-            "judges by rules that may be old")
+        return record.freshAt.map { $0 + bound >= givenAt } == true
     }
 
     /// Checks a view for an observer. The rules at its very index count.
     func judgeView(at index: UInt64) {
+        judgeNews()
+        shownIndex = index
         expect(isAllowed(at: index), "I43 rights", "shows entry \(index) without the right")
     }
 
@@ -130,7 +180,9 @@ final class GivenCall: @unchecked Sendable {
     }
 
     /// The verdicts in the states that the node has had since it got the call. Nil: it may serve.
-    private func verdicts(on caller: String) -> [Denial?] {
+    func verdicts(on caller: String) -> [Denial?] {
+        let known = purpose.isLocal ? nil : record.rulesKnownFrom
+        let window = min(max(applied, shownIndex, known ?? 0), record.applied)...record.applied
         guard case .request(.renewKeys(let id)) = purpose else {
             return log.rules(in: window).map { lacking(caller, under: $0) }
         }
@@ -167,9 +219,19 @@ final class GivenCall: @unchecked Sendable {
     /// or without room, the withdrawal may be lost, and the next renewal brings it again.
     private func expectWithdrawals(from lease: LeaseID, upTo index: UInt64) {
         guard let caller, knewRules, ledTerm != nil, ledTerm == record.leading?.term,
-            waited < options.requestTimeoutMilliseconds, !hasLittleRoom, !options.hasSmallLog,
+            waited < options.requestTimeoutMilliseconds, process.maximumPendingCalls >= 100,
+            record.causes.fullLog < givenAt,
             let stays = log[applied].sessions[lease]?.stays
         else { return }
+        // One look at a large lease serves all its renewals for 250 ms.
+        let isRepeated =
+            record.visits.count {
+                $0.subject == record.visits[number].subject
+                    && ($0.answeredAt ?? .max) >= givenAt - 250
+            } > 1
+        if isRepeated, options.thresholds.smallLease < 4 {
+            return simulation.mark(.renewedLargeLease)
+        }
         let rules = log.rules(in: window)
         for (requestID, stay) in stays where !stay.isWithdrawn {
             let key = ParticipantKey(lease: lease, requestID: requestID)
@@ -180,91 +242,6 @@ final class GivenCall: @unchecked Sendable {
         }
     }
 
-    // MARK: Refusals and ends
-
-    /// Checks the claim of a refusal, or of the end of a stream.
-    func judge(_ failure: NodeFailure) {
-        expect(isTrue(failure), "I44 refusals", "says \(failure) without a reason")
-        end()
-    }
-
-    private func isTrue(_ failure: NodeFailure) -> Bool {
-        let isOverdue = waited >= options.requestTimeoutMilliseconds
-        switch failure {
-        case .shuttingDown: return process.isRetiring
-        case .noLeader: return isOverdue
-        case .outcomeUnknown:
-            // ``GivenWish`` judges those of the members.
-            if case .members = purpose { return true }
-            return purpose.command != nil
-                && (isOverdue || record.installs > before.installs || record.wasCutShort)
-        case .leftOut:
-            return canAskElsewhere && record.hearsay.count - before.hearsay >= 2
-        case .denied(let denial):
-            guard let caller else { return false }
-            return verdicts(on: caller).contains(denial)
-        case .notUnderstood:
-            guard var command = purpose.command else { return false }
-            // A node leaves out the brief form at level 1, but never a slot.
-            if case .brief = command { command = command.plain }
-            let level = command == NextRelease.command ? NextRelease.level : command.documentedLevel
-            return simulation.members.configuration(at: applied).level < level
-        // No second cluster runs here.
-        case .standsBack: return false
-        case .gap: return isGapOpen
-        case .overloaded, .stuckDisk, .leaseLimit: return isAtLimit
-        }
-    }
-
-    /// Whether this is a Get that has waited its whole time for an earlier request id.
-    private var isGapOpen: Bool {
-        guard case .request(.read(.get(_, let id, let requestID))) = purpose else { return false }
-        let patience = options.requestTimeoutMilliseconds
-        let known = max(committed, record.applied(before: givenAt + patience))
-        return waited >= patience && log[known].sessions[id].map { $0.decided < requestID } == true
-    }
-
-    /// A node's own commands count as calls too, so a small limit may be reached at any time.
-    private var hasLittleRoom: Bool { process.maximumPendingCalls < 100 }
-
-    private var isAtLimit: Bool {
-        if hasLittleRoom || purpose.command != nil && options.hasSmallLog { return true }
-        if canAskElsewhere, record.diskStuckAt >= givenAt { return true }
-        if purpose.command?.opensLease == true {
-            return window.contains { log[$0].renewalsPerSecond >= options.maximumRenewalsPerSecond }
-        }
-        if case .request(.keyProgress) = purpose { return options.hasSlowWatches }
-        let others = record.begun[room.rawValue] - 1 - before.ended
-        switch room {
-        case .call: return others >= process.maximumPendingCalls / 2
-        case .stream: return others >= options.maximumSubscribers
-        case .participant, .watch: return others >= options.maximumContenders
-        case .keyWatch: return false
-        case .observer: return others >= SwarmOptions.maximumObservers
-        }
-    }
-
-    /// Checks why an Events stream ends without a CLOSE frame.
-    func judge(_ reason: AbandonReason, on sink: AnswerSink) {
-        guard let key = sink.stream else {
-            return expect(false, "I44 refusals", "ends a stream that it has not opened")
-        }
-        var isTrue = process.isRetiring
-        switch reason {
-        case .shuttingDown: break
-        case .takenOver:
-            // Two connections may have waited for one early command.
-            let openings = log.openings[key] ?? []
-            isTrue =
-                openings.contains { $0 > sink.openedAt && $0 <= record.applied }
-                || openings.count > 1 && !openings.contains(sink.openedAt)
-        case .lagged(let last, let index):
-            isTrue =
-                last == sink.lastResponseID ?? last && index >= sink.openedAt
-                && index <= record.applied && log[index].frames(of: key, after: last) == nil
-        }
-        expect(isTrue, "I44 refusals", "ends \(key) as \(reason) without a reason")
-    }
 }
 
 // The rights that calls need, as `Docs/Security.md` lists them.
@@ -287,6 +264,23 @@ extension GivenCall.Purpose {
         case .request, .members, .copy: .call
         }
     }
+
+    fileprivate func visit(at clock: UInt64) -> NodeRecord.Visit {
+        var (isRenewal, subject) = (false, StreamKey?.none)
+        if case .stream(let command) = self { subject = command.request }
+        if case .request(.renewKeys) = self { isRenewal = true }
+        if case .request(.renew(let renewal)) = self {
+            (isRenewal, subject) = (true, StreamKey(session: renewal.session, stream: 0))
+        }
+        var isKeyed = room == .call && !keyNeeds.isEmpty
+        if case .request(.read(.keyed)) = self { isKeyed = true }
+        return NodeRecord.Visit(
+            isRenewal: isRenewal, isCommand: command != nil, isKeyed: isKeyed, subject: subject,
+            givenAt: clock)
+    }
+
+    /// Whether the answer is as old as the rules that judge the call.
+    fileprivate var isLocal: Bool { !needsCurrentRules && command == nil }
 
     fileprivate var needsLeader: Bool {
         switch self {
@@ -353,7 +347,7 @@ extension Command {
         }
     }
 
-    fileprivate var opensLease: Bool {
+    var opensLease: Bool {
         if case .keyed(.grant) = self { return true }
         if case .grantLease = self { return true }
         return false

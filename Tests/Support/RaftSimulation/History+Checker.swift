@@ -34,7 +34,8 @@ extension History {
         budget.expiryTolerance = tolerance * Self.nanoseconds
         budget.searchedOperations = searched
         budget.searchBytes = 64 << 20
-        budget.search = .seconds(3)
+        // Only work is counted, so that the verdict is the same on any machine.
+        (budget.searchSteps, budget.search) = (50_000, .seconds(Int32.max))
         let granted = Self.beginning(
             of: hasLeases ? history : [], before: withdrawnAt.map { $0 * Self.nanoseconds } ?? .max)
         if let report = HistoryChecker.scanSlots(granted, budget: budget) {

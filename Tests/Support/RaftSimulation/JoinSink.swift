@@ -54,6 +54,7 @@ final class JoinSink: PlaceSink, @unchecked Sendable {
     }
 
     func show(_ place: Place, index: UInt64) {
+        answer.call.judgeNews()
         guard !isEnded else { return }
         expect(
             joined.map { index >= max($0.index, shown?.index ?? 0) } == true,
@@ -88,6 +89,7 @@ final class JoinSink: PlaceSink, @unchecked Sendable {
 
     private func leave() {
         guard !isEnded, process.life == life, let node = process.node else { return }
+        answer.call.cancel()
         isEnded = true
         simulation.mark(.observedAfterJoin)
         node.submit(.cancel(.participant(self)), from: .unchecked)

@@ -238,7 +238,7 @@ final class KeyClient {
     /// the node's progress when it gets an event.
     private func watchInCrowd() {
         let (process, interest) = (simulation.server(), KeyInterest(Self.queue, from: revision))
-        for position in 0..<24 {
+        for position in 0..<(simulation.options.thresholds.fewWatches + 8) {
             let request = SimulatedClient.Request.watchKeys(interest) { [self] in
                 guard position == 0, !simulation.areClientsStopped else { return }
                 simulation.submit(to: process, .keyProgress, as: caller)

@@ -53,6 +53,7 @@ final class KeySink: KeyWatchSink, @unchecked Sendable {
     }
 
     func show(_ news: KeyNews) {
+        if case .events = news { answer.call.judgeNews() }
         guard !isEnded else { return }
         switch news {
         case .events(let events):
@@ -93,7 +94,10 @@ final class KeySink: KeyWatchSink, @unchecked Sendable {
 
     /// Whether the node has had a state whose history lacks `start`, and whose replay `fits`.
     private func lostHistory(from start: UInt64, _ fits: (MachineModel.Replay) -> Bool) -> Bool {
-        (began...max(began, answer.call.record.applied)).contains { index in
+        // Only a snapshot, or the lack of room, makes a running watch read the history again.
+        let record = answer.call.record
+        let mayLag = simulation.options.hasSlowWatches || record.installs > 0
+        return (began...max(began, mayLag ? record.applied : 0)).contains { index in
             let model = log[index]
             return start <= model.lostRevision && fits(model.replay(interest.range, from: start))
         }
@@ -136,11 +140,13 @@ final class KeySink: KeyWatchSink, @unchecked Sendable {
     private func end() {
         isEnded = true
         answer.call.end()
+        answer.call.record.causes.endedWatch = process.clock
         answer.call.record.keySinks.removeAll { $0 === self }
     }
 
     private func leave() {
         guard !isEnded, process.life == life, let node = process.node else { return }
+        answer.call.cancel()
         end()
         node.submit(.cancel(.keys(self)), from: .unchecked)
     }

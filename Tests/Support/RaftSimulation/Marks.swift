@@ -17,6 +17,8 @@ package struct Marks: Sendable {
     package var searchedBeginnings = 0
     /// The number of histories, or beginnings, that the checker could not decide within its budget.
     package var undecidedHistories = 0
+    /// The number of seeds that left a part of their run in memory.
+    package var leakedSeeds: Int = 0
 
     package init() {}
 
@@ -41,6 +43,7 @@ package struct Marks: Sendable {
         searchedLatches += other.searchedLatches
         searchedBeginnings += other.searchedBeginnings
         undecidedHistories += other.undecidedHistories
+        leakedSeeds += other.leakedSeeds
     }
 
     /// The marks that no seed reached.
@@ -49,10 +52,10 @@ package struct Marks: Sendable {
     /// Returns why `count` seeds without a violation prove less than they should, or nil.
     ///
     /// The limits are one undecided history in two hundred and one unreached mark in twenty.
-    /// Normally one history in two thousand is undecided. A busy machine leaves more, since the
-    /// search stops after three seconds. Fewer than 10,000 seeds are not judged.
+    /// No seed may stay in memory. Fewer than 10,000 seeds are not judged.
     package func weakness(of count: Int) -> String? {
         guard count >= 10_000 else { return nil }
+        if leakedSeeds > 0 { return "\(leakedSeeds) seeds stay in memory" }
         if undecidedHistories * 200 >= latches {
             return "of the histories of \(latches) latches \(undecidedHistories) are undecided"
         }

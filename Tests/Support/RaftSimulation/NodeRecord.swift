@@ -1,3 +1,4 @@
+import LatchMachine
 import LatchNode
 import RaftCore
 
@@ -32,18 +33,68 @@ final class NodeRecord: @unchecked Sendable {
     var keySinks: [KeySink] = []
     /// Whether it has served a call that needs the current rules.
     var knowsRules = false
-    /// The number of voters' answers that they hear a leader, and that number when it last
-    /// followed one.
-    var hearsay = (count: 0, whenFollowing: 0)
+    /// The last entry that it had applied when it first knew the current rules.
+    private(set) var rulesKnownFrom: UInt64?
 
-    /// The writes that its disk has not acknowledged, and the last turn at which one was overdue.
+    /// One call, from its arrival to its first answer.
+    struct Visit {
+        let isRenewal: Bool
+        let isCommand: Bool
+        /// Whether it is a read or a transaction of etcd's API.
+        let isKeyed: Bool
+        /// The stream that it opens, or the session that it renews with the stream 0.
+        let subject: StreamKey?
+        let givenAt: UInt64
+        var answeredAt: UInt64?
+    }
+
+    var visits: [Visit] = []
+    /// The positions of the visits without an answer.
+    var unanswered: [Int] = []
+    /// The number of requests that cancel a stream, and that number at the last turn.
+    var cancels: (count: Int, whenTurning: Int) = (0, 0)
+    var turns: Int = 0
+
+    // MARK: Causes
+
+    /// The last time at which it had each cause to fail a call. 0 for never.
+    struct Causes {
+        /// It had no working way to a leader.
+        var leaderless: UInt64 = 0
+        /// It led, or forwarded commands.
+        var handed: UInt64 = 0
+        var leftOut: UInt64 = 0
+        var stuckDisk: UInt64 = 0
+        var fullLog: UInt64 = 0
+        var ownCommands: UInt64 = 0
+        /// A watch of keys ended. It counts as behind until its turn comes.
+        var endedWatch: UInt64 = 0
+    }
+
+    var causes: Causes = Causes()
+    /// The term in which it was ready after its last turn. Nil if it was not.
+    var readyTerm: Term?
+    var hadOwnCommands: Bool = false
+    /// The time at which it handed on each of its newest withdrawals that is not committed.
+    var withdrawals: [UInt64: UInt64] = [:]
+    /// Whether the next turn takes a refusal of a leader whose log is full.
+    var isLogFull: Bool = false
+    /// The newest round of votes in which a server heard a leader, and the number of such rounds in
+    /// a row since this one followed a leader.
+    var hearsay: (round: UInt64, streak: Int) = (0, 0)
+    /// The servers with another digest at each index, if its state has diverged.
+    var dissenters: [LogIndex: Set<ServerID>] = [:]
+    /// The writes that its disk has not acknowledged.
     var writes: [(id: PersistID, at: UInt64)] = []
-    var diskStuckAt: UInt64 = 0
+
+    func diskWait(at clock: UInt64) -> UInt64 { clock - (writes.first?.at ?? clock) }
 
     // MARK: The stop
 
     /// Whether the order to stop has reached its loop.
     var isStopping = false
+    /// The number of its turns before that order was given.
+    var turnsBeforeStop: Int = .max
     /// Whether the time for its open calls ran out.
     var wasCutShort = false
     var isShutDown = false
@@ -57,6 +108,10 @@ final class NodeRecord: @unchecked Sendable {
     private var deafUntil: UInt64 = 0
     /// The last time at which it heard of a commit index that it has applied since.
     private(set) var freshAt: UInt64?
+    /// The newest term and the highest commit index in the leaders' messages of this turn.
+    var newestReport: (term: Term, committed: LogIndex) = (.zero, .zero)
+    /// The last time at which it must have known that it is up to date.
+    var currentAt: UInt64 = 0
 
     // MARK: Raft
 
@@ -78,7 +133,7 @@ final class NodeRecord: @unchecked Sendable {
         guard let last = reports.lastIndex(where: { $0.committed <= applied }), isInTerm() else {
             return
         }
-        freshAt = reports[last].at
+        (freshAt, rulesKnownFrom) = (reports[last].at, rulesKnownFrom ?? applied)
         reports.removeFirst(last + 1)
     }
 

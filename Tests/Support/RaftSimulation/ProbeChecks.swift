@@ -24,6 +24,7 @@ extension Raft {
         case .leader:
             try probeLeader()
             try probeTransfer()
+            try probeRoom()
         case .candidate, .preCandidate: try probeCandidate()
         case .follower: try probeFollower()
         }
@@ -118,6 +119,28 @@ extension Raft {
         try expect(
             hasWaited && !copy.isTransferring, "I49 elections",
             "not keep a transfer up for exactly \(timeout) ms")
+    }
+
+    private static let oversized = [UInt8](repeating: 1, count: Entry.maximumPayloadBytes + 1)
+
+    /// A leader refuses a command exactly if it is too long for an entry, or for the rest of a log
+    /// that is not empty.
+    private func probeRoom() throws(Violation) {
+        let waiting = log.slice(from: commitIndex.next(), through: log.lastIndex)
+            .reduce(0) { $0 + $1.payload.count }
+        let room = min(settings.maximumUncommittedBytes - waiting, 1_000)
+        guard room > 0, status.durableIndex == log.lastIndex else { return }
+        let payloads = [Self.oversized, [UInt8](repeating: 1, count: room), [1]]
+        var (copy, effects) = (self, Effects())
+        copy.step(
+            .propose(payloads.map { Proposal(id: ProposalID(1), payload: $0) }),
+            at: Instant(milliseconds: 0), into: &effects)
+        guard copy.role == .leader, !isTransferring else { return }
+        let isFull = waiting + room == settings.maximumUncommittedBytes
+        try expect(
+            copy.log.payloadBytes - log.payloadBytes == room + (isFull ? 0 : 1)
+                && effects.proposals.count == 3, "I44 refusals",
+            "not take exactly the commands that it has room for")
     }
 
     /// Only voters commit, and only with an entry of the leader's own term (§5.4.2).

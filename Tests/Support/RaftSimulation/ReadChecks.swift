@@ -19,6 +19,9 @@ struct ReadRounds {
     private var heldSince = LogIndex.zero
     private var confirmed: [ServerID: UInt64] = [:]
 
+    /// The number of reads that wait.
+    var count: Int { rounds.reduce(heldCount) { $0 + $1.reads } }
+
     /// Notes a reply of the term in which this server leads.
     mutating func noteReply(_ reply: AppendEntriesReply, from server: ServerID, in term: Term) {
         begin(term)
@@ -35,6 +38,7 @@ struct ReadRounds {
         _ decision: Decision, in term: Term, committed: LogIndex
     ) throws(Violation) {
         switch decision {
+        case .becameLeader(let term, _): begin(term)
         case .heldRead:
             begin(term)
             if heldCount == 0 { heldSince = committed }
@@ -52,7 +56,7 @@ struct ReadRounds {
                     number: number, reads: isOfHeld ? heldCount : 1,
                     committed: isOfHeld ? heldSince : committed))
             heldCount = 0
-        // default: open set (only these two decisions are about reads)
+        // default: open set (only these decisions are about reads)
         default:
             break
         }
@@ -96,7 +100,18 @@ extension Simulation {
                     decision, in: process.ledTerm, committed: observer.commitIndex)
             }
         }
+        let limit = options.settings.maximumWaitingReads
+        func expectCount(_ isRight: (Int) -> Bool, _ invariant: String) {
+            guard !isRight(process.readRounds.count) else { return }
+            let detail = "\(process.readRounds.count) reads wait, and the limit is \(limit)"
+            fail(Violation(invariant, "on \(process.id), \(detail)"))
+        }
+        defer { if raft.role == .leader { expectCount({ $0 <= limit }, "I19 bounds") } }
         for grant in effects.reads {
+            if grant.result == .refused(.overloaded) {
+                mark(.refusedReadOfLeader)
+                expectCount({ $0 >= limit }, "I44 refusals")
+            }
             guard case .granted(let index) = grant.result else {
                 mark(.refusedRead)
                 continue

@@ -63,19 +63,27 @@ package struct SeedRunner: Sendable {
         for seed in seeds where seed % lanes == lane {
             TrapReport.note(seed: seed, lane: Int(lane))
             summary.seeds += 1
-            let simulation = Simulation(seed: seed)
-            do {
-                try simulation.run()
-            } catch {
-                summary.failures.append(SeedFailure.replay(seed, error))
-            }
-            summary.marks.add(simulation.marks)
-            summary.hash &+= simulation.trace.hash &* (2 * seed + 1)
+            let survivors = run(seed, into: &summary)
+            if survivors() > 0 { summary.marks.leakedSeeds += 1 }
             onSeed()
             if summary.failures.count == failureLimit { break }
         }
         TrapReport.forget(lane: Int(lane))
         return summary
+    }
+
+    /// Runs one seed, and returns its ``Simulation/census()``.
+    @inline(never)
+    private func run(_ seed: UInt64, into summary: inout Summary) -> () -> Int {
+        let simulation = Simulation(seed: seed)
+        do {
+            try simulation.run()
+        } catch {
+            summary.failures.append(SeedFailure.replay(seed, error))
+        }
+        summary.marks.add(simulation.marks)
+        summary.hash &+= simulation.trace.hash &* (2 * seed + 1)
+        return simulation.census()
     }
 }
 

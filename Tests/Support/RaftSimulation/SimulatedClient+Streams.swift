@@ -40,6 +40,7 @@ extension SimulatedClient {
                 guard isGone || (leaves && !simulation.areFaultsOver) else { continue }
                 if !isGone, simulation.generator.happens(permille: 500) {
                     // Half of the clients disappear without a message. The others unsubscribe.
+                    attached.sink.call.cancel()
                     attached.sink.isEnded = true
                     attached.process.node?.submit(
                         .cancel(

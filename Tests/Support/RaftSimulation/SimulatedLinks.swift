@@ -68,7 +68,10 @@ final class SimulatedLinks: PeerLinks {
         let isTaken =
             simulation.options.network.isStream
             ? sendOnStream(frame, to: target) : sendAlone(frame, to: target)
-        guard isTaken else { return false }
+        guard isTaken else {
+            process.record.causes.leaderless = process.clock
+            return false
+        }
         simulation.check { () throws(Violation) in
             try process.handedCalls.noteSent(frame, by: process.id)
         }
@@ -239,7 +242,10 @@ final class SimulatedLinks: PeerLinks {
     func emit(_ event: PeerEvent) {
         process.loop?.run { [self] in
             simulation.trace.note("\(process.id) < \(event)")
-            if case .unreachable = event { process.record.timers.evidenceAt = process.clock }
+            if case .unreachable(let id) = event {
+                process.record.timers.evidenceAt[id] = process.clock
+            }
+            if case .linkUp = event { process.record.causes.leaderless = process.clock }
             onEvent(event)
         }
     }

@@ -12,7 +12,7 @@ final class SimulatedObserver {
     private let simulation: Simulation
     private let name: PrimitiveName
     private let caller: Caller
-    private var attached: (process: SimulatedProcess, life: Int, sink: Sink)?
+    var attached: (process: SimulatedProcess, life: Int, sink: Sink)?
     /// The log index of the newest view, from any node.
     private var lastIndex: UInt64 = 0
     private var lastToken: UInt64 = 0
@@ -72,6 +72,7 @@ final class SimulatedObserver {
         if let attached {
             attached.sink.isLeft = true
             if attached.process.life == attached.life, attached.process.isAlive {
+                attached.sink.call.cancel()
                 attached.process.node?.submit(
                     .cancel(.observer(name, attached.sink)), from: caller)
             }
@@ -138,7 +139,7 @@ final class SimulatedObserver {
         private(set) var isEnded = false
         private(set) var hasView = false
         private let simulation: Simulation
-        private let call: GivenCall
+        let call: GivenCall
         private let onShow: (LatchView?, UInt64, Sink) -> Void
 
         init(

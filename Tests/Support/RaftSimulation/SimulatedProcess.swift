@@ -151,6 +151,7 @@ final class SimulatedProcess: @unchecked Sendable {
         edge?.kill()
         store?.kill()
         record.wishes = []
+        node?.forgetCalls()
         node = nil
         loop = nil
         edge = nil

@@ -28,6 +28,10 @@ extension Simulation {
         for client in leaseClients where options.hasLeasesInBackup { try noteOldLease(of: client) }
         truth.latches.noteLostTokens(upTo: 1_000_000)
         try noteOld(.restore(incarnation: 1))
+        // A node that joins later begins with the first members, which are at level 1.
+        var restored = members.newest
+        if options.hasLeasesInBackup { restored.level = 2 }
+        try members.note(restored, at: observer.commitIndex, in: Term(1))
         var backup = Persist(id: PersistID(1))
         backup.vote = Persist.Vote(currentTerm: Term(1), votedFor: nil)
         backup.snapshot = Snapshot(

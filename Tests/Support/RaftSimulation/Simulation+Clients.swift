@@ -53,7 +53,10 @@ extension Simulation {
     private func expectAnswer(on sink: AnswerSink, from process: SimulatedProcess, rounds: UInt64) {
         guard process.isRunning else { return }
         // The node's clock may be 5 % slow, and the node collects keep-alives first.
-        let bound = rounds * (options.requestTimeoutMilliseconds * 106 / 100 + 200)
+        var bound = options.requestTimeoutMilliseconds * 106 / 100 + 200
+        // A large request may wait for its turn first.
+        bound *= sink.call.isPaced ? 2 : rounds
+        if options.hasSmallTurns { bound += 4 * UInt64(process.record.unanswered.count) }
         after(bound, ifUndisturbed: process) { [self] in
             guard !sink.isCompleted else { return }
             fail(
@@ -140,7 +143,9 @@ extension Simulation {
     func note(_ record: LogRecord, _ outcomes: [Outcome]) {
         switch record.command {
         case .leaderElected: mark(.graceEntry)
-        case .renew(let renewals) where renewals.count > 1: mark(.renewedTogether)
+        case .renew(let renewals) where renewals.count > 1:
+            let isFull = renewals.count == options.thresholds.renewalsPerEntry
+            mark(isFull ? .fullRenewalEntry : .renewedTogether)
         case .closeGap: mark(.closedGap)
         case .expire(let expiries) where expiries.count > 1: mark(.expiredMany)
         case NextRelease.command: mark(.newCommand)

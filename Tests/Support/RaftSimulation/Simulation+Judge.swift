@@ -111,9 +111,8 @@ extension Simulation {
     /// Sends a last command and a last read, to show that the cluster still serves clients.
     private func askAgain() {
         if !judgement.isReadAnswered {
-            submit(to: server(), .read(.primitives(namespace: nil)), as: operatorCaller) {
-                [self] result in
-                if case .primitives = result { judgement.isReadAnswered = true }
+            submit(to: server(), .read(.access), as: operatorCaller) { [self] result in
+                if case .access = result { judgement.isReadAnswered = true }
             }
         }
         if !judgement.isCommandAnswered {

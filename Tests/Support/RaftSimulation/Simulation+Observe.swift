@@ -18,9 +18,7 @@ extension Simulation: TurnObserver {
             2, now, UInt64(process.position), raft.currentTerm.rawValue,
             raft.commitIndex.rawValue, raft.log.lastIndex.rawValue,
             UInt64(effects.decisions.count), UInt64(effects.sendNow.count))
-        if let oldest = process.record.writes.first, process.clock - oldest.at > 2_000 {
-            process.record.diskStuckAt = process.clock
-        }
+        noteCauses(of: process, node, raft, effects)
         for wish in process.record.wishes { wish.note(raft) }
         check { () throws(Violation) in
             try checkTimers(effects, of: process, raft)
@@ -89,6 +87,7 @@ extension Simulation: TurnObserver {
         record.noteTurn(
             at: process.clock, applied: applied,
             isInTerm: truth.models[applied].raftTerm == raft.currentTerm.rawValue)
+        try checkReadiness(of: process, node, raft)
         try checkDeadlines(of: process, raft)
         planDuties(of: process, raft)
         (record.turnedAt, record.stops) = (process.clock, process.stops)
@@ -143,6 +142,10 @@ extension Simulation: TurnObserver {
     private func noteCommitted(
         _ entry: Entry, by process: SimulatedProcess, _ raft: Raft
     ) throws(Violation) {
+        if !process.record.withdrawals.isEmpty, let record = try? LogRecord(decoding: entry.payload)
+        {
+            process.record.withdrawals[record.number] = nil
+        }
         let term = raft.currentTerm
         let isFirst = try observer.noteApplied(
             entry, by: process.id, in: term,
@@ -235,8 +238,9 @@ extension Simulation: TurnObserver {
 
     func noteWrite(_ persist: Persist, by process: SimulatedProcess) {
         trace.note("\(process.id) writes \(persist.summary) as \(persist.id)")
-        process.record.writes.append((persist.id, process.clock))
+        defer { process.record.writes.append((persist.id, process.clock)) }
         check { () throws(Violation) in
+            try checkQueue(before: persist, of: process)
             try require(
                 persist.id.rawValue == process.lastPersistID.rawValue + 1, "persist ids",
                 "\(persist.id) follows \(process.lastPersistID)")
@@ -327,6 +331,7 @@ extension Simulation: TurnObserver {
             if case .readIndexRequest(let number) = frame {
                 try noteReadNumber(number, of: process)
             }
+            if case .proposals(let forwarded) = frame { try noteForwarded(forwarded, by: process) }
             guard case .raft(let message) = frame else { return }
             if case .appendEntries = message.body {
                 process.record.timers.sentAt[server] = process.clock
@@ -381,7 +386,7 @@ extension Simulation: TurnObserver {
                     try noteArrival(of: message, at: process)
                 }
             }
-            if frame.isAnswerToNode { process.record.leading?.refusedAt = process.clock }
+            noteCause(in: frame, from: sender, at: process)
             if process.handedCalls.noteReceived(frame) { mark(.refusedLate) }
             links.onEvent(.received(frame, from: sender))
             process.framesOfTurn += 1

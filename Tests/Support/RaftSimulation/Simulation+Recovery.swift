@@ -13,8 +13,8 @@ extension Simulation {
         }
     }
 
-    func askForCopy(as caller: Caller) {
-        let process = server()
+    func askForCopy(as caller: Caller, from wish: Int? = nil) {
+        let process = server(at: wish)
         guard process.isAlive, let node = process.node, let edge = process.edge else { return }
         let call = GivenCall(.copy, to: process, by: caller, in: self)
         let reply = Reply<MachineCopy>(on: edge) { [self] result in
@@ -47,7 +47,7 @@ extension Simulation {
         damaged[generator.below(file.count)] ^= 1
         try require(
             (try? Backup(decoding: damaged)) == nil, "I48 restore", "a damaged backup is read")
-        mark(.tookBackup)
+        mark(index == 0 && options.hasBackup ? .backupOfEmptyNode : .tookBackup)
         try beginNewLife(machine, model, from: former, after: backup.position.term)
     }
 

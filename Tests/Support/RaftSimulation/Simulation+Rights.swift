@@ -67,13 +67,26 @@ extension Simulation {
         // A right that goes before the first watch begins would end none.
         if isAimedAtKeys, processes.allSatisfy(\.record.keySinks.isEmpty) { return }
         let spared = isAimedAtKeys ? names : Array(unused)
-        let rule = generator.pick(all.filter { !spared.contains($0.latch) })
+        let aims = all.filter { rule in
+            options.clients.losesUsedRights ? isUsed(rule) : !spared.contains(rule.latch)
+        }
+        guard !aims.isEmpty else { return }
+        let rule = generator.pick(aims)
         // The client may keep a lesser right.
         let lesser = generator.pick([[], [], [Right.observe], [Right.hold]]).map {
             AccessRule(
                 identity: rule.identity, right: $0, namespace: rule.namespace, latch: rule.latch)
         }
         change(access.revision, adding: lesser, removing: [rule])
+    }
+
+    private func isUsed(_ rule: AccessRule) -> Bool {
+        leaseClients.contains { client in
+            guard let lease = client.lease, client.caller.name == rule.identity else {
+                return false
+            }
+            return lease.wishes.values.contains { $0.request.latch.name == rule.latch }
+        }
     }
 
     /// The only right of a client that tries everything else.
@@ -157,7 +170,10 @@ extension Simulation {
         _ revision: UInt64, adding: [AccessRule] = [], removing: [AccessRule] = []
     ) {
         let command = Command.changeRules(of: revision, adding: adding, removing: removing)
-        submit(to: server(), .command(command), as: operatorCaller)
+        submit(to: server(), .command(command), as: operatorCaller) { [self] _ in
+            guard options.hasAmbushes, !removing.isEmpty, !areFaultsOver else { return }
+            for client in leaseClients { if let id = client.lease?.id { client.flood(id) } }
+        }
     }
 }
 

@@ -128,6 +128,7 @@ extension Simulation {
         if processes.contains(where: { $0.id.number == member.id.number }) { mark(.joinedAgain) }
         trace.note("\(member.id) has joined")
         start(add(member.id, diskID: member.disk))
+        if options.hasAmbushes { askForCopy(as: operatorCaller, from: processes.count - 1) }
     }
 
     // MARK: Losing and removing

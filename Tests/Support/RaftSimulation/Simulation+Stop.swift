@@ -13,6 +13,7 @@ extension Simulation {
         mark(wasLeader ? .retiredLeader : .retiredFollower)
         trace.note("\(process.id) is told to stop")
         process.isRetiring = true
+        process.record.turnsBeforeStop = process.record.turns
         if wasLeader, options.nemesis.hold > 0, generator.happens(permille: 600) {
             beginHold(at: process, isFarewell: true)
         }

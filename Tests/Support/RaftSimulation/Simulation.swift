@@ -70,6 +70,7 @@ package final class Simulation: @unchecked Sendable {
     ) {
         var generator = SeededGenerator(seed: seed &* 0x9E37_79B9_7F4A_7C15 ^ 0x5EED)
         var options = SwarmOptions(drawnFrom: &generator)
+        if !mask.parts.contains(.extremes) { options.drawExtremes(for: seed) }
         options.apply(mask)
         self.init(seed: seed, options: options, generator: generator, mode: mode)
     }
@@ -88,9 +89,7 @@ package final class Simulation: @unchecked Sendable {
                 id: ServerID(UInt16(position + 1)), peer: .loopback(port: 1),
                 client: .loopback(port: 2))
         }
-        var first = ClusterConfiguration(voters: founders.map(\.id))
-        if options.hasLeasesInBackup { first.level = 2 }
-        members = KnownMembers(first: first)
+        members = KnownMembers(first: ClusterConfiguration(voters: founders.map(\.id)))
         truth = Truth(
             limits: options.limits, graceMilliseconds: options.graceMilliseconds)
         logger = Logger(label: "simulation") { _ in SwiftLogNoOpLogHandler() }
@@ -170,6 +169,7 @@ package final class Simulation: @unchecked Sendable {
         if let violation { throw violation }
         var drill = MachineDrill(seed: seed)
         try run(&drill, entries: 240)
+        if let reached = try BulkDrill.run(seed: seed) { mark(reached) }
         for client in leaseClients { client.dropLostCalls() }
         // A lease of three seconds may end 5 % early, as below.
         let budget = Budget(expiryTolerance: options.areClocksDrifting ? 151_000_000 : 0)
@@ -186,6 +186,14 @@ package final class Simulation: @unchecked Sendable {
             until: truth.uses.explicableUntil, withdrawnAt: truth.leases.firstWithdrawal, &marks)
     }
 
+    /// Returns a count of the parts that are still in memory. Every node, client and sink refers to
+    /// one of these parts, so the count is 0 only if the whole run is freed.
+    package func census() -> () -> Int {
+        let parts: [AnyObject] = [self, time] + processes
+        let probes: [() -> Bool] = parts.map { part in { [weak part] in part != nil } }
+        return { probes.count { $0() } }
+    }
+
     /// Breaks the reference cycles between the simulation and its waiting tasks.
     private func dismantle() {
         for process in processes {
@@ -193,6 +201,9 @@ package final class Simulation: @unchecked Sendable {
             process.sinks = []
         }
         time.removeAll()
+        hold = Hold()
+        for client in clients { client.streams = [:] }
+        for watcher in watchers { watcher.attached = nil }
         clients = []
         leaseClients = []
         keyClients = []
@@ -277,6 +288,10 @@ package final class Simulation: @unchecked Sendable {
         settings.maximumRenewalsPerSecond = options.maximumRenewalsPerSecond
         settings.largeWriteEntries = options.largeWriteEntries
         if options.hasSlowWatches { settings.keyEffortAtOnce = 1 }
+        settings.thresholds = options.thresholds
+        settings.longestQueueMilliseconds = options.longestQueueMilliseconds
+        settings.maximumKeyWatches = options.maximumKeyWatches
+        settings.maximumWaitingKeyEffort = options.maximumWaitingKeyEffort
         settings.wallClock = { [unowned self] in wallTime }
         return settings
     }
@@ -296,7 +311,12 @@ package final class Simulation: @unchecked Sendable {
                     "\(process.id) halts for its disk, which is well")
             }
         case .invariant where process.hasDiverged:
-            return mark(.haltedForDivergence)
+            let configuration = members.newest
+            let isOutvoted = process.record.dissenters.values.contains {
+                $0.count(where: configuration.voters.contains) >= configuration.majority
+            }
+            if isOutvoted { return mark(.haltedForDivergence) }
+            fail(Violation("I8 node halted", "\(process.id) halts, and no majority differs"))
         case .invariant(let text), .outlived(let text):
             fail(Violation("I8 node halted", "\(process.id): \(text)"))
         }

@@ -10,7 +10,7 @@ package struct SwarmMask: Sendable, Equatable, CustomStringConvertible {
         case lostReplies, reconnects, tinyLimits, tinyRaft, snapshots, tinyQueues, isolate
         case strand, hold, sticking, moves, observers
         case severalCalls, stockClients, sight, unsettle, backup, latecomer, members, rights
-        case upgrades, leases, echoes, sharing, keys
+        case upgrades, leases, echoes, sharing, keys, extremes
     }
 
     package var parts: Set<Part> = []
@@ -101,6 +101,8 @@ extension SwarmOptions {
         case .upgrades: members.upgrade = 0
         case .leases: (clients.leases, clients.slots, clients.keyClients) = (0, 0, 0)
         case .keys: clients.keyClients = 0
+        // These are never drawn then.
+        case .extremes: break
         case .sharing: clients.slots = 0
         case .echoes: network.hasEchoes = false
         case .rights: clients.identities = 0

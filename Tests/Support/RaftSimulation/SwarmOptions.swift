@@ -1,4 +1,5 @@
 package import LatchMachine
+import LatchNode
 package import RaftCore
 
 /// The conditions of one seed's run. Each seed turns some faults on and others off, so that faults
@@ -91,6 +92,8 @@ package struct SwarmOptions: Sendable {
         package var keyClients = 0
         /// Whether these open crowds of watches, and the administrator takes only their rights.
         package var hasCrowdedWatches = false
+        /// Whether the administrator takes only rights that an acquisition relies on.
+        var losesUsedRights: Bool = false
     }
 
     /// The wishes of people about the members.
@@ -134,6 +137,13 @@ package struct SwarmOptions: Sendable {
     package var maximumSubscribers = 1_000
     package var maximumContenders = 1_000
     package var maximumRenewalsPerSecond = 30_000
+    var thresholds: Thresholds = Thresholds()
+    var longestQueueMilliseconds: UInt64 = 500
+    var maximumKeyWatches: Int = 100_000
+    var maximumWaitingKeyEffort: Int = 5_000_000
+    /// Whether calls aim at rare moments: at a node that has just joined, and at a right that has
+    /// just gone.
+    package var hasAmbushes: Bool = false
     /// Whether a node has so little room for events that its watches of keys fall behind.
     package var hasSlowWatches = false
     /// One for each latch. So a node that keeps an old observer refuses the next one.
@@ -221,6 +231,58 @@ package struct SwarmOptions: Sendable {
         }
         if own.happens(permille: 150) { largeWriteEntries = 2 }
     }
+
+    /// Makes the thresholds of some seeds small, and lets others dwell on rights.
+    mutating func drawExtremes(for seed: UInt64) {
+        var generator = SeededGenerator(seed: ~seed)
+        hasAmbushes = generator.happens(permille: 400)
+        if generator.happens(permille: 200) { shrinkThresholds(&generator) }
+        let hasKeys = clients.keyClients > 0
+        guard clients.leases > 0, generator.happens(permille: hasKeys ? 350 : 150) else { return }
+        // A right can be lost only by a client that has come as far as using it.
+        clients.identities = max(clients.identities, 1)
+        clients.latchNames = 3
+        requestTimeoutMilliseconds = 1_500
+        faultMilliseconds += 800
+        nemesis.pauseBetweenMilliseconds = 400...1_500
+        network.lossPermille = min(network.lossPermille, 10)
+        (hasAmbushes, clients.losesUsedRights) = (true, !hasKeys)
+        guard hasKeys else { return }
+        (hasSlowWatches, clients.hasCrowdedWatches, thresholds.fewWatches) = (true, true, 1)
+        thresholds.shortPast = generator.pick([1, thresholds.shortPast])
+        thresholds.smallKeyEffort = generator.pick([0, thresholds.smallKeyEffort])
+        maximumWaitingKeyEffort = generator.pick([1, maximumWaitingKeyEffort])
+        if generator.happens(permille: 250) { maximumKeyWatches = 6 }
+    }
+
+    private mutating func shrinkThresholds(_ generator: inout SeededGenerator) {
+        let small: [(WritableKeyPath<Self, Int>, ClosedRange<UInt64>)] = [
+            (\.thresholds.callsPerTurn, 2...4), (\.thresholds.bytesPerFrame, 1...100),
+            (\.thresholds.callsInFlight, 2...4), (\.thresholds.stalePlaces, 0...0),
+            (\.thresholds.renewalsPerEntry, 1...3), (\.thresholds.fewRenewals, 0...2),
+            (\.thresholds.smallLease, 0...1), (\.thresholds.smallKeyEffort, 0...2),
+            (\.thresholds.namesOfRead, 1...2), (\.thresholds.largeSnapshotBytes, 0...500),
+            (\.maximumKeyWatches, 1...3), (\.maximumWaitingKeyEffort, 1...20),
+            (\.settings.maximumWaitingReads, 1...3), (\.settings.maximumQueuedBatches, 1...4),
+        ]
+        for (threshold, range) in small where generator.happens(permille: 500) {
+            self[keyPath: threshold] = Int(generator.draw(from: range))
+        }
+        // An inbox that is smaller than a turn leaves nothing for the next one.
+        if maximumPendingCalls < 100 { thresholds.callsPerTurn = Thresholds().callsPerTurn }
+        longestQueueMilliseconds = generator.pick([10, 50, longestQueueMilliseconds])
+        guard generator.happens(permille: 500) else { return }
+        (thresholds.stuckMilliseconds, thresholds.handOverMilliseconds) = (0, 300)
+        nemesis.slowDisk = 3
+    }
+
+    /// The wait after which a node may say that its disk is stuck.
+    var stuckMilliseconds: UInt64 {
+        max(thresholds.stuckMilliseconds, settings.electionTimeoutMilliseconds.upperBound)
+    }
+
+    /// Whether calls may wait in the inbox for several turns.
+    var hasSmallTurns: Bool { thresholds.callsPerTurn < 100 }
 
     /// Whether the servers tell each other their disks, as real ones do. A cluster whose servers do
     /// not stays at level 1.

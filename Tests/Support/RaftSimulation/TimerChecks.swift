@@ -10,8 +10,12 @@ struct RaftTimers {
     var heardAt: [ServerID: UInt64] = [:]
     /// The last turn with a message of the current leader.
     var contactAt: UInt64 = 0
-    /// The last evidence that a process is gone. It may make a campaign early.
-    var evidenceAt: UInt64 = 0
+    /// The last evidence that each process is gone, and the last leader that the server followed.
+    var evidenceAt: [ServerID: UInt64] = [:]
+    var leader: ServerID?
+    /// The highest term that a message has stated as its sender's, and that of an offer to lead.
+    var statedTerm: Term = .zero
+    var offeredTerm: Term = .zero
     /// The election timeout counts from no earlier and no later than these times.
     var reset: (earliest: UInt64, latest: UInt64) = (0, 0)
     var wasVotingFollower = false
@@ -23,6 +27,9 @@ struct RaftTimers {
     var transfer: (since: UInt64, lastIndex: LogIndex) = (0, .zero)
     /// The time by which the next turn is due. Nil while the node is behind.
     var wakeUp: UInt64?
+
+    /// Whether there is evidence against the leader. Only that may make a campaign early.
+    var suspectsLeader: Bool { leader.flatMap { evidenceAt[$0] }.map { $0 >= contactAt } == true }
 }
 
 // I49: votes follow the rules of `Docs/Raft.md`, and no timer of Raft is early or late.
@@ -33,20 +40,30 @@ extension Simulation {
     func noteArrival(of message: Message, at process: SimulatedProcess) throws(Violation) {
         let record = process.record
         record.timers.arrived.append((message.from, message.term))
+        if message.statesTerm {
+            record.timers.statedTerm = max(record.timers.statedTerm, message.term)
+        }
         switch message.body {
         case .appendEntries, .installSnapshot:
             guard let term = process.node?.raft.currentTerm, message.term >= term else { return }
             record.timers.leaderTerm = max(record.timers.leaderTerm ?? .zero, message.term)
             guard case .appendEntries(let append) = message.body else { return }
             record.reported = min(record.reported ?? .max, append.leaderCommit.rawValue)
+            let newest = record.newestReport
+            record.newestReport = (
+                max(newest.term, message.term), max(newest.committed, append.leaderCommit)
+            )
         case .requestVote(let request):
             if process.framesOfTurn == 0 { try checkVote(request, of: message, at: process) }
         case .requestVoteReply(let reply):
-            if reply.hearsLeader { record.hearsay.count += 1 }
-            if reply.isPreVote, reply.voteGranted, reply.round == process.node?.raft.openRound {
-                record.timers.preVoters.insert(message.from)
-            }
-        case .appendEntriesReply, .installSnapshotReply, .timeoutNow:
+            guard reply.round == process.node?.raft.openRound else { return }
+            if reply.isPreVote, reply.voteGranted { record.timers.preVoters.insert(message.from) }
+            let (round, streak) = record.hearsay
+            guard reply.hearsLeader, reply.round != round else { return }
+            record.hearsay = (reply.round, reply.round == round &+ 1 ? streak + 1 : 1)
+        case .timeoutNow:
+            record.timers.offeredTerm = max(record.timers.offeredTerm, message.term)
+        case .appendEntriesReply, .installSnapshotReply:
             break
         }
     }
@@ -57,7 +74,7 @@ extension Simulation {
     ) throws(Violation) {
         let timers = process.record.timers
         guard let raft = process.node?.raft, message.from != raft.id,
-            raft.leader == nil || raft.role == .leader || timers.evidenceAt < timers.contactAt
+            raft.leader == nil || raft.role == .leader || !timers.suspectsLeader
         else { return }
         let hearsLeader =
             raft.leader != nil && raft.leader != message.from
@@ -71,13 +88,17 @@ extension Simulation {
             (request.lastLogTerm, request.lastLogIndex) >= (raft.log.lastTerm, raft.log.lastIndex)
         var (copy, effects) = (raft, Effects())
         copy.step(.received(message), at: Instant(milliseconds: process.clock), into: &effects)
-        let isGranted = (effects.sendNow + effects.sendAfterPersist).contains { envelope in
-            guard case .requestVoteReply(let reply) = envelope.message.body else { return false }
-            return reply.voteGranted
-        }
+        let reply = (effects.sendNow + effects.sendAfterPersist).compactMap {
+            envelope -> RequestVoteReply? in
+            if case .requestVoteReply(let reply) = envelope.message.body { reply } else { nil }
+        }.first
+        // The reply is dropped behind a full queue of writes.
+        if reply == nil, options.settings.maximumQueuedBatches < 100 { return }
+        let isGranted = reply?.voteGranted == true
         let term = isNewTerm && !request.isPreVote ? message.term : raft.currentTerm
         try require(
-            isGranted == ((isNewTerm || isFree) && isUpToDate) && copy.currentTerm == term,
+            isGranted == ((isNewTerm || isFree) && isUpToDate) && copy.currentTerm == term
+                && (hearsLeader || reply?.hearsLeader != true),
             "I49 elections",
             "\(process.id) decides \(effects.decisions) about \(message.summary) of "
                 + "\(message.from) as \(raft.status.summary)")
@@ -103,12 +124,27 @@ extension Simulation {
             switch decision {
             case .grantedVote(_, _, isPreVote: false):
                 record.timers.reset = (clock, clock)
-            case .steppedDown(_, .higherTerm), .steppedDown(_, .otherLeader):
+            case .adoptedTerm(let term, _):
+                try expect(term <= timers.statedTerm, "adopts term \(term), which nobody has")
+            case .steppedDown(let term, .higherTerm):
+                try expect(term < timers.statedTerm, "steps down, and knows no higher term")
                 record.timers.reset.latest = clock
+            case .steppedDown(_, .otherLeader):
+                try expect(timers.leaderTerm != nil, "steps down, and hears no leader")
+                record.timers.reset.latest = clock
+            case .followed(let leader, _):
+                record.timers.leader = leader
+            case .missedLeader:
+                try expect(
+                    clock - timers.contactAt >= timeouts.lowerBound || timers.suspectsLeader,
+                    "gives its leader up after \(clock - timers.contactAt) ms")
+            case .startedElection(let term, isLeadershipTransfer: true):
+                try expect(term <= timers.offeredTerm.next(), "campaigns without an offer")
             case .startedPreVote:
                 let silence = clock - timers.reset.earliest
                 try expect(
-                    silence >= timeouts.lowerBound || timers.evidenceAt >= timers.contactAt,
+                    silence >= timeouts.lowerBound || timers.suspectsLeader
+                        || raft.configuration.voters == [raft.id],
                     "campaigns after \(silence) ms")
                 (record.timers.preVoters, record.timers.reset.latest) = ([], clock)
             case .startedElection(_, isLeadershipTransfer: false):
@@ -127,6 +163,7 @@ extension Simulation {
                 }
                 try expect(lacksMajority, "steps down, and hears a majority")
             case .startedTransfer:
+                try expect(mayHandOver(process, raft), "hands leadership over without a reason")
                 record.timers.transfer = (clock, raft.log.lastIndex)
             case .sentTimeoutNow(let target) where raft.isTransferring:
                 try expect(
@@ -136,6 +173,21 @@ extension Simulation {
             default: break
             }
         }
+    }
+
+    /// A leader hands over if it stops or leaves. It also does if its disk hangs, and the other
+    /// voters alone are a majority.
+    private func mayHandOver(_ process: SimulatedProcess, _ raft: Raft) -> Bool {
+        let (timers, clock) = (process.record.timers, process.clock)
+        if process.isRetiring || raft.configuration[raft.id]?.departure != .stays { return true }
+        mark(.handedOverForDisk)
+        let heard = raft.configuration.voters.count { id in
+            let last = max(timers.heardAt[id] ?? 0, timers.electedAt)
+            let isHeard = clock - last < timeouts.lowerBound
+            return id != raft.id && (isHeard || timers.arrived.contains { $0.from == id })
+        }
+        let patience = max(options.thresholds.handOverMilliseconds, options.stuckMilliseconds)
+        return process.record.diskWait(at: clock) > patience && heard >= raft.configuration.majority
     }
 
     private func hasMajority(
@@ -162,7 +214,7 @@ extension Simulation {
             record.timers.reset.latest = clock
         }
         (record.timers.leaderTerm, record.timers.wasVotingFollower) = (nil, isVotingFollower)
-        if isFollower, raft.leader != nil { record.hearsay.whenFollowing = record.hearsay.count }
+        if isFollower, raft.leader != nil { record.hearsay = (0, 0) }
         let deadline = raft.deadline.milliseconds
         let isBehind = record.applied < raft.commitIndex.rawValue
         record.timers.wakeUp = isBehind ? nil : max(deadline, clock)
@@ -183,5 +235,16 @@ extension Simulation {
                 silence <= options.settings.heartbeatIntervalMilliseconds,
                 "has sent \(member.id) nothing for \(silence) ms")
         }
+    }
+}
+
+extension Message {
+    /// Whether the term is the sender's own. A pre-vote asks about a term that nobody has yet.
+    fileprivate var statesTerm: Bool {
+        if case .requestVote(let request) = body { return !request.isPreVote }
+        if case .requestVoteReply(let reply) = body {
+            return !reply.isPreVote || !reply.voteGranted
+        }
+        return true
     }
 }

@@ -6,7 +6,7 @@ import Glibc
 import Darwin
 #endif
 
-/// Prints the running seeds when a `precondition` in the core ends the process.
+/// Prints the running seeds when a `precondition` or the limit on CPU time ends the process.
 ///
 /// The signal handler only reads two numbers and calls `write`.
 package enum TrapReport {
@@ -17,7 +17,7 @@ package enum TrapReport {
     package static func install() {
         forget(lane: 0)
         forget(lane: 1)
-        for number in [SIGILL, SIGTRAP] {
+        for number in [SIGILL, SIGTRAP, SIGXCPU] {
             signal(number) { number in
                 TrapReport.write(TrapReport.first.load(ordering: .relaxed))
                 TrapReport.write(TrapReport.second.load(ordering: .relaxed))

@@ -28,6 +28,7 @@ struct Truth {
     /// The facts about one entry that nodes may tell their clients.
     private struct Told {
         let command: Command?
+        let origin: UInt16?
         /// The answers, and the sessions that ended.
         let outcomes: [Outcome]
         let logTimeMilliseconds: UInt64
@@ -84,7 +85,7 @@ struct Truth {
         let layout = whole.command.documentedLayout
         if firstIndexes[layout] == nil { firstIndexes[layout] = index }
         try checkOwner(whole.command, at: index)
-        noteTold(record.command, at: now)
+        noteTold(record, at: now)
         try copies.noteApplied(record)
         try latches.note(record, at: index, outcomes: outcomes, machine: machine, now: now)
         try times.note(
@@ -226,16 +227,27 @@ struct Truth {
 
     // MARK: Answers
 
-    private mutating func noteTold(_ command: Command?, at now: UInt64) {
-        let told = command == nil ? [] : outcomes.filter(\.isTold)
+    private mutating func noteTold(_ record: LogRecord?, at now: UInt64) {
+        let told = record == nil ? [] : outcomes.filter(\.isTold)
         log.append(
             Told(
-                command: command, outcomes: told, logTimeMilliseconds: machine.logTimeMilliseconds,
-                committedAt: now))
+                command: record?.command, origin: record?.origin, outcomes: told,
+                logTimeMilliseconds: machine.logTimeMilliseconds, committedAt: now))
     }
 
     private func told(at index: UInt64) -> Told? {
         index > 0 && index <= UInt64(log.count) ? log[Int(index) - 1] : nil
+    }
+
+    /// Whether one of these entries answers the only call of a node with this command.
+    func answers(_ command: Command, of id: ServerID, after first: UInt64, upTo last: UInt64)
+        -> Bool
+    {
+        first < last && copies.isSingle(command, at: id)
+            && log[Int(first)..<Int(last)].contains {
+                $0.origin == id.number && $0.command == command.plain
+                    && $0.outcomes.last != .answer(.early)
+            }
     }
 
     /// All commands in the log that were not refused.

@@ -41,6 +41,7 @@ final class WatchSink: ReplySink, LeaseSink, @unchecked Sendable {
     }
 
     func show(_ report: LeaseReport) {
+        answer.call.judgeNews()
         guard !isEnded else { return }
         simulation.check { () throws(Violation) in
             try require(
@@ -63,6 +64,7 @@ final class WatchSink: ReplySink, LeaseSink, @unchecked Sendable {
 
     private func leave() {
         guard !isEnded, process.life == life, let node = process.node else { return }
+        answer.call.cancel()
         isEnded = true
         node.submit(.cancel(.lease(lease, self)), from: .unchecked)
     }

@@ -9,16 +9,31 @@ final class GivenWish {
     private(set) var seen: [ClusterConfiguration] = []
     /// Whether the node was unable to change the members at some moment since.
     private(set) var sawBusy = false
+    /// Whether the node has led since, and then lost that office.
+    private(set) var wasDeposed: Bool = false
+    private var ledTerm: Term?
+    /// The members that had no entry from the node, and the levels that its links showed.
+    private(set) var unmatched: Set<ServerID> = []
+    private(set) var levels: [(number: UInt16, level: UInt8?)] = []
+    /// The node's timers when the wish came.
+    let timers: RaftTimers
     /// Whether the node has made a change that only this wish explains.
     var isFulfilled = false
 
     init(_ request: MemberRequest, _ call: GivenCall, to raft: Raft) {
-        (self.request, self.call) = (request, call)
+        (self.request, self.call, timers) = (request, call, call.record.timers)
         note(raft)
     }
 
     func note(_ raft: Raft) {
         if seen.last != raft.configuration { seen.append(raft.configuration) }
+        let term = raft.role == .leader ? raft.currentTerm : nil
+        (wasDeposed, ledTerm) = (wasDeposed || ledTerm != nil && ledTerm != term, term)
+        for id in raft.configuration.members.map(\.id) {
+            if id != raft.id, raft.matchIndex(of: id) == .zero { unmatched.insert(id) }
+            let level = id == raft.id ? call.process.level : call.process.links?.level(of: id)
+            levels.append((id.number, level))
+        }
         sawBusy =
             sawBusy || !raft.isReadyToServe || raft.isTransferring
             || raft.log.configurationIndex > raft.commitIndex
@@ -146,7 +161,7 @@ extension Simulation {
         switch result {
         case .failure(let failure):
             call.judge(failure)
-            if failure == .outcomeUnknown { isTrue = wish.sawBusy || call.record.isShutDown }
+            if failure == .outcomeUnknown { isTrue = wish.wasDeposed || call.record.isShutDown }
         case .success(let answer):
             call.judgeService()
             call.end()
@@ -164,6 +179,15 @@ extension Simulation {
         fail(Violation("I46 wishes", detail))
     }
 
+    /// A member that the leader heard a moment before the wish is not silent.
+    private func maySeemSilent(_ id: ServerID, to wish: GivenWish) -> Bool {
+        let (node, heardAt) = (wish.call.process, wish.timers.heardAt[id] ?? 0)
+        return id != node.id
+            && (wish.sawBusy || heardAt <= wish.timers.electedAt
+                || node.clock - heardAt > options.settings.electionTimeoutMilliseconds.upperBound
+                || node.record.timers.evidenceAt[id] != nil || observer.commitIndex.rawValue > 900)
+    }
+
     private func holds(
         _ refusal: MemberRefusal, of wish: GivenWish, under members: ClusterConfiguration
     ) -> Bool {
@@ -173,7 +197,8 @@ extension Simulation {
         }
         switch (refusal, wish.request) {
         case (.notNow(let leader), _) where wish.sawBusy: return leader != node.id
-        case (.notNow(nil), .join(let new)): return !namesakes(new.id.number).isEmpty
+        case (.notNow(nil), .join(let new)):
+            return namesakes(new.id.number).contains { wish.unmatched.contains($0.id) }
         case (.notNow(nil), .raise):
             return members.members.contains { namesakes($0.id.number).count > 1 }
         case (.numberInUse(let member, _), .join(let new)):
@@ -190,10 +215,12 @@ extension Simulation {
             let staying = members.members.filter { $0.kind == .voter && $0.departure == .stays }
             return namesakes(number).contains { $0.kind == .voter }
                 && voters == staying.map(\.id).filter { $0.number != number }
-                && (!isForced || members.voters.count == 1) && !silent.contains(node.id)
+                && (!isForced || members.voters.count == 1)
+                && silent.allSatisfy { maySeemSilent($0, to: wish) }
                 && voters.count - silent.count <= voters.count / 2 + 1
         case (.outdated(let number, let level, let wanted), .raise(let asked)):
-            return wanted == asked && level ?? 0 < asked && !namesakes(number).isEmpty
+            return wanted == asked && level ?? 0 < asked
+                && wish.levels.contains { $0 == (number, level) }
         // default: open set (all other pairs)
         default: return false
         }

@@ -90,7 +90,7 @@ struct Main {
             "\(summary.seeds) seeds, \(summary.marks.events) events, \(summary.marks.turns) turns, "
                 + "\(summary.marks.commits) commits, \(summary.marks.operations) operations, "
                 + "\(summary.marks.undecidedHistories) undecided histories, "
-                + "traces \(String(summary.hash, radix: 16))")
+                + "\(summary.marks.leakedSeeds) leaks, traces \(String(summary.hash, radix: 16))")
         print(
             "\(summary.marks.latches) latches, \(summary.marks.searchedLatches) searched whole, of "
                 + "\(summary.marks.searchedBeginnings) the beginning")
