@@ -138,7 +138,7 @@ struct GuardProcessTests {
                 guard isReady else { return }
                 #expect(BootTime.now < deadline)
                 let end: [GuardReport] = [.ending(.deadline), .exited(.signaled(SIGKILL)), .gone]
-                #expect(reports.dropFirst() == [.jeopardy] + end)
+                #expect(Array(reports.dropFirst()) == [.jeopardy] + end)
             }
             if isReady { return }
         }

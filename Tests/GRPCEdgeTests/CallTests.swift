@@ -19,7 +19,7 @@ extension GRPCEdgeTests {
 
         @Test("A reply that hops from another thread arrives like an immediate one")
         func late() async throws {
-            try await withClient { _, client in
+            try await withClient { _, client throws in
                 let ids = (0..<50).map { client.start("/t.T/Late", [UInt8($0)]) }
                 for (number, id) in ids.enumerated() {
                     #expect(try client.finish(id).messages == [[UInt8(number)]])
@@ -118,7 +118,7 @@ extension GRPCEdgeTests {
 
         @Test("3 MB go both ways, also 16 calls at once on a connection")
         func large() async throws {
-            try await withClient { _, client in
+            try await withClient { _, client throws in
                 let message = (0..<3_000_000).map { UInt8(truncatingIfNeeded: $0 &* 31) }
                 #expect(try client.call("/t.T/Echo", message).messages == [message])
                 let ids = (0..<16).map { _ in client.start("/t.T/Late", message) }

@@ -77,7 +77,7 @@ extension GRPCEdgeTests {
                 [0, 0, 0, 0, 1, 7, 0, 0, 0, 0, 1, 8], [2, 0, 0, 0, 1, 7],
             ] as [[UInt8]])
         func badFraming(body: [UInt8]) async throws {
-            try await withClient { test, client in
+            try await withClient { test, client throws in
                 let whole = client.open("/t.T/Hold")
                 #expect(try client.complete(whole, with: body).grpcStatus == 13)
                 // Send the same bytes again, each in its own DATA frame.
@@ -93,7 +93,7 @@ extension GRPCEdgeTests {
 
         @Test("A bidirectional request that ends inside a message is INTERNAL")
         func truncatedChat() async throws {
-            try await withClient { test, client in
+            try await withClient { test, client throws in
                 let id = client.open("/t.T/Chat")
                 #expect(try client.complete(id, with: [0, 0, 0, 0, 9, 1]).grpcStatus == 13)
                 #expect(test.service.cancelled == 1)
@@ -103,7 +103,7 @@ extension GRPCEdgeTests {
 
         @Test("A request that is not gRPC gets an HTTP status: 415 or 405")
         func notGRPC() async throws {
-            try await withClient { _, client in
+            try await withClient { _, client throws in
                 let base = [(":scheme", "http"), (":path", "/t.T/Echo"), (":authority", "test")]
                 for type in ["text/plain", "application/grpcx", "application"] {
                     let id = client.openRaw(
@@ -117,7 +117,7 @@ extension GRPCEdgeTests {
 
         @Test("Any :authority is served; other malformed header fields reset the stream")
         func malformedFields() async throws {
-            try await withClient { _, client in
+            try await withClient { _, client throws in
                 let pseudo = [(":method", "POST"), (":scheme", "http"), (":path", "/t.T/Echo")]
                 let regular = [("content-type", "application/grpc"), ("te", "trailers")]
                 func call(_ fields: [(String, String)]) throws -> HTTP2Client.Answer {
@@ -145,7 +145,7 @@ extension GRPCEdgeTests {
 
         @Test("application/grpc+proto is gRPC; a request without 'te: trailers' is INTERNAL")
         func contentTypeAndTE() async throws {
-            try await withClient { _, client in
+            try await withClient { _, client throws in
                 let base = [
                     (":method", "POST"), (":scheme", "http"), (":path", "/t.T/Echo"),
                     (":authority", "test"), ("content-type", "application/grpc+proto"),
