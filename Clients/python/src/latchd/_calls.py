@@ -138,8 +138,11 @@ class Pool:
             for call in connection.calls.values():
                 if call.method.is_stream:
                     call.fail(Failure(INTERRUPTED, "no answer yet"))
-            if is_silent:
-                connection.retire()
+        # A firewall that has forgotten one connection has often forgotten all.
+        for other, connections in self._connections.items() if is_silent else ():
+            for connection in connections:
+                if other == endpoint or connection.is_vital:
+                    connection.retire()
 
     def tidy(self, wanted: list[str]) -> None:
         """Closes the connections to other endpoints, and those that a past burst has left idle."""
