@@ -35,7 +35,7 @@ extension LatchNode {
 
     /// The past of a new watch that may pass those that are behind, as that of a waiter does.
     private func shortPast(of watch: KeyWatches.Watch) -> KeyReplay? {
-        let limits: NodeSettings.Thresholds = settings.thresholds
+        let limits: Thresholds = settings.thresholds
         guard ask({ $0.keyEventCount(from: watch.start) }) <= limits.shortPast else { return nil }
         let replay: KeyReplay = past(of: watch, from: watch.start)
         if case .events(let events) = replay, events.count > limits.fewWatches { return nil }
