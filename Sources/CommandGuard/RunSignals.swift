@@ -21,16 +21,23 @@ package struct RunSignals {
         for number in heard { Self.handle(number) { output(number) } }
     }
 
-    /// Calls `handler` for every signal with this number, until the process ends.
+    /// Calls `handler` for every signal with this number, until the process ends. A signal keeps
+    /// its former action until then, because an ignored one would be lost.
     package static func handle(_ number: Int32, _ handler: @escaping @Sendable () -> Void) {
-        // The source works even if the signal is ignored, and the signal must not end the process.
-        signal(number, SIG_IGN)
-        let source = DispatchSource.makeSignalSource(signal: number, queue: .global())
+        let queue = DispatchQueue(label: "signals")
+        let source = DispatchSource.makeSignalSource(signal: number, queue: queue)
+        let registration = DispatchSemaphore(value: 0)
+        source.setRegistrationHandler { registration.signal() }
         source.setEventHandler {
             handler()
             withExtendedLifetime(source) {}
         }
         source.resume()
+        registration.wait()
+        #if canImport(Darwin)
+        // On Linux the source replaces the signal's action itself.
+        signal(number, SIG_IGN)
+        #endif
     }
 
     package static func isIgnored(_ number: Int32) -> Bool {

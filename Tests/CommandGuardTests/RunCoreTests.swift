@@ -238,6 +238,15 @@ struct RunCoreTests {
         #expect(RunEnd.interrupted(SIGTERM).code == 143)
     }
 
+    @Test("a signal that comes right after the start of its handling is heard")
+    func earlySignal() async {
+        await #expect(processExitsWith: .exitCode(7)) {
+            RunSignals.handle(SIGTERM) { _exit(7) }
+            kill(getpid(), SIGTERM)
+            try await Task.sleep(for: .seconds(60))
+        }
+    }
+
     @Test("--wait and --if-free end a wait with codes of their own")
     func notGot() {
         var core = RunCore(rules: RunRules(budget: budget), waitUntil: moment(50))
