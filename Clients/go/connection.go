@@ -53,7 +53,7 @@ type connection struct {
 	streams int
 	// probedAt is the sending of the probe that has no answer yet, or zero.
 	probedAt instant
-	// roundTrip is the time of the last probe or survey. It keeps a slow network from counting
+	// roundTrip is the time of the last survey, or of a quicker probe. It keeps a slow network from counting
 	// as silent.
 	roundTrip time.Duration
 	isRetired bool
@@ -140,7 +140,11 @@ func (c *Client) probe(n *node, conn *connection) {
 	if conn.isRetired = ctx.Err() != nil; conn.isRetired {
 		n.withdraw(conn)
 	}
-	conn.roundTrip, conn.probedAt = now()-conn.probedAt, 0
+	// A slower answer may have waited for the end of an outage.
+	if elapsed := now() - conn.probedAt; conn.roundTrip == 0 || elapsed < conn.roundTrip {
+		conn.roundTrip = elapsed
+	}
+	conn.probedAt = 0
 	n.offer(conn)
 	n.free(conn)
 }

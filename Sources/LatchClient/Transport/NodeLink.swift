@@ -188,7 +188,10 @@ final class NodeLink: Sendable {
 
     fileprivate func noteAnswer() {
         state.withLock { state in
-            if let probedAt = state.probedAt.take() { state.roundTrip = .now - probedAt }
+            guard let probedAt = state.probedAt.take() else { return }
+            // A slower answer may have waited for the end of an outage.
+            let elapsed: Duration = .now - probedAt
+            state.roundTrip = state.roundTrip == .zero ? elapsed : min(state.roundTrip, elapsed)
         }
     }
 

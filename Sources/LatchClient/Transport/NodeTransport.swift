@@ -229,7 +229,8 @@ package final class NodeTransport: ClientTransport {
         case .connected(let link) where link.callBegan():
             return link
         case .connecting:
-            return nil
+            // A silent connection may have answered meanwhile.
+            return state.others.last { $0.callBegan() }
         case .shutDown:
             throw RPCError(code: .failedPrecondition, message: "the client was shut down")
         case .idle(let restsUntil, let failure?) where restsUntil > .now:

@@ -387,7 +387,7 @@ def fallen_tests(program, number, suites=()):
         command += [word for suite in suites for word in ("--filter", rf"\.{suite}\b")]
         try:
             done = subprocess.run(
-                command, env=environment(number, LATCH_KILLS="12"), stdout=subprocess.PIPE,
+                command, env=environment(number, LATCH_KILLS="12", LATCH_LONG="1"), stdout=subprocess.PIPE,
                 stderr=subprocess.STDOUT, text=True, errors="replace", timeout=SECONDS_OF_TESTS)
         except subprocess.TimeoutExpired:
             return ["the tests never end"]

@@ -132,16 +132,21 @@ class Pool:
             self._connections[endpoint] = [one for one in known if not one.is_closed] + [connection]
         return Call(connection, method, request.SerializeToString(), metadata, leave_gate)
 
-    def leave(self, endpoint: str, is_silent: bool) -> None:
-        """Moves all streams away from a node. Silence may be the fault of the connections, so it retires them."""
+    def leave(self, endpoint: str, silent_since: float | None) -> None:
+        """Moves all streams away from a node. Silence may be the fault of the connections, so it retires them.
+
+        A connection that is younger than the silence stays, because its handshake may have taken the time.
+        """
         for connection in self._connections.get(endpoint, ()):
             for call in connection.calls.values():
                 if call.method.is_stream:
                     call.fail(Failure(INTERRUPTED, "no answer yet"))
+        if silent_since is None:
+            return
         # A firewall that has forgotten one connection has often forgotten all.
-        for other, connections in self._connections.items() if is_silent else ():
+        for other, connections in self._connections.items():
             for connection in connections:
-                if other == endpoint or connection.is_vital:
+                if (other == endpoint or connection.is_vital) and connection.made < silent_since:
                     connection.retire()
 
     def tidy(self, wanted: list[str]) -> None:

@@ -19,7 +19,7 @@ from hyperframe.frame import GoAwayFrame
 
 from ._errors import BROKEN, INTERRUPTED, SILENT, Failure, failure_of
 from ._http2 import Http2
-from ._runtime import Runtime, fulfil
+from ._runtime import Runtime, fulfil, now
 
 Response = TypeVar("Response")
 Headers = tuple[tuple[bytes, bytes], ...]
@@ -57,6 +57,7 @@ class Connection(asyncio.Protocol):
         #: By stream id.
         self.calls: dict[int, Call[Any]] = {}
         self.is_retired = self.is_closed = False
+        self.made = now()
         self._most_streams = _FIRST_STREAMS
         self._head = (
             (b":method", b"POST"),
@@ -177,10 +178,11 @@ class Connection(asyncio.Protocol):
                 del self._unsent[stream]
 
     def _flush_soon(self) -> None:
-        """The calls of one turn leave together."""
+        """The calls of one turn leave together. A vital connection stands before the others."""
         if not self._is_flush_due:
             self._is_flush_due = True
-            self.runtime.loop.defer(self.runtime.loop.writes, self._flush)
+            writes = self.runtime.loop.writes.backlog
+            (writes.appendleft if self.is_vital else writes.append)((self._flush, ()))
 
     def _flush(self) -> None:
         self._is_flush_due = False

@@ -294,7 +294,7 @@ class Lease:
                 failures = 0
                 continue
             self.nodes.demote(endpoint)
-            self.nodes.pool.leave(endpoint, is_silent=not beat.done())
+            self.nodes.pool.leave(endpoint, silent_since=None if beat.done() else sent)
             failures += 1
             rounds, rest = divmod(failures, len(self.nodes.order))
             if not rest:

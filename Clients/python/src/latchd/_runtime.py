@@ -46,7 +46,7 @@ class Lane:
 
 
 class Loop(asyncio.SelectorEventLoop):
-    """Runs the lanes in slices. Renewals and deadlines are in no lane, so they wait for one turn at most."""
+    """Runs the lanes in slices. Renewals and deadlines stand behind no backlog, so they wait for one turn at most."""
 
     def __init__(self) -> None:
         self.answers, self.releases, self.calls, self.writes = lanes = Lane(), Lane(), Lane(), Lane()
@@ -105,7 +105,7 @@ class Loop(asyncio.SelectorEventLoop):
                 lane.context.run(callback, *arguments)
                 if now() > end:
                     break
-        except Exception as error:  # noqa: BLE001 (as asyncio does for its own callbacks)
+        except (Exception, asyncio.CancelledError) as error:  # noqa: BLE001 (as asyncio does for its own callbacks)
             self.call_exception_handler({"message": "a callback has failed", "exception": error})
 
 
