@@ -68,8 +68,8 @@ package struct NodeSettings: Sendable {
     }
 }
 
-/// The sizes from which on a node works in another way. Only the simulator changes them, because its
-/// small clusters would never reach them.
+/// The sizes from which on a node works in another way. Only the simulator changes them, because
+/// its small clusters would never reach them.
 package struct Thresholds: Sendable {
     /// The largest number of calls in one turn. The rest goes in the next turn, so that many calls
     /// never delay a heartbeat.

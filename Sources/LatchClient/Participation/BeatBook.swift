@@ -99,8 +99,8 @@ package struct BeatBook: Sendable {
         return beat
     }
 
-    /// Returns the beat that the answer `sequence` belongs to. Nil if no beat waits for it. A stream
-    /// answers in order, so earlier beats no longer wait either.
+    /// Returns the beat that the answer `sequence` belongs to. Nil if no beat waits for it. A
+    /// stream answers in order, so earlier beats no longer wait either.
     package mutating func takeAnswered(_ sequence: UInt64) -> Beat? {
         guard let place = outstanding.firstIndex(where: { $0.beat.sequence == sequence }) else {
             return late.removeValue(forKey: sequence)

@@ -177,6 +177,8 @@ final class LeasePool: Sendable {
             }
         }
         for end in ends { await end.value }
+        // A second shutdown would wait for releases that no connection can carry.
+        state.withLock { $0.leases.removeAll() }
         await keeper.waitIfEnding(atMost: limit)
     }
 }

@@ -44,7 +44,7 @@ final class NodeLink: Sendable {
         var isRetired = false
         /// The sending of the probe that has no answer yet. The attempt to connect is the first.
         var probedAt: ContinuousClock.Instant? = .now
-        /// The time that the last probe took. It keeps a slow network from counting as silent.
+        /// The time of the quickest probe. It keeps a slow network from counting as silent.
         var roundTrip: Duration = .zero
 
         var isSilent: Bool { probedAt.map { .now - $0 > roundTrip * 2 } ?? false }

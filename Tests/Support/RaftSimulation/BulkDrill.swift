@@ -1,7 +1,7 @@
 import LatchMachine
 import RaftCore
 
-/// Drives one machine past the limits that are part of its stored bytes, and so cannot be made small.
+/// Drives one machine past the limits in its stored bytes, which cannot be made small.
 struct BulkDrill {
     private var generator: SeededGenerator
     private var machine: LatchMachine = LatchMachine(limits: Limits())
