@@ -31,7 +31,7 @@ struct ClientStreamTests {
 
     @Test("an orderly lease resets no stream")
     func leaseEnds() async throws {
-        try await ScriptedLeases.with(settings: .patient { $0.shutdownTime = long }) {
+        try await ScriptedLeases.with(settings: .patient { $0.shutdownTime = .seconds(10) }) {
             leases, node, client in
             try await client.withLatch("a", ttl: long) { _ in
                 try await eventually("a watch is open") { !leases.seen.watches.isEmpty }

@@ -92,11 +92,12 @@ struct ContractTests {
 
     @Test("a shutdown takes waiters out of their queues, also beside a holder")
     func shutdownOfWaiters() async throws {
-        try await RecordedLog.with(settings: .patient { $0.shutdownTime = long }) {
+        try await RecordedLog.with(settings: .patient { $0.shutdownTime = .seconds(10) }) {
             $0 == 1 ? .holding(token: 10) : .queued(position: 1, index: 5)
         } _: { leases, _, client in
             var holds: [LatchHold] = []
             for ttl in [long, long, long * 2] { holds.append(try await client.hold("a", ttl: ttl)) }
+            try await eventually("both leases are watched") { leases.seen.watches.count >= 2 }
             await client.shutdown()
             #expect(Set(leases.seen.released).subtracting([1]) == [2] && leases.seen.revoked == [2])
             #expect(holds.allSatisfy { $0.state == .lost(.failed("the client was shut down")) })

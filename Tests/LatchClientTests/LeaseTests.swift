@@ -10,7 +10,7 @@ struct SharedLeaseTests {
         "concurrent callers share one lease for each TTL, and each makes one Acquire and one Release"
     )
     func sharing() async throws {
-        try await ScriptedLeases.with(settings: .patient { $0.shutdownTime = long }) {
+        try await ScriptedLeases.with(settings: .patient { $0.shutdownTime = .seconds(10) }) {
             leases, node, client in
             try await withThrowingDiscardingTaskGroup { group in
                 for _ in 0..<8 {

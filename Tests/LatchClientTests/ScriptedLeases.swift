@@ -124,21 +124,25 @@ final class ScriptedLeases: Sendable {
                 self.change { $0.revoked.append(request.leaseID) }
                 ScriptedNode.send(Latchd_V1_RevokeLeaseResponse(), on: call)
                 call.finish()
-                for watch in self.seen.watchesOfLease[request.leaseID] ?? [] {
-                    watch.loop.execute {
-                        ScriptedNode.send(Latchd_V1_LeaseState.with { $0.state = .lost }, on: watch)
-                        watch.finish()
-                    }
-                }
+                for watch in self.seen.watchesOfLease[request.leaseID] ?? [] { Self.end(watch) }
             },
             method("WatchLease", .serverStreaming) { (call, request: Latchd_V1_WatchLeaseRequest) in
-                let news = self.state.withLock { state in
+                let news = self.state.withLock { state -> Latchd_V1_LeaseState? in
+                    // The stream may come after the revocation, on another connection.
+                    guard !state.revoked.contains(request.leaseID) else { return nil }
                     state.watchesOfLease[request.leaseID, default: []].append(call)
                     return state.news(of: request.leaseID, after: request.knownLosses)
                 }
-                ScriptedNode.send(news, on: call)
+                if let news { ScriptedNode.send(news, on: call) } else { Self.end(call) }
             },
         ]
+    }
+
+    private static func end(_ watch: Call) {
+        watch.loop.execute {
+            ScriptedNode.send(Latchd_V1_LeaseState.with { $0.state = .lost }, on: watch)
+            watch.finish()
+        }
     }
 
     private func method<Request: SwiftProtobuf.Message>(
