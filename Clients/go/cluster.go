@@ -265,7 +265,7 @@ func (c *Client) ask(n *node) (*identity, *Error) {
 		k.demote(n)
 		return nil, conn.judge(err, trailer)
 	}
-	conn.roundTrip = now() - asked
+	c.noteAnswer(n, conn, now()-asked)
 	answer := newIdentity(status, asked, now())
 	k.name = either(k.name, status.Cluster)
 	if status.Cluster != k.name {

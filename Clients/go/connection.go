@@ -53,8 +53,7 @@ type connection struct {
 	streams int
 	// probedAt is the sending of the probe that has no answer yet, or zero.
 	probedAt instant
-	// roundTrip is the time of the last survey, or of a quicker probe. It keeps a slow network from counting
-	// as silent.
+	// roundTrip is the time of the quickest survey or probe. It keeps a slow network from counting as silent.
 	roundTrip time.Duration
 	isRetired bool
 	// handshake is the trouble with certificates in the last handshake.
@@ -118,12 +117,27 @@ func (c *Client) probeAll() {
 	defer c.mu.Unlock()
 	for _, n := range c.cluster.nodes {
 		for _, conn := range n.roomy[ownLane] {
-			if conn.probedAt == 0 && conn.GetState() == connectivity.Ready {
-				n.reserve(conn)
-				conn.probedAt = now()
-				go c.probe(n, conn)
-			}
+			c.beginProbe(n, conn)
 		}
+	}
+}
+
+// beginProbe needs c.mu.
+func (c *Client) beginProbe(n *node, conn *connection) {
+	if conn.probedAt == 0 && !conn.isRetired && conn.GetState() == connectivity.Ready {
+		n.reserve(conn)
+		conn.probedAt = now()
+		go c.probe(n, conn)
+	}
+}
+
+// noteAnswer needs c.mu. A slow answer may have waited for the end of an outage, so the first one is checked.
+func (c *Client) noteAnswer(n *node, conn *connection, elapsed time.Duration) {
+	if conn.roundTrip == 0 && elapsed > 50*time.Millisecond {
+		c.beginProbe(n, conn)
+	}
+	if conn.roundTrip == 0 || elapsed < conn.roundTrip {
+		conn.roundTrip = elapsed
 	}
 }
 
@@ -140,13 +154,11 @@ func (c *Client) probe(n *node, conn *connection) {
 	if conn.isRetired = ctx.Err() != nil; conn.isRetired {
 		n.withdraw(conn)
 	}
-	// A slower answer may have waited for the end of an outage.
-	if elapsed := now() - conn.probedAt; conn.roundTrip == 0 || elapsed < conn.roundTrip {
-		conn.roundTrip = elapsed
-	}
+	elapsed := now() - conn.probedAt
 	conn.probedAt = 0
 	n.offer(conn)
 	n.free(conn)
+	c.noteAnswer(n, conn, elapsed)
 }
 
 func (c *Client) dial(n *node, lane lane) (err error) {

@@ -187,12 +187,14 @@ final class NodeLink: Sendable {
     }
 
     fileprivate func noteAnswer() {
-        state.withLock { state in
-            guard let probedAt = state.probedAt.take() else { return }
-            // A slower answer may have waited for the end of an outage.
-            let elapsed: Duration = .now - probedAt
-            state.roundTrip = state.roundTrip == .zero ? elapsed : min(state.roundTrip, elapsed)
+        // A slow answer may have waited for the end of an outage, so the first one is checked.
+        let isDoubtful: Bool = state.withLock { state in
+            guard let probedAt = state.probedAt.take() else { return false }
+            let (elapsed, isFirst): (Duration, Bool) = (.now - probedAt, state.roundTrip == .zero)
+            state.roundTrip = isFirst ? elapsed : min(state.roundTrip, elapsed)
+            return isFirst && elapsed > .milliseconds(50)
         }
+        if isDoubtful { probe() }
     }
 
     func close() { channel.close(promise: nil) }

@@ -41,15 +41,26 @@ def late_answer_for_a_session(stage):
     late_answer(stage, has_leases=False)
 
 
-def forgotten_connections(stage):
+def forgotten_connections(stage, outage=0, ttl=TTL):
     """The connections to all four addresses fall silent, but new ones work. That costs no latch."""
     node = Node()
     stage.stack.callback(node.server.stop, 0)
     relay = Relay([int(node.address.split(":")[1])] * 4)
     stage.stack.callback(relay.close)
     team = stage.team(relay.endpoints, is_known=False)
-    team.take("a", ttl=TTL)
+    if outage:
+        relay.answers.clear()
+        team.take("early")
+        threading.Timer(outage, relay.heal).start()
+        team.held("early")
+        team.release("early")
+    team.take("a", ttl=ttl)
     team.held("a")
     relay.forget()
-    team.renewed("a", TTL)
+    team.renewed("a", ttl)
     team.release("a")
+
+
+def forgotten_after_an_outage(stage):
+    """The connections were made during an outage. Its length must not count as the network's round trip."""
+    forgotten_connections(stage, outage=1.7, ttl=5)

@@ -19,7 +19,7 @@ from contextlib import ExitStack
 
 from nodes import PATIENCE, RELEASED_BACKUP, Nodes, expect, free_ports, get, until
 from refusals import full_latch, refusals
-from renewals import forgotten_connections, late_answer, late_answer_for_a_session
+from renewals import forgotten_after_an_outage, forgotten_connections, late_answer, late_answer_for_a_session
 from team import LONG, Team
 
 # The TTL of a grant that must run out.
@@ -345,7 +345,7 @@ def level_1(stage):
 MAIN = (basics, slots_and_interval, refusals, late_answer, forgotten_connections, killed_leader, no_quorum, paused_client,
         eviction, withdrawn_right, blind_site)
 OTHERS = (late_answer_for_a_session, frozen_node, full_latch, outage, hand_over, returned_right, rotated_certificate,
-          restore, two_clusters, level_1)
+          restore, two_clusters, level_1, forgotten_after_an_outage)
 SCENARIOS = {scenario.__name__.replace("_", "-"): scenario for scenario in MAIN + OTHERS}
 
 
