@@ -41,10 +41,13 @@ struct ParticipantTrackerTests {
     func denial() {
         var tracker = makeBelief()
         _ = tracker.receive(.holding(token: 7, term: 1), index: 7, at: at(10))
-        tracker.noteDenial()
+        tracker.noteRight(isDenied: true, sentAt: at(200))
         var mended = tracker
         _ = mended.receive(alive, sentAt: at(300), at: at(310))
-        #expect(tracker.advance(to: at(999)).last == .over(.failed(LossReason.withdrawal)))
+        // The answers to older beats change nothing.
+        mended.noteRight(isDenied: true, sentAt: at(250))
+        _ = tracker.receive(alive, sentAt: at(100), at: at(310))
+        #expect(tracker.advance(to: at(1_099)).last == .over(.failed(LossReason.withdrawal)))
         #expect(mended.advance(to: at(1_299)).last == .over(.deadlinePassed))
     }
 

@@ -70,9 +70,9 @@ package struct ParticipantTracker: Sendable {
     package private(set) var isWithdrawn = false
     /// Whether the newest withdrawal is certain, and not just possible after missing losses.
     private var isRightMissing: Bool = false
-    /// Whether a node has refused to renew the session for lack of a right, and none has renewed it
-    /// since.
-    private var isDenied: Bool = false
+    /// The newest beat that a node has renewed, or refused for lack of a right.
+    private var lastDecided: (sentAt: Instant, isDenied: Bool)?
+    private var isDenied: Bool { lastDecided?.isDenied == true }
     private var toldPosition: Int?
     package private(set) var isInJeopardy = false
     /// The moment when the last token ended.
@@ -94,7 +94,7 @@ package struct ParticipantTracker: Sendable {
         // Apply the passing of time first. A late answer must not undo a loss.
         var changes = advance(to: now)
         if !isWithdrawn || answer == .lost { lifetime.receive(answer, sentAt: sentAt) }
-        if case .alive = answer { isDenied = false }
+        if case .alive = answer { noteRight(isDenied: false, sentAt: sentAt) }
         if let holding { changes += receive(holding, at: now) }
         return changes + advance(to: now)
     }
@@ -203,8 +203,10 @@ package struct ParticipantTracker: Sendable {
         if held == token { self.exitStatus = exitStatus }
     }
 
-    /// Notes that a node has refused to renew the session for lack of a right.
-    package mutating func noteDenial() { isDenied = true }
+    /// Notes whether a node has refused a beat for lack of a right. Answers may come out of order.
+    package mutating func noteRight(isDenied: Bool, sentAt: Instant) {
+        if lastDecided?.sentAt ?? sentAt <= sentAt { lastDecided = (sentAt, isDenied) }
+    }
 
     /// Whether the servers renew nothing, because the right to the latch was withdrawn.
     package var lacksRight: Bool { isDenied || isWithdrawn && isRightMissing }

@@ -166,6 +166,7 @@ final class SessionKeeper: Sendable {
             case .session(let session): session.endLocally(.failed(error.description))
             }
         }
+        alarm.ring()
     }
 
     private enum End: Sendable {
@@ -301,7 +302,7 @@ final class SessionKeeper: Sendable {
                     answer = known
                     deliveries.append {
                         session.tracker.update {
-                            if life.denied { $0.noteDenial() }
+                            if life.denied { $0.noteRight(isDenied: true, sentAt: beat.sentAt) }
                             return $0.receive(known, .init(life), sentAt: beat.sentAt, at: $1)
                         }
                     }
