@@ -16,14 +16,16 @@ struct LatchctlRunChaosTests {
     func neverTwo() async throws {
         let rounds = Self.number("LATCHCTL_RUN_ROUNDS", effort(short: 4, long: 8))
         let seed = Self.number("LATCHCTL_RUN_SEED", 1)
-        try await TestCluster.withCluster(timing: .quick) { cluster in
-            let contest = try await Contest(RunRig(cluster), seed: seed)
+        try await RunRig.withShortTTL { rig, ttl in
+            let contest = try await Contest(rig, ttl: ttl, seed: seed)
             do {
                 for _ in 0..<rounds { try await contest.round() }
-                try await contest.end()
             } catch {
-                throw ClusterFailure(cause: error, logs: await contest.story())
+                print(await contest.story())
+                try await contest.end()
+                throw error
             }
+            try await contest.end()
             print(try await contest.summary())
         }
     }
@@ -41,8 +43,7 @@ private actor Contest {
         case stopLeader = "leading node SIGSTOP"
     }
 
-    static let ttl: UInt64 = 1_000
-
+    private let ttl: UInt64
     private let rig: RunRig
     private var random: SplitMix
     private var links: [Int: [String]] = [:]
@@ -50,8 +51,8 @@ private actor Contest {
     private var faults: [Fault: Int] = [:]
     private var log: [String] = []
 
-    init(_ rig: RunRig, seed: UInt64) async throws {
-        self.rig = rig
+    init(_ rig: RunRig, ttl: UInt64, seed: UInt64) async throws {
+        (self.rig, self.ttl) = (rig, ttl)
         random = SplitMix(seed: seed)
         for number in 1...3 {
             links[number] = try await rig.links(of: number)
@@ -61,27 +62,16 @@ private actor Contest {
 
     private func start(_ number: Int) throws {
         processes[number] = try rig.start(
-            ["contest", "--retry", "--participant", "c\(number)", "--ttl", "\(Self.ttl)ms"]
+            ["contest", "--retry", "--participant", "c\(number)", "--ttl", "\(ttl)ms"]
                 + rig.beating, endpoints: links[number])
     }
 
-    /// Returns the contender whose command wrote the last beat, if that is at most a fifth of a
-    /// second old.
-    private func holder() throws -> (number: Int, token: UInt64)? {
-        let now = Double(BootTime.now.nanoseconds) / 1e9
-        guard let last = try rig.beats().last(where: { $0.kind != "term" }), now - last.time < 0.2,
-            let number = Int(last.participant.dropFirst())
-        else { return nil }
-        return (number, last.token)
-    }
-
     func round() async throws {
-        let (number, token) = try await eventually("a command that runs") {
-            try holder()
-        }
-        try await pause(random.next(below: Self.ttl))
+        let beat = try await rig.nextBeat(of: Array(processes.values))
+        let (number, token) = (try #require(Int(beat.participant.dropFirst())), beat.token)
+        try await pause(random.next(below: ttl))
         let fault = Fault.allCases[Int(random.next(below: UInt64(Fault.allCases.count)))]
-        let span = 200 + random.next(below: 2 * Self.ttl)
+        let span = 200 + random.next(below: 2 * ttl)
         faults[fault, default: 0] += 1
         log.append("token \(token) c\(number): \(fault.rawValue) for \(span) ms")
         guard let process = processes[number] else { return }

@@ -107,6 +107,37 @@ final class RunRig: Sendable {
 
     func waitForBeats() async throws { try await until("beats") { try beats().count > 3 } }
 
+    private struct TooSlow: Error {}
+
+    /// Runs a test that needs a short TTL, in milliseconds. If the machine is too slow to start a
+    /// command within that TTL, the test begins again with a longer one.
+    static func withShortTTL(
+        _ ttl: UInt64 = 1_000, _ body: (RunRig, UInt64) async throws -> Void
+    ) async throws {
+        do {
+            try await TestCluster.withCluster(timing: .quick) { try await body(RunRig($0), ttl) }
+        } catch let failure as ClusterFailure where failure.cause is TooSlow && ttl < 9_000 {
+            try await withShortTTL(3 * ttl, body)
+        }
+    }
+
+    /// Returns the next beat of a command that one of the processes runs.
+    func nextBeat(of processes: [NodeProcess]) async throws -> Beat {
+        let now = Double(BootTime.now.nanoseconds) / 1e9
+        func losses() -> Int {
+            processes.map { $0.output.components(separatedBy: "the latch was lost").count }
+                .reduce(0, +)
+        }
+        // An earlier fault may still cost each process its latch.
+        let most = losses() + processes.count + 1
+        let beat = try await eventually("a command that runs") { () -> Beat?? in
+            if let last = try beats().last, last.kind == "beat", last.time >= now { return last }
+            return losses() > most ? .some(nil) : nil
+        }
+        guard let beat else { throw TooSlow() }
+        return beat
+    }
+
     /// Returns the pid of the guard of a `latchctl run`.
     func guardProcess(of process: NodeProcess) throws -> Int32 {
         let children = try Descendants(of: process.pid).entries.filter { $0.parent == process.pid }

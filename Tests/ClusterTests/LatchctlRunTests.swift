@@ -279,15 +279,17 @@ struct LatchctlRunTests {
 
     @Test("if the link of the holder is cut, the command ends, and --retry runs it again")
     func cutLink() async throws {
-        try await withRig { rig in
+        try await RunRig.withShortTTL { rig, ttl in
             let links = try await rig.links(of: 1)
             // After the repair the command only checks that no earlier one is alive.
             let command = #"[ -e "$2/healed" ] && exec flock -n "$2/lock" true; exec sh "$1" "$2""#
             let process = try rig.start(
-                ["cut", "--retry", "--ttl", "1s", "--", "sh", "-c", command]
+                ["cut", "--retry", "--ttl", "\(ttl)ms", "--", "sh", "-c", command]
                     + rig.beating.dropFirst(),
                 endpoints: links)
-            try await rig.waitForBeats()
+            defer { process.kill() }
+            defer { Task { await rig.stop() } }
+            _ = try await rig.nextBeat(of: [process])
             rig.cut(1, true)
             try await process.wait(for: "LOST")
             try Data().write(to: rig.folder.appendingPathComponent("healed"))

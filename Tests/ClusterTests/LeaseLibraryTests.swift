@@ -181,7 +181,7 @@ struct LeaseLibraryTests {
             #expect(Set(holds.compactMap(\.grant?.fencingToken)).count == tasks * each)
             try await #expect(cluster.status(of: 1).node.sessions == tasks * each)
             try await withThrowingDiscardingTaskGroup { group in
-                for hold in holds { group.addTask { try await hold.leave() } }
+                for hold in holds { group.addTask { try await hold.leave(within: Self.long) } }
             }
         }
     }
