@@ -19,7 +19,12 @@ from contextlib import ExitStack
 
 from nodes import PATIENCE, RELEASED_BACKUP, Nodes, expect, free_ports, get, until
 from refusals import full_latch, refusals
-from renewals import forgotten_after_an_outage, forgotten_connections, late_answer, late_answer_for_a_session
+from renewals import (
+    forgotten_after_an_outage,
+    forgotten_connections,
+    late_answer,
+    late_answer_for_a_session,
+)
 from team import LONG, Team
 
 # The TTL of a grant that must run out.
