@@ -34,7 +34,7 @@ struct ReplicatedState: Sendable {
     var keySpace: Boxed<KeySpace> = Boxed(KeySpace())
 
     /// The highest level of any applied command.
-    var level: UInt8 { layout == SnapshotLayout.versions.lowerBound ? 1 : 2 }
+    var level: UInt8 { layout == 6 ? 1 : layout <= 8 ? 2 : 3 }
 
     /// The ledgers of all latches: one for each slot.
     var ledgerCount: Int { primitives.count + extraSlots }

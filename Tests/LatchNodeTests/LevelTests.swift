@@ -3,7 +3,7 @@ import LatchNode
 import RaftCore
 import Testing
 
-/// The node knows level 2. Its cluster begins at level 1, because the node announces no disk.
+/// The node knows level 3. Its cluster begins at level 1, because the node announces no disk.
 @Suite("The level of the cluster")
 struct LevelTests {
     private let new = Command.release(ParticipantKey(lease: 1, requestID: 1))
@@ -49,25 +49,24 @@ struct LevelTests {
     @Test("a new cluster begins at the newest level")
     func beginning() throws {
         let stage = try NodeStage { settings in
-            settings.level = 2
             settings.introduction = Member(id: ServerID(1), disk: 7)
         }
         stage.node.startOnLoop()
         #expect(stage.open() != 0)
-        #expect(stage.node.raft.configuration.level == 2)
+        #expect(stage.node.raft.configuration.level == 3)
     }
 
     @Test("nobody can raise the level above what the leader knows, or lower it")
     func bounds() throws {
         let stage = try newerNode()
         #expect(stage.open() != 0)
-        guard case .refused(let refusal)? = stage.ask({ .changeMembers(.raise(to: 3), $0) }) else {
-            Issue.record("level 3 is unknown")
+        guard case .refused(let refusal)? = stage.ask({ .changeMembers(.raise(to: 4), $0) }) else {
+            Issue.record("level 4 is unknown")
             return
         }
         #expect(
             "\(refusal)"
-                == "node 1 knows only level 2, not 3. Install the newer latchd there first")
+                == "node 1 knows only level 3, not 4. Install the newer latchd there first")
         _ = stage.ask { (reply: Reply<MemberAnswer>) in .changeMembers(.raise(to: 2), reply) }
         _ = stage.ask { (reply: Reply<MemberAnswer>) in .changeMembers(.raise(to: 1), reply) }
         #expect(stage.node.raft.configuration.level == 2)

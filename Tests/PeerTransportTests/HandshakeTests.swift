@@ -93,10 +93,10 @@ struct HandshakeTests {
     func outdated() async throws {
         try await withPair { one, two in
             let known = try await one.onLoop { $0.level(of: ServerID(2)) }
-            #expect(known == 2)
-            try await one.onLoop { $0.connect(to: $0.peers, level: 3) }
+            #expect(known == 3)
+            try await one.onLoop { $0.connect(to: $0.peers, level: 4) }
             let objection =
-                "node 2 knows only level 2, and cluster test is at level 3. Install the newer latchd there"
+                "node 2 knows only level 3, and cluster test is at level 4. Install the newer latchd there"
             #expect(await eventually { one.refusals.contains { $0.hasSuffix(": \(objection)") } })
             #expect(
                 await eventually {
@@ -108,9 +108,9 @@ struct HandshakeTests {
                 clusterID: 0xC1, clusterName: "test", member: Member(id: ServerID(3), disk: 1))
             let rules = try await one.onLoop { $0.rules }
             #expect(
-                rules.objection(to: request, by: .unchecked, from: nil)?.contains("only level 2")
+                rules.objection(to: request, by: .unchecked, from: nil)?.contains("only level 3")
                     == true)
-            request.level = 3
+            request.level = 4
             #expect(rules.objection(to: request, by: .unchecked, from: nil) == nil)
         }
     }
@@ -120,12 +120,12 @@ struct HandshakeTests {
         try await withOne { one, port in
             let raw = try await RawPeer.connect(toPort: port)
             _ = try await raw.shakeHands(hello()) {
-                try await one.onLoop { $0.connect(to: $0.peers, level: 3) }
+                try await one.onLoop { $0.connect(to: $0.peers, level: 4) }
             }
             #expect(await raw.waitForClose())
             let again = try await RawPeer.connect(toPort: port)
             #expect(try await again.shakeHands(hello()) == nil)
-            #expect(one.refusals.contains { $0.contains("node 2 knows only level 2") })
+            #expect(one.refusals.contains { $0.contains("node 2 knows only level 3") })
         }
     }
 

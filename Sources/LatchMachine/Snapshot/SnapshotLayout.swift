@@ -10,8 +10,9 @@
 enum SnapshotLayout {
     static let magic: [UInt8] = Array("LATCHSNP".utf8)
 
-    /// Layout 6 belongs to level 1, and the others to level 2. ``Command/layout`` chooses one.
-    static let versions: ClosedRange<UInt16> = 6...8
+    /// Layout 6 belongs to level 1, layouts 7 and 8 to level 2, and layout 9 to level 3.
+    /// ``Command/layout`` chooses one.
+    static let versions: ClosedRange<UInt16> = 6...9
 
     /// The first byte of a stored answer. Layout 6 has only the first two.
     enum Result: UInt8 {
