@@ -21,9 +21,10 @@ struct LatchctlRunChaosTests {
             do {
                 for _ in 0..<rounds { try await contest.round() }
             } catch {
-                print(await contest.story())
-                try await contest.end()
-                throw error
+                let story = await contest.story()
+                // The commands are judged in any case, and the first error is the one to report.
+                try? await contest.end()
+                throw error is RunRig.TooSlow ? error : ClusterFailure(cause: error, logs: story)
             }
             try await contest.end()
             print(try await contest.summary())
@@ -125,7 +126,6 @@ private actor Contest {
             process.send(SIGTERM)
             _ = try await process.exit()
         }
-        await rig.stop()
         let beats = try rig.beats()
         #expect(!beats.contains { $0.kind == "overlap" }, "\(story())")
         var last: (token: UInt64, time: Double) = (0, 0)

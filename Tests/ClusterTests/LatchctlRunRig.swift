@@ -9,14 +9,24 @@ final class RunRig: Sendable {
     let folder: URL
     private let net = FaultNet()
 
-    init(_ cluster: TestCluster) throws {
+    private init(_ cluster: TestCluster) throws {
         self.cluster = cluster
         folder = cluster.folder.appendingPathComponent("run-\(UUID().uuidString)")
         try FileManager.default.createDirectory(at: folder, withIntermediateDirectories: true)
         try Self.beater.write(to: script, atomically: true, encoding: .utf8)
     }
 
-    func stop() async { await net.stop() }
+    /// Runs `body` with a new rig, and closes the rig's links afterwards.
+    static func with(_ cluster: TestCluster, _ body: (RunRig) async throws -> Void) async throws {
+        let rig = try RunRig(cluster)
+        do {
+            try await body(rig)
+        } catch {
+            await rig.net.stop()
+            throw error
+        }
+        await rig.net.stop()
+    }
 
     // MARK: The command
 
@@ -107,7 +117,7 @@ final class RunRig: Sendable {
 
     func waitForBeats() async throws { try await until("beats") { try beats().count > 3 } }
 
-    private struct TooSlow: Error {}
+    struct TooSlow: Error {}
 
     /// Runs a test that needs a short TTL, in milliseconds. If the machine is too slow to start a
     /// command within that TTL, the test begins again with a longer one.
@@ -115,7 +125,9 @@ final class RunRig: Sendable {
         _ ttl: UInt64 = 1_000, _ body: (RunRig, UInt64) async throws -> Void
     ) async throws {
         do {
-            try await TestCluster.withCluster(timing: .quick) { try await body(RunRig($0), ttl) }
+            try await TestCluster.withCluster(timing: .quick) { cluster in
+                try await with(cluster) { try await body($0, ttl) }
+            }
         } catch let failure as ClusterFailure where failure.cause is TooSlow && ttl < 9_000 {
             try await withShortTTL(3 * ttl, body)
         }
@@ -130,9 +142,10 @@ final class RunRig: Sendable {
         }
         // An earlier fault may still cost each process its latch.
         let most = losses() + processes.count + 1
-        let beat = try await eventually("a command that runs") { () -> Beat?? in
-            if let last = try beats().last, last.kind == "beat", last.time >= now { return last }
-            return losses() > most ? .some(nil) : nil
+        var beat: Beat?
+        try await until("a command that runs") {
+            beat = try beats().suffix(1).first { $0.kind == "beat" && $0.time >= now }
+            return beat != nil || losses() > most
         }
         guard let beat else { throw TooSlow() }
         return beat

@@ -9,14 +9,7 @@ import Testing
 @Suite("latchctl run as a process", .waiting)
 struct LatchctlRunTests {
     private func withRig(_ body: (RunRig) async throws -> Void) async throws {
-        let rig = try RunRig(try await SharedCluster.get())
-        do {
-            try await body(rig)
-        } catch {
-            await rig.stop()
-            throw error
-        }
-        await rig.stop()
+        try await RunRig.with(SharedCluster.get(), body)
     }
 
     @Test(
@@ -288,7 +281,6 @@ struct LatchctlRunTests {
                     + rig.beating.dropFirst(),
                 endpoints: links)
             defer { process.kill() }
-            defer { Task { await rig.stop() } }
             _ = try await rig.nextBeat(of: [process])
             rig.cut(1, true)
             try await process.wait(for: "LOST")

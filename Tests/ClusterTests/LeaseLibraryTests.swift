@@ -181,7 +181,10 @@ struct LeaseLibraryTests {
             #expect(Set(holds.compactMap(\.grant?.fencingToken)).count == tasks * each)
             try await #expect(cluster.status(of: 1).node.sessions == tasks * each)
             try await withThrowingDiscardingTaskGroup { group in
-                for hold in holds { group.addTask { try await hold.leave(within: Self.long) } }
+                for hold in holds {
+                    // A leave that a busy machine does not confirm in time may be called again.
+                    group.addTask { try await eventually("a leave") { try await hold.leave() } }
+                }
             }
         }
     }
