@@ -286,22 +286,26 @@ struct LatchLibraryTests {
     }
 
     private static func runUntilShutdown(_ client: LatchCluster) async throws -> LatchHold {
-        let workEnded = Shared(false)
-        let latch = try Latch("graceful", on: client) { grant in
-            try? await Task.sleep(for: .seconds(60))
+        let steps = Shared<[String]>([])
+        var configuration = Latch.Configuration()
+        (configuration.ttl, configuration.shutdownPatience) = (long, long)
+        let latch = try Latch("graceful", on: client, configuration: configuration) { grant in
+            steps.withLock { $0.append("begin") }
+            try? await Task.sleep(for: long)
             #expect(grant.isValid)
-            workEnded.withLock { $0 = true }
+            steps.withLock { $0.append("end") }
         }
         let group = ServiceGroup(
             configuration: .init(
                 services: [.init(service: latch)], logger: Logger(label: "test")))
         let running = Task { try await group.run() }
-        _ = try await eventually("it holds") { latch.grant }
+        // Work that has not begun at the shutdown never runs.
+        try await until("it works") { steps.withLock { !$0.isEmpty } }
         let heir = try await client.hold("graceful", participant: "heir", ttl: long)
         await group.triggerGracefulShutdown()
         try await running.value
         #expect(latch.state == .idle)
-        #expect(workEnded.withLock { $0 })
+        #expect(steps.withLock { $0 } == ["begin", "end"])
         return heir
     }
 
