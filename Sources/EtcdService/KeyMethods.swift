@@ -41,11 +41,14 @@ extension EtcdService {
     @Sendable private func transact(
         _ call: Call, _ bytes: UnsafeRawBufferPointer
     ) throws(EtcdFailure) {
-        var isSerializable: Bool = true
-        let transaction = try Transaction(bytes, isSerializable: &isSerializable)
-        let question = try Question(transaction, isSerializable: isSerializable)
+        let request = try TxnRequest(bytes)
+        let transaction: Transaction = request.transaction
+        let question = try Question(transaction, isSerializable: request.isSerializable)
         answer(call, framedAfter: question) { [self] ruling throws(EtcdFailure) in
             let (succeeded, results) = try ruling.transaction()
+            if let refusal = succeeded ? request.refusals.success : request.refusals.failure {
+                throw refusal
+            }
             let branch = succeeded ? transaction.success : transaction.failure
             return WireWriter.message {
                 $0.write(results, of: branch, succeeded: succeeded, header(ruling.revision))

@@ -100,28 +100,6 @@ extension KeyOperation {
         }
         self = .delete(KeyRange(key, end: end), returnsPrevious: returnsPrevious)
     }
-
-    /// Reads a RequestOp.
-    fileprivate init(
-        _ request: UnsafeRawBufferPointer, isSerializable: inout Bool
-    ) throws(EtcdFailure) {
-        var chosen: (kind: UInt64, request: UnsafeRawBufferPointer)?
-        var reader = WireReader(request)
-        while let field = try reader.next() {
-            if case .bytes(let kind, let bytes) = field, kind <= 4 { chosen = (kind, bytes) }
-        }
-        // etcd has this text for an empty operation.
-        guard let chosen else { throw .refused(.keyNotFound) }
-        switch chosen.kind {
-        case 1: try self.init(range: chosen.request, isSerializable: &isSerializable)
-        case 2: try self.init(put: chosen.request)
-        case 3: try self.init(delete: chosen.request)
-        default:  // default: open set (numbers of fields)
-            throw .other(
-                .unimplemented,
-                "latchd: a Txn cannot contain a Txn; put all compares into the outer one")
-        }
-    }
 }
 
 extension KeyComparison {
@@ -152,31 +130,86 @@ extension KeyComparison {
     }
 }
 
-extension Transaction {
-    /// Reads a TxnRequest. Clears `isSerializable` if it has no operation, or a read that must
-    /// not be old.
-    init(_ request: UnsafeRawBufferPointer, isSerializable: inout Bool) throws(EtcdFailure) {
+/// A Txn, without the branch that latchd does not serve.
+///
+/// Such a branch is refused only if it is taken, because a client may learn from the other one that
+/// it has lost its lock. It goes to the node without its operations, and so has no effect.
+struct TxnRequest {
+    private(set) var transaction: Transaction = Transaction()
+    /// False if it has no operation, a read that must not be old, or a refusal.
+    private(set) var isSerializable: Bool = true
+    /// The answer for each branch that is left out.
+    private(set) var refusals: (success: EtcdFailure?, failure: EtcdFailure?) = (nil, nil)
+
+    init(_ request: UnsafeRawBufferPointer) throws(EtcdFailure) {
         // etcd counts before it looks at any operation.
         var counts: SIMD4<Int> = .zero
         var reader = WireReader(request)
         while let field = try reader.next() {
             if case .bytes(let list, _) = field, list <= 3 { counts[Int(list)] += 1 }
         }
-        guard counts.max() <= Self.mostOperations else { throw .refused(.tooManyOperations) }
+        guard counts.max() <= Transaction.mostOperations else { throw .refused(.tooManyOperations) }
         if counts[2] + counts[3] == 0 { isSerializable = false }
-        self.init()
-        success.reserveCapacity(counts[2])
-        failure.reserveCapacity(counts[3])
+        var (success, failure) = (Branch(room: counts[2]), Branch(room: counts[3]))
         reader = WireReader(request)
         while let field = try reader.next() {
             switch field {
-            case .bytes(1, let bytes): comparisons.append(try KeyComparison(bytes))
-            case .bytes(2, let bytes):
-                success.append(try KeyOperation(bytes, isSerializable: &isSerializable))
-            case .bytes(3, let bytes):
-                failure.append(try KeyOperation(bytes, isSerializable: &isSerializable))
+            case .bytes(1, let bytes): transaction.comparisons.append(try KeyComparison(bytes))
+            case .bytes(2, let bytes): try success.read(bytes, isSerializable: &isSerializable)
+            case .bytes(3, let bytes): try failure.read(bytes, isSerializable: &isSerializable)
             case .bytes, .number, .fixed: break
             }
         }
+        refusals = (try success.refusal(), try failure.refusal())
+        if let refusal = refusals.success, refusals.failure != nil { throw refusal }
+        if refusals.success != nil || refusals.failure != nil { isSerializable = false }
+        if refusals.success == nil { transaction.success = success.operations }
+        if refusals.failure == nil { transaction.failure = failure.operations }
+    }
+}
+
+private struct Branch {
+    private(set) var operations: [KeyOperation] = []
+    private var hasTxn: Bool = false
+
+    init(room: Int) { operations.reserveCapacity(room) }
+
+    /// Reads a RequestOp.
+    mutating func read(
+        _ request: UnsafeRawBufferPointer, isSerializable: inout Bool
+    ) throws(EtcdFailure) {
+        var chosen: (kind: UInt64, request: UnsafeRawBufferPointer)?
+        var reader = WireReader(request)
+        while let field = try reader.next() {
+            if case .bytes(let kind, let bytes) = field, kind <= 4 { chosen = (kind, bytes) }
+        }
+        // etcd has this text for an empty operation.
+        guard let (kind, bytes) = chosen else { throw .refused(.keyNotFound) }
+        switch kind {
+        case 1: operations.append(try KeyOperation(range: bytes, isSerializable: &isSerializable))
+        case 2: operations.append(try KeyOperation(put: bytes))
+        case 3: operations.append(try KeyOperation(delete: bytes))
+        default: hasTxn = true  // default: open set (numbers of fields)
+        }
+    }
+
+    /// The refusal that only latchd has for the branch. Throws the mistakes that etcd refuses in
+    /// either branch.
+    func refusal() throws(EtcdFailure) -> EtcdFailure? {
+        do throws(KeyRefusal) {
+            try Transaction(then: operations).validate()
+        } catch {
+            guard !operations.contains(where: \.range.key.isEmpty) else {
+                throw .refused(.emptyKey)
+            }
+            // etcd overlooks a deletion without an end.
+            guard !Transaction.writesKeyTwice(operations.filter { $0.range.end.bytes != [0] })
+            else { throw .refused(.duplicateKey) }
+            return .refused(error)
+        }
+        guard hasTxn else { return nil }
+        return .other(
+            .unimplemented,
+            "latchd: a Txn cannot contain a Txn; put all compares into the outer one")
     }
 }

@@ -62,7 +62,6 @@ struct KeyCallTests {
         let noStore = "3 latchd: every key needs a lease; this is no key-value store"
         #expect(put { $0.lease = 2 } == "5 etcdserver: requested lease not found")
         #expect(put { $0.lease = 0 } == noStore)
-        #expect(transact([.with { $0.requestPut = putRequest("k", lease: 0) }]) == noStore)
         #expect(put { $0.key = Data() } == "3 etcdserver: key is not provided")
         #expect(put { $0.ignoreValue = true } == "3 etcdserver: key not found")
         #expect(put { $0.ignoreLease = true } == "3 etcdserver: lease is provided")
@@ -75,9 +74,6 @@ struct KeyCallTests {
         #expect(
             transact(Array(repeating: write, count: 129))
                 == "3 etcdserver: too many operations in txn request")
-        #expect(
-            transact([.with { $0.requestTxn = Etcd_TxnRequest() }])?.hasPrefix("12 latchd: ")
-                == true)
         #expect(read(at: first) == "11 etcdserver: mvcc: required revision has been compacted")
         #expect(
             read(at: first + 99) == "11 etcdserver: mvcc: required revision is a future revision")

@@ -8,12 +8,8 @@ import Testing
 
 @Suite("etcd's API: the own codec of KV agrees with SwiftProtobuf")
 struct WireTests {
-    private func read(_ bytes: [UInt8]) -> (transaction: Transaction, isSerializable: Bool)? {
-        var isSerializable = true
-        let transaction = bytes.withUnsafeBytes {
-            try? Transaction($0, isSerializable: &isSerializable)
-        }
-        return transaction.map { ($0, isSerializable) }
+    private func read(_ bytes: [UInt8]) -> TxnRequest? {
+        bytes.withUnsafeBytes { try? TxnRequest($0) }
     }
 
     private let range = KeyRange(ByteString("a"), end: ByteString("b"))
@@ -43,7 +39,7 @@ struct WireTests {
             ($0.key, $0.value, $0.ignoreLease) = ("k".bytes, "v".bytes, true)
         }
         let move = Etcd_PutRequest.with {
-            ($0.key, $0.lease, $0.ignoreValue) = ("k".bytes, 2, true)
+            ($0.key, $0.lease, $0.ignoreValue) = ("m".bytes, 2, true)
         }
         let count = Etcd_RangeRequest.with { ($0.key, $0.countOnly) = ("k".bytes, true) }
         let delete = Etcd_DeleteRangeRequest.with {
@@ -81,7 +77,7 @@ struct WireTests {
             ],
             else: [
                 .put(KeyPut(key, value: ByteString("v"), lease: nil)),
-                .put(KeyPut(key, value: nil, lease: 2)), .range(count),
+                .put(KeyPut(ByteString("m"), value: nil, lease: 2)), .range(count),
                 .delete(range, returnsPrevious: true),
             ]
         )
@@ -92,7 +88,9 @@ struct WireTests {
     func serializable() throws {
         for (flags, mayBeOld) in [([], false), ([true, true], true), ([true, false], false)] {
             var request = Etcd_TxnRequest()
-            request.failure = flags.map { flag in .with { $0.requestRange.serializable = flag } }
+            request.failure = flags.map { flag in
+                .with { ($0.requestRange.key, $0.requestRange.serializable) = ("k".bytes, flag) }
+            }
             #expect(read(try request.serializedBytes())?.isSerializable == mayBeOld)
         }
     }

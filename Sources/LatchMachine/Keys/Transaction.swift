@@ -37,7 +37,7 @@ package struct Transaction: Hashable, Sendable {
     }
 
     /// Deletions may overlap, because the second one finds nothing.
-    private static func writesKeyTwice(_ branch: [KeyOperation]) -> Bool {
+    package static func writesKeyTwice(_ branch: [KeyOperation]) -> Bool {
         branch.indices.contains { position in
             guard case .put(let put) = branch[position] else { return false }
             return branch.indices.contains {

@@ -45,10 +45,11 @@ def texts_of_etcd(t):
 
 @check(short=True, latchd=True)
 def no_store(t):
-    """a key without a lease is refused in either branch, with a sentence that etcdctl shows"""
+    """a key without a lease is refused in the branch that is taken, with a sentence that etcdctl shows"""
     client, text = t.client(), "latchd: every key needs a lease; this is no key-value store"
     equal(outcome(client.Put, key=t.key), (INVALID, text))
-    equal(outcome(client.Txn, success=[put(t.key, client.grant())], failure=[put(t.key, 0)]), (INVALID, text))
+    equal(outcome(client.Txn, success=[put(t.key, 0)], failure=[put(t.key, client.grant())]), (INVALID, text))
+    equal(client.Txn(compare=[created_at(t.key, 1)], success=[put(t.key, 0)]).succeeded, False)
     program = t.etcdctl("put", t.name, "value")
     program.finish(code=1)
     assert text in program.complaints()
