@@ -1,10 +1,12 @@
 import GRPCEdge
+import LatchMachine
 import LatchNode
 import RaftCore
 import Sockets
 import SwiftProtobuf
 
-// The calls that clients make around their locks. The node answers them without a leader.
+// The calls that clients make around their locks. Each needs a quorum only if it does in etcd,
+// because clients judge the health of a node by them.
 extension EtcdService {
     /// Clients compare it with their own version, and parse it strictly.
     private static let version: String = "3.6.0+latchd"
@@ -47,6 +49,15 @@ extension EtcdService {
         "latchd: use latchctl backup, latchctl status and latchctl doctor for maintenance"
 
     @Sendable private func listMembers(_ call: Call, _ request: Etcd_MemberListRequest) {
+        guard request.linearizable else { return call.reply(members(for: call)) }
+        answer(call, after: .read(.nothing)) {
+            [self] ruling throws(EtcdFailure) -> Etcd_MemberListResponse in
+            _ = try ruling.answer()
+            return members(for: call)
+        }
+    }
+
+    private func members(for call: Call) -> Etcd_MemberListResponse {
         // Clients go on with these URLs, so they must speak what this connection speaks.
         let scheme: String =
             switch call.caller {
@@ -64,7 +75,7 @@ extension EtcdService {
                 $0.isLearner = member.kind != .voter
             }
         }
-        call.reply(response)
+        return response
     }
 
     @Sendable private func status(_ call: Call, _ request: Etcd_StatusRequest) {
@@ -89,6 +100,10 @@ extension EtcdService {
 
     @Sendable private func alarms(_ call: Call, _ request: Etcd_AlarmRequest) throws(EtcdFailure) {
         guard request.action == .get else { throw .other(.unimplemented, Self.maintenanceRemedy) }
-        call.reply(Etcd_AlarmResponse.with { $0.header = header(node.beacon.revision) })
+        answer(call, after: .read(.nothing)) {
+            [self] ruling throws(EtcdFailure) -> Etcd_AlarmResponse in
+            _ = try ruling.answer()
+            return .with { $0.header = header(ruling.revision) }
+        }
     }
 }

@@ -16,6 +16,17 @@ enum EtcdFailure: Error, Equatable {
     static let misfit: Self = .undecided(.outcomeUnknown)
     /// Go's watches resume after it. They give up after etcd's text for a missing leader.
     static let useAnotherNode: Self = .other(.unavailable, "latchd: use another node")
+    static let longTTL: Self = .other(
+        .outOfRange,
+        "latchd: a TTL is at most 86400 s (24 h) until the upgrade is finished: latchctl upgrade --finish"
+    )
+
+    /// The limit of latchd behind a text of etcd; nil if there is none.
+    fileprivate var unnamedLimit: String? {
+        if case .undecided(.overloaded(let text)) = self { return text }
+        guard self == .refused(.tooLarge) else { return nil }
+        return "a key or value has at most \(Transaction.mostBytes) bytes, and a request 1 MiB"
+    }
 
     var isDenial: Bool { status.code == .permissionDenied }
 
@@ -25,6 +36,14 @@ enum EtcdFailure: Error, Equatable {
         case .undecided(let failure): failure.status
         case .other(let code, let text): GRPCStatus(code, text)
         }
+    }
+}
+
+extension EtcdService {
+    /// Ends a call. The log names a limit that the text cannot.
+    func fail(_ call: Call, _ failure: EtcdFailure) {
+        if let limit = failure.unnamedLimit { node.report(limit: limit) }
+        call.fail(failure)
     }
 }
 

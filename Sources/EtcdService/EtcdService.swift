@@ -41,14 +41,14 @@ package final class EtcdService: Sendable {
         _ path: String, kind: Method.Kind = .unary,
         reading serve: @escaping Handler<UnsafeRawBufferPointer>
     ) -> Method {
-        Method(path, kind: kind, refusal: { call, _, _ in call.fail(.refused(.tooLarge)) }) {
+        Method(path, kind: kind, refusal: { call, _, _ in self.fail(call, .refused(.tooLarge)) }) {
             [self] call, bytes in
             do throws(EtcdFailure) {
                 try requireLeader(for: call)
                 try bytes.requireSmallRequest()
                 try serve(call, bytes)
             } catch {
-                call.fail(error)
+                fail(call, error)
             }
         }
     }
@@ -128,7 +128,7 @@ package final class EtcdService: Sendable {
                 // that was turned away, at another node.
                 call.turnAway()
             } catch {
-                call.fail(error)
+                self.fail(call, error)
             }
         }
     }

@@ -28,6 +28,7 @@ extension EtcdService {
     @Sendable private func campaign(
         _ call: Call, _ request: Etcd_CampaignRequest
     ) throws(EtcdFailure) {
+        guard request.value.count <= Transaction.mostBytes else { throw .refused(.tooLarge) }
         let candidacy = Candidacy(
             call, of: self, try LockName(request.name), lease: request.lease,
             value: ByteString(request.value)

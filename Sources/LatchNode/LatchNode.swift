@@ -22,6 +22,8 @@ package final class LatchNode: @unchecked Sendable {
     let inbox: Inbox
     let publication: StatusPublication
     package let beacon: Beacon = Beacon()
+    /// The moment from which the next refusal for a limit may get a log line.
+    let nextLimitReport: Atomic<UInt64> = Atomic(0)
     let publishedAccess: Mutex<(rules: AccessRules, areKnown: Bool)>
 
     // Everything below is used on `loop` only.

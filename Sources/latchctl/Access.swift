@@ -220,6 +220,9 @@ struct AccessCan: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "can", abstract: "Says whether somebody may do something.",
         discussion: """
+            In the namespace etcd.v3, observe and hold are answered for etcd's clients: a name stands for the keys \
+            under NAME/, which a lock uses, and NAME* for all keys that begin so.
+
             Examples:
               latchctl access can payments hold payments/primary
 

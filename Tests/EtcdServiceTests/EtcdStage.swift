@@ -23,7 +23,11 @@ final class EtcdStage {
     private var calls: [EtcdCall] = []
 
     /// - Parameter members: Several have no leader, unless the test plays one.
-    init(members count: UInt16 = 1, _ change: (inout NodeSettings) -> Void = { _ in }) throws {
+    init(
+        members count: UInt16 = 1, seed: UInt64 = 1,
+        log: any LogHandler = SwiftLogNoOpLogHandler(),
+        _ change: (inout NodeSettings) -> Void = { _ in }
+    ) throws {
         let members = (1...count).map {
             Member(id: ServerID($0), peer: .loopback(port: 1), client: .loopback(port: 2))
         }
@@ -35,7 +39,7 @@ final class EtcdStage {
         change(&settings)
         node = try LatchNode(
             settings: settings, disk: disk, recovered: PersistentState(), loop: loop,
-            seed: 1, logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() },
+            seed: seed, logger: Logger(label: "test") { _ in log },
             runInBackground: { $0() }, onHalt: { preconditionFailure("halted: \($0)") },
             links: { [links] _ in links })
         methods = EtcdService(node: node, life: 99).methods
@@ -160,13 +164,18 @@ final class EtcdCall {
 
 final class PromptDisk: NodeDisk, @unchecked Sendable {
     var isHung = false
+    private var unfinished: PersistID?
     private var onPersisted: (PersistID) -> Void = { _ in }
 
     func start(
         onPersisted: @escaping @Sendable (PersistID) -> Void,
         onFailure: @escaping @Sendable (StorageFailure) -> Void
     ) { self.onPersisted = onPersisted }
-    func persist(_ persist: Persist) { if !isHung { onPersisted(persist.id) } }
+    func persist(_ persist: Persist) {
+        unfinished = persist.id
+        if !isHung { finishWrites() }
+    }
+    func finishWrites() { if let id = unfinished.take() { onPersisted(id) } }
     func close() {}
 }
 

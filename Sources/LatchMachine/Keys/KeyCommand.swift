@@ -27,6 +27,9 @@ package enum KeyQuery: Hashable, Sendable {
     case read(Transaction)
     case timeToLive(KeyLeaseID, listsKeys: Bool)
     case leases
+
+    /// Reads nothing, and needs no right. As a linearizable read it shows that there is a quorum.
+    package static let nothing: KeyQuery = .read(Transaction())
 }
 
 /// The answer to a ``KeyCommand`` or a ``KeyQuery``.

@@ -58,6 +58,20 @@ extension AccessRules {
         allows(identity, right, on: nil) || keyRights.allows(identity, right, on: range)
     }
 
+    /// Answers a question about a name. Among the keys, a name stands for the queue of its lock,
+    /// and one that ends in `*` for all keys that begin so. Operators act on latches.
+    package func allows(_ identity: String, _ right: Right, asking name: PrimitiveName) -> Bool {
+        guard name.isInKeyNamespace, right <= .hold else {
+            return allows(identity, right, on: name)
+        }
+        let text = name.name.utf8
+        let prefix: [UInt8] =
+            text.last == UInt8(ascii: "*")
+            ? ByteString(unescaping: text.dropLast()).bytes
+            : ByteString(unescaping: text).bytes + [Seat.separator]
+        return allows(identity, right, onKeys: KeyRange(prefix: ByteString(prefix)))
+    }
+
     /// Whether an identity may observe at least one key.
     package func allowsSomeKey(_ identity: String) -> Bool {
         allows(identity, .observe, on: nil) || keyRights.names(identity)

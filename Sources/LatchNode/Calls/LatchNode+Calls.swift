@@ -41,7 +41,7 @@ extension LatchNode {
             return outbox.complete(sink, with: .failed(.standsBack(rivalWatch.rivalry.reason)))
         }
         let verdict = judge(submission)
-        if case .refuse(let denial) = verdict { return refuse(request, .denied(denial)) }
+        if case .refuse(let denial) = verdict { return refuse(request, denial, at: now, deadline) }
         func signed(_ command: Command) -> Command {
             if case .sign = verdict, let who = caller.name { .by(who, command) } else { command }
         }

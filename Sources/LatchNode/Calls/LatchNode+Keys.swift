@@ -1,6 +1,9 @@
 import LatchMachine
+import Logging
+import NIOCore
 import RaftCore
 import Sockets
+import Synchronization
 
 // The calls of etcd's API: their way into the node, and their rights.
 extension LatchNode {
@@ -25,6 +28,23 @@ extension LatchNode {
         }
     }
 
+    /// Draws the id of a lease whose client has chosen none. The machine would give the same ids in
+    /// a cluster that was set up anew, and an old client would then renew a new client's lease.
+    func withLeaseID(_ command: KeyCommand) -> KeyCommand {
+        guard case .grant(0, let seconds, let isLong) = command else { return command }
+        // It is positive, and far from the small ids that people choose.
+        return .grant(KeyLeaseID(1 << 62 | ids.next() >> 2), seconds: seconds, isLong: isLong)
+    }
+
+    /// Logs a limit that the text of a refusal cannot name, at most once a second. Any thread may
+    /// call this.
+    package func report(limit: String) {
+        let moment: UInt64 = now.milliseconds
+        guard moment >= nextLimitReport.load(ordering: .relaxed) else { return }
+        nextLimitReport.store(moment + 1_000, ordering: .relaxed)
+        logger.warning("refused for a limit", metadata: ["limit": "\(limit)"])
+    }
+
     func answer(_ query: KeyQuery, for caller: String?) -> NodeResult {
         ask { .answer($0.answer(query, for: caller), index: $0.lastApplied) }
     }
@@ -40,6 +60,16 @@ extension LatchNode {
     }
 
     // MARK: Rights
+
+    /// Refuses a request for lack of a right. etcd refuses a call that needs a majority only after
+    /// that has answered, and so its clients take the refusal for a sign of health.
+    func refuse(_ request: NodeRequest, _ denial: Denial, at now: Instant, _ deadline: Instant) {
+        guard request.isDeniedWithQuorum, let sink = request.caller else {
+            return refuse(request, .denied(denial))
+        }
+        let read = NodeRequest.read(.keyed(.nothing), ConfirmedDenial(denial, to: sink))
+        accept(Submission(request: read, caller: .unchecked), at: now, deadline)
+    }
 
     func judge(_ request: KeyRequest, of who: String) -> Verdict {
         switch request {
@@ -105,5 +135,33 @@ extension LatchNode {
         guard !ask({ $0.access.allows(who, right, onKeys: range) }) else { return nil }
         let shown = range.isOneKey ? range.key : ByteString(range.commonPrefix.bytes + "*".utf8)
         return deny(who, right, PrimitiveName(key: shown))
+    }
+}
+
+extension NodeRequest {
+    /// A keep-alive is left out: its holder must learn at once that the lease will end.
+    fileprivate var isDeniedWithQuorum: Bool {
+        if case .command(.keyed(.renew), _) = self { return false }
+        if case .command(.keyed, _) = self { return true }
+        return if case .read(.keyed, _) = self { true } else { false }
+    }
+}
+
+/// Turns the answer to a linearizable read into a refusal. A failure of the read stays as it is.
+private final class ConfirmedDenial: ReplySink {
+    private let denial: Denial
+    private let sink: any ReplySink
+
+    init(_ denial: Denial, to sink: any ReplySink) {
+        self.denial = denial
+        self.sink = sink
+    }
+
+    var loop: any EventLoop { sink.loop }
+    var canAskElsewhere: Bool { sink.canAskElsewhere }
+
+    func complete(_ result: NodeResult) {
+        if case .failed = result { return sink.complete(result) }
+        sink.complete(.failed(.denied(denial)))
     }
 }

@@ -37,8 +37,10 @@ extension LatchService {
             }
             let name = PrimitiveName(namespace: question.namespace, name: question.latch)
             let right = try Right(checking: question.right)
-            response.allowed = access.allows(
-                question.identity, right, on: right == .admin ? nil : name)
+            response.allowed =
+                right == .admin
+                ? access.allows(question.identity, right, on: nil)
+                : access.allows(question.identity, right, asking: name)
             return response
         }
         node.submit(.read(.access, sink), from: call.caller)

@@ -42,6 +42,7 @@ extension GivenCall {
             // A read may lose any of its frames. A command leaves as soon as there is a way.
             return isOverdue
                 && (purpose.command == nil || had(\.leaderless) || process.stops > 0
+                    || needsQuorumForDenial && caller.map(isDenied) == true
                     || reaches(.waitedForWindow, if: mayWaitForWindow))
         case .outcomeUnknown:
             // ``GivenWish`` judges those of the members.
@@ -82,6 +83,15 @@ extension GivenCall {
 
     private func mayDeny(_ denial: Denial) -> Bool {
         mayJudge && caller.map { verdicts(on: $0).contains(denial) } == true
+            && (!needsQuorumForDenial || isPaced || record.applied >= committed)
+    }
+
+    private func isDenied(_ caller: String) -> Bool { verdicts(on: caller).contains { $0 != nil } }
+
+    /// Whether the node makes a linearizable read before it denies the call, as etcd does.
+    private var needsQuorumForDenial: Bool {
+        if case .request(.command(.keyed, _)) = purpose { return true }
+        return if case .request(.read(.keyed)) = purpose { true } else { false }
     }
 
     /// Whether the call may have come to its beginning after the order to stop. A node finishes the
