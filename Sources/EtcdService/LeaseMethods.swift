@@ -2,6 +2,7 @@ import Foundation
 import GRPCEdge
 import LatchMachine
 import LatchNode
+import NIOCore
 import SwiftProtobuf
 
 // `etcdserverpb.Lease`.
@@ -16,14 +17,38 @@ extension EtcdService {
     }
 
     @Sendable private func grant(_ call: Call, _ request: Etcd_LeaseGrantRequest) {
-        let command = KeyCommand.grant(request.id, seconds: UInt64(clamping: request.ttl))
-        answer(call, after: .command(command)) {
-            [self] ruling throws(EtcdFailure) -> Etcd_LeaseGrantResponse in
-            var response = Etcd_LeaseGrantResponse()
-            (response.id, response.ttl) = try ruling.lease()
-            response.header = header(ruling.revision)
-            return response
+        let seconds = max(UInt64(clamping: request.ttl), KeyCommand.seconds.lowerBound)
+        let isLong = !KeyCommand.seconds.contains(seconds) && seconds <= KeyCommand.longestSeconds
+        ask(.command(.grant(request.id, seconds: seconds, isLong: isLong)), for: call) {
+            [self] result in
+            guard call.isOpen else { return }
+            let ruling = Ruling(result)
+            if ruling.failure == .undecided(.shuttingDown) { return call.turnAway() }
+            if isLong, ruling.failure == .undecided(.notUnderstood) { return call.fail(.longTTL) }
+            if let failure = ruling.failure { return fail(call, failure) }
+            guard let lease = try? ruling.lease() else { return call.fail(.misfit) }
+            if lease.seconds == seconds { return call.reply(granted(lease, at: ruling.revision)) }
+            // The answer is late. Many clients keep its TTL for good, so a renewal fills it up.
+            let start: NIODeadline = call.loop.now
+            ask(.renew(lease.id), for: call) { [self] result in
+                guard call.isOpen else { return }
+                let renewal = Ruling(result)
+                // The grant stands, even if its renewal is not decided.
+                let left: Int64 =
+                    (try? renewal.lease().seconds)
+                    ?? call.secondsLeft(of: lease.seconds, since: start)
+                guard left > 0, renewal.failure != .refused(.leaseNotFound) else {
+                    return call.fail(.undecided(.outcomeUnknown))
+                }
+                call.reply(granted((lease.id, left), at: ruling.revision))
+            }
         }
+    }
+
+    private func granted(
+        _ lease: (id: KeyLeaseID, seconds: Int64), at revision: Revision
+    ) -> Etcd_LeaseGrantResponse {
+        .with { ($0.header, $0.id, $0.ttl) = (header(revision), lease.id, lease.seconds) }
     }
 
     @Sendable private func revoke(_ call: Call, _ request: Etcd_LeaseRevokeRequest) {
@@ -35,6 +60,7 @@ extension EtcdService {
     }
 
     @Sendable private func timeToLive(_ call: Call, _ request: Etcd_LeaseTimeToLiveRequest) {
+        let start: NIODeadline = call.loop.now
         answer(call, after: .read(.timeToLive(request.id, listsKeys: request.keys))) {
             [self] ruling throws(EtcdFailure) -> Etcd_LeaseTimeToLiveResponse in
             var response = Etcd_LeaseTimeToLiveResponse()
@@ -46,7 +72,7 @@ extension EtcdService {
             else {
                 throw .misfit
             }
-            response.ttl = Int64(clamping: remaining)
+            response.ttl = call.secondsLeft(of: Int64(clamping: remaining), since: start)
             response.grantedTtl = Int64(clamping: granted)
             response.keys = keys.map(\.data)
             return response
@@ -65,45 +91,88 @@ extension EtcdService {
     }
 }
 
+extension Call {
+    /// What is left of some seconds that began at `start`. A delay below 100 ms does not count.
+    fileprivate func secondsLeft(of seconds: Int64, since start: NIODeadline) -> Int64 {
+        max(0, seconds - ((loop.now - start).nanoseconds + 900_000_000) / 1_000_000_000)
+    }
+}
+
 /// One LeaseKeepAlive call. It answers each request, in their order.
 private final class RenewalStream: Conversation, @unchecked Sendable {
+    private struct Decision {
+        let id: KeyLeaseID
+        /// Nil: the lease is over.
+        let seconds: Int64?
+        let revision: Revision
+        let moment: NIODeadline
+        /// Whether nothing was left of an earlier renewal for the same request.
+        let isSecond: Bool
+    }
+
     private var received: Int = 0
     private var sent: Int = 0
-    /// The responses that wait for earlier ones, by number.
-    private var decided: [Int: Etcd_LeaseKeepAliveResponse] = [:]
+    /// The decisions that wait for earlier ones, by number.
+    private var decided: [Int: Decision] = [:]
     private var isHalfClosed: Bool = false
 
     /// The stream takes no further requests while so many have no response.
     private static let mostOpen: Int = 4_096
 
     override func begin() {
-        receive { [self] (request: Etcd_LeaseKeepAliveRequest) in renew(request.id) }
+        receive { [self] (request: Etcd_LeaseKeepAliveRequest) in
+            received += 1
+            if received - sent >= Self.mostOpen { call.hold() }
+            renew(request.id, number: received - 1)
+        }
         call.onHalfClose = { [self] in
             isHalfClosed = true
-            respond()
+            attempt(respond)
         }
     }
 
-    private func renew(_ id: KeyLeaseID) {
-        let number = received
-        received += 1
-        if received - sent >= Self.mostOpen { call.hold() }
+    private func renew(_ id: KeyLeaseID, number: Int, isSecond: Bool = false) {
         ask(.renew(id)) { [self] ruling throws(EtcdFailure) in
             // TTL 0 makes the client give the lease up. A failure for a missing right would end
             // the stream, which the client's other leases share.
             let isOver =
                 ruling.failure == .refused(.leaseNotFound) || ruling.failure?.isDenial == true
-            var response = Etcd_LeaseKeepAliveResponse()
-            response.id = id
-            response.ttl = isOver ? 0 : try ruling.lease().seconds
-            response.header = service.header(max(ruling.revision, service.node.beacon.revision))
-            decided[number] = response
-            respond()
+            let seconds: Int64? = isOver ? nil : try ruling.lease().seconds
+            if seconds == 0, !isSecond { return renew(id, number: number, isSecond: true) }
+            decided[number] = Decision(
+                id: id, seconds: seconds,
+                revision: max(ruling.revision, service.node.beacon.revision),
+                moment: call.loop.now, isSecond: isSecond)
+            try respond()
         }
     }
 
-    private func respond() {
-        while let response = decided.removeValue(forKey: sent) {
+    private func secondsLeft(of decision: Decision) -> Int64? {
+        decision.seconds.map { call.secondsLeft(of: $0, since: decision.moment) }
+    }
+
+    /// Repeats all renewals of which nothing is left. Together they share an entry.
+    private func renewSpent() {
+        for (number, old) in decided.sorted(by: { $0.key < $1.key })
+        where !old.isSecond && secondsLeft(of: old) == 0 {
+            decided[number] = nil
+            renew(old.id, number: number, isSecond: true)
+        }
+    }
+
+    private func respond() throws(EtcdFailure) {
+        while let next = decided[sent] {
+            let left: Int64? = secondsLeft(of: next)
+            // The lease may still live, so the client must not hear TTL 0.
+            guard left != 0 else {
+                guard !next.isSecond else { throw .undecided(.outcomeUnknown) }
+                renewSpent()
+                break
+            }
+            decided[sent] = nil
+            var response = Etcd_LeaseKeepAliveResponse()
+            (response.id, response.ttl) = (next.id, left ?? 0)
+            response.header = service.header(next.revision)
             sent += 1
             call.send(response)
         }

@@ -42,6 +42,8 @@ package final class LatchNode: @unchecked Sendable {
     var watchers: Watchers
     var largeRequests: LargeRequests = LargeRequests()
     var gate = AccessGate()
+    /// Draws the ids that no other cluster may give out.
+    var ids: SeededGenerator
     /// The rules of `machine`. Swift would copy the whole machine for each look at them there.
     var rules: RuleTable
     var committed: CommittedLog
@@ -132,6 +134,7 @@ package final class LatchNode: @unchecked Sendable {
         reads = ReadTable(
             firstNumber: numbers.next(),
             patienceMilliseconds: settings.raft.electionTimeoutMilliseconds.lowerBound)
+        ids = SeededGenerator(seed: numbers.next())
         watchers = Watchers(
             keys: KeyWatches(room: settings.keyEffortAtOnce, few: settings.thresholds.fewWatches))
         duties = LeaderDuties(

@@ -84,6 +84,49 @@ final class FollowerTests {
         #expect(waiter.end == (lives ? "0 " : "5 etcdserver: requested lease not found"))
     }
 
+    private func confirmReads() {
+        for case .readIndexRequest(let number) in takeSent() {
+            hear(.readIndexReply(ReadIndexReply(number: number, index: LogIndex(last))))
+        }
+    }
+
+    @Test(
+        "refusals for a right, alarms and a linearizable list of members need a quorum",
+        arguments: [true, false])
+    func health(hasQuorum: Bool) {
+        let ann = client("ann")
+        let calls = [
+            stage.open("KV/Range", as: ann).send(rangeRequest("health")),
+            stage.open("KV/Put", as: ann).send(putRequest("health", lease: 1)),
+            stage.open("Lease/LeaseGrant", as: ann).send(Etcd_LeaseGrantRequest()),
+            stage.open("Maintenance/Alarm", as: ann).send(Etcd_AlarmRequest()),
+            stage.open("Cluster/MemberList", as: ann).send(
+                Etcd_MemberListRequest.with { $0.linearizable = true }),
+        ]
+        for _ in calls where hasQuorum { confirmReads() }
+        stage.pass(milliseconds: 250)
+        let (denied, noLeader) = ("7 etcdserver: permission denied", "14 etcdserver: no leader")
+        let expected: [String?] =
+            hasQuorum ? [denied, denied, denied, "0 ", "0 "] : calls.map { _ in noLeader }
+        #expect(calls.map(\.end) == expected)
+    }
+
+    @Test("a late TimeToLive subtracts its delay, and a renewal its wait behind an earlier one")
+    func lateSeconds() throws {
+        let question = stage.open("Lease/LeaseTimeToLive").send(
+            Etcd_LeaseTimeToLiveRequest.with { $0.id = 1 })
+        stage.pass(milliseconds: 150)
+        confirmReads()
+        #expect(try question.read(Etcd_LeaseTimeToLiveResponse.self).map(\.ttl) == [8])
+        let stream = stage.open("Lease/LeaseKeepAlive")
+        for id: Int64 in [3, 1] { stream.send(Etcd_LeaseKeepAliveRequest.with { $0.id = id }) }
+        let records = try takeForwarded()
+        commit([try #require(records.last)])
+        stage.pass(milliseconds: 150)
+        commit([records[0]])
+        #expect(try stream.read(Etcd_LeaseKeepAliveResponse.self).map(\.ttl) == [0, 8])
+    }
+
     /// A Go waiter and one of the Lock service behind the key `a/1`, and a stream of renewals.
     private func waitingCalls() throws -> [EtcdCall] {
         let put = KeyPut(ByteString("a/1"), value: ByteString(), lease: 1)

@@ -78,7 +78,7 @@ struct KeyCallTests {
         #expect(
             read(at: first + 99) == "11 etcdserver: mvcc: required revision is a future revision")
         #expect(grant(1, 5) == "9 etcdserver: lease already exists")
-        #expect(grant(2, 86_401) == "11 etcdserver: too large lease TTL")
+        #expect(grant(2, 9_000_000_001) == "11 etcdserver: too large lease TTL")
         #expect(
             stage.open("Auth/Authenticate").end == "9 etcdserver: authentication is not enabled")
         for path in [

@@ -65,7 +65,7 @@ package enum Command: Hashable, Sendable {
         case .sequenced(_, _, _, let command): command.level
         case .brief(_, _, _, let command): max(2, command.level)
         case .grantLease, .acquire, .release, .withdraw, .inSlot: 2
-        case .keyed: 2
+        case .keyed(let command): command.level
         case .by(_, let command): command.level
         }
     }
@@ -79,7 +79,8 @@ package enum Command: Hashable, Sendable {
         case .brief, .grantLease, .withdraw: 7
         case .acquire(let request): request.isPlain ? 7 : 8
         case .release(_, let exitStatus): exitStatus == nil ? 7 : 8
-        case .inSlot, .keyed: 8
+        case .inSlot: 8
+        case .keyed(let command): command.level == 2 ? 8 : 9
         case .by(_, let command): command.layout
         }
     }

@@ -7,12 +7,13 @@ extension KeyCommand {
         case revoke = 31
         case renew = 32
         case transact = 33
+        case longGrant = 34
     }
 
     func write(to sink: inout some FieldSink) {
         switch self {
-        case .grant(let id, let seconds):
-            sink.write(Code.grant.rawValue)
+        case .grant(let id, let seconds, let isLong):
+            sink.write((isLong ? Code.longGrant : .grant).rawValue)
             sink.write(signed: id)
             sink.write(seconds)
         case .revoke(let id):
@@ -32,9 +33,10 @@ extension KeyCommand {
 
     init(_ code: Code, from reader: inout ByteReader) throws(DecodingFailure) {
         switch code {
-        case .grant:
+        case .grant, .longGrant:
             self = .grant(
-                try reader.readSigned("lease"), seconds: try reader.read(UInt64.self, "TTL"))
+                try reader.readSigned("lease"), seconds: try reader.read(UInt64.self, "TTL"),
+                isLong: code == .longGrant)
         case .revoke: self = .revoke(try reader.readSigned("lease"))
         case .renew: self = .renew(try reader.readSigned("lease"))
         case .transact:

@@ -1,7 +1,8 @@
 /// A command of etcd's API. Every key belongs to a lease, and goes with it.
 package enum KeyCommand: Hashable, Sendable {
-    /// Opens a lease under this id, or under a free one if it is 0.
-    case grant(KeyLeaseID, seconds: UInt64)
+    /// Opens a lease under this id, or under a free one if it is 0. Only a long grant may have a
+    /// TTL above ``seconds``.
+    case grant(KeyLeaseID, seconds: UInt64, isLong: Bool = false)
     /// Ends a lease, and deletes all its keys in one revision.
     case revoke(KeyLeaseID)
     /// Renews a lease that the accepting node did not know. The others share a
@@ -11,9 +12,19 @@ package enum KeyCommand: Hashable, Sendable {
 
     /// The TTLs that a lease may have. A shorter one is raised.
     package static let seconds: ClosedRange<UInt64> = 2...86_400
+    /// The longest TTL of a long grant. It is that of etcd.
+    package static let longestSeconds: UInt64 = 9_000_000_000
     /// The time for which a lease outlives its TTL. etcd's clients count from the arrival of an
     /// answer, and Go's client looks at its clock only once a second.
     static let marginMilliseconds: UInt64 = 1_000
+
+    /// See ``Command/level``.
+    var level: UInt8 {
+        switch self {
+        case .grant(_, _, let isLong): isLong ? 3 : 2
+        case .revoke, .renew, .transact: 2
+        }
+    }
 
     /// The TTL of a lease whose session has this timeout.
     package static func seconds(ofTimeout milliseconds: UInt64) -> UInt64 {

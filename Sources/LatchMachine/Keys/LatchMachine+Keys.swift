@@ -7,19 +7,25 @@ extension LatchMachine {
 
     package var keyCount: Int { state.keySpace.value.rows.count }
 
-    /// The lease with this id; nil if there is none, or if it belongs to another caller.
+    /// The lease with this id; nil if there is none, or if it belongs to another caller. An
+    /// administrator may use each lease of more than a day, because nothing else would end it.
     ///
     /// - Parameter caller: Nil: it may use every lease.
     package func lease(withID id: KeyLeaseID, for caller: String?) -> LeaseID? {
         guard let lease = state.keySpace.value.leases[id]?.lease else { return nil }
-        if caller != nil, case .foreign = ownership(of: lease, for: caller) { return nil }
-        return lease
+        guard let caller, case .foreign = ownership(of: lease, for: caller) else { return lease }
+        let seconds = KeyCommand.seconds(ofTimeout: timeoutMilliseconds(of: lease) ?? 0)
+        let isLong = seconds > KeyCommand.seconds.upperBound
+        return isLong && state.access.allows(caller, .admin, on: nil) ? lease : nil
     }
 
     mutating func perform(keys command: KeyCommand, _ step: inout Step) -> KeyAnswer {
         do throws(KeyRefusal) {
             switch command {
-            case .grant(let id, let seconds): return try grant(id, seconds: seconds, &step)
+            case .grant(let id, let seconds, let isLong):
+                let longest = isLong ? KeyCommand.longestSeconds : KeyCommand.seconds.upperBound
+                guard seconds <= longest else { throw .ttlTooLarge }
+                return try grant(id, seconds: seconds, &step)
             case .revoke(let id):
                 endSessions([try requireLease(id, for: step.signer)], .closed, &step)
                 return .done
@@ -45,11 +51,11 @@ extension LatchMachine {
     private mutating func grant(
         _ wanted: KeyLeaseID, seconds: UInt64, _ step: inout Step
     ) throws(KeyRefusal) -> KeyAnswer {
-        guard seconds <= KeyCommand.seconds.upperBound else { throw .ttlTooLarge }
         guard state.keySpace.value.leases[wanted] == nil else { throw .leaseExists }
         let seconds = max(seconds, KeyCommand.seconds.lowerBound)
         let answer = grantLease(
-            timeoutMilliseconds: seconds * 1_000, margin: KeyCommand.marginMilliseconds, &step)
+            timeoutMilliseconds: seconds * 1_000, longest: KeyCommand.longestSeconds * 1_000,
+            margin: KeyCommand.marginMilliseconds, &step)
         guard case .leaseGranted(let lease) = answer else {
             throw .limit(
                 "the cluster has \(limits.sessions) leases and sessions, which is the limit; revoke "
@@ -60,9 +66,9 @@ extension LatchMachine {
         return .alive(id, seconds: seconds)
     }
 
-    /// An id that no earlier lease got from the cluster. It is far from the small ids that people
-    /// choose. If a client has chosen it, the search goes on in other incarnations' numbers, which
-    /// no later entry gives out.
+    /// An id that no earlier lease got from this cluster. Another cluster gives the same ones, so
+    /// only older nodes ask for it. If a client has chosen it, the search goes on in other
+    /// incarnations' numbers, which no later entry gives out.
     private func freeID(for lease: LeaseID) -> KeyLeaseID {
         var number = lease
         while true {

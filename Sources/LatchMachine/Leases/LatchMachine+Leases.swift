@@ -3,10 +3,13 @@ import HashTreeCollections
 /// Leases, and the latches that they acquire and release.
 extension LatchMachine {
     mutating func grantLease(
-        timeoutMilliseconds: UInt64, margin: UInt64 = 0, _ step: inout Step
+        timeoutMilliseconds: UInt64, longest: UInt64 = Limits.maximumTimeoutMilliseconds,
+        margin: UInt64 = 0, _ step: inout Step
     ) -> Answer {
         if let rejection = sessionLimit { return .refused(rejection) }
-        let id = addSession(on: nil, timeoutMilliseconds: timeoutMilliseconds, margin: margin, step)
+        let id = addSession(
+            on: nil, timeoutMilliseconds: timeoutMilliseconds, longest: longest, margin: margin,
+            step)
         state.leases.insert(Lease(), for: id)
         state.renewalsPerKilosecond += state.sessions[id]?.renewalsPerKilosecond ?? 0
         return .leaseGranted(id)

@@ -23,12 +23,11 @@ extension LatchMachine {
     /// Adds the session of a latch, or without a name that of a lease. The `margin` is added to a
     /// timeout within its limits.
     mutating func addSession(
-        on name: PrimitiveName?, timeoutMilliseconds: UInt64, margin: UInt64 = 0, _ step: Step
+        on name: PrimitiveName?, timeoutMilliseconds: UInt64,
+        longest: UInt64 = Limits.maximumTimeoutMilliseconds, margin: UInt64 = 0, _ step: Step
     ) -> SessionID {
         let timeout =
-            min(
-                max(timeoutMilliseconds, Limits.minimumTimeoutMilliseconds),
-                Limits.maximumTimeoutMilliseconds) + margin
+            min(max(timeoutMilliseconds, Limits.minimumTimeoutMilliseconds), longest) + margin
         let deadline = state.time.deadline(timeout: timeout)
         let id: SessionID = state.entryNumber(at: step.index)
         let session = Session(

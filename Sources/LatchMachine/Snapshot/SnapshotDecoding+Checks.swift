@@ -45,8 +45,10 @@ extension Session {
         else { throw .invalid(field: "session", reason: "\(id) is past a limit") }
         // `LatchMachine.deadlines` relies on this: a renewal never moves a deadline back.
         let margin = isLease && state.layout >= 8 ? KeyCommand.marginMilliseconds : 0
-        let timeouts =
-            Limits.minimumTimeoutMilliseconds...Limits.maximumTimeoutMilliseconds + margin
+        let longest =
+            isLease && state.layout >= 9
+            ? KeyCommand.longestSeconds * 1_000 : Limits.maximumTimeoutMilliseconds
+        let timeouts = Limits.minimumTimeoutMilliseconds...longest + margin
         guard timeouts.contains(timeoutMilliseconds),
             deadlineMilliseconds <= state.time.deadline(timeout: timeoutMilliseconds)
         else { throw .invalid(field: "deadline", reason: "it is past a full timeout from now") }

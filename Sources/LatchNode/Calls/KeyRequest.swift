@@ -7,7 +7,8 @@ import Synchronization
 /// A call of etcd's API that is neither a plain command nor a linearizable read. Each answer is
 /// ``Answer/keyed(_:revision:)``.
 package enum KeyRequest: Sendable {
-    /// A keep-alive. The answer is "alive" or "lease not found", and the log decides both.
+    /// A keep-alive. The answer is "alive" or "lease not found", and the log decides both. A late
+    /// "alive" has only the seconds that are left, as for a grant. They may be 0.
     case renew(KeyLeaseID, any ReplySink)
     /// A read of what this node has applied.
     case readLocally(KeyQuery, any ReplySink)
@@ -97,39 +98,5 @@ extension LatchNode {
         let since = beacon.lossOfLeader
         return since != .max
             && now.milliseconds(since: Instant(milliseconds: since)) >= times * longestWait
-    }
-}
-
-/// Turns the shared renewal of a lease into the answer to a keep-alive of etcd's API.
-final class KeyRenewal: ReplySink {
-    private let id: KeyLeaseID
-    private let sink: any ReplySink
-    private let caller: Caller
-    private let node: LatchNode
-
-    /// The longest time for which it waits for others. Some clients give a lease up after one slow
-    /// keep-alive.
-    static let longestDelayMilliseconds: UInt64 = 50
-
-    init(_ id: KeyLeaseID, _ sink: any ReplySink, of caller: Caller, at node: LatchNode) {
-        self.id = id
-        self.sink = sink
-        self.caller = caller
-        self.node = node
-    }
-
-    var loop: any EventLoop { sink.loop }
-
-    func complete(_ result: NodeResult) {
-        guard case .lease(let report) = result else { return sink.complete(result) }
-        // The id may belong to a newer lease, which this node did not know yet.
-        guard report.losses != nil else {
-            return node.submit(.command(.keyed(.renew(id)), sink), from: caller)
-        }
-        let seconds = KeyCommand.seconds(ofTimeout: report.timeoutMilliseconds)
-        sink.complete(
-            .answer(
-                .keyed(.alive(id, seconds: seconds), revision: report.index), index: report.index)
-        )
     }
 }

@@ -48,6 +48,9 @@ extension LatchNode {
         switch request {
         case .command(.keyed(.transact(let transaction)), let sink):
             pace(.write(transaction, signed(.keyed(.transact(transaction)))), sink, until: deadline)
+        case .command(.keyed(let command), let sink) where command.promisesTTL:
+            let reply = LeaseReply(to: command, sink, of: caller, at: self, since: now)
+            admit(signed(.keyed(withLeaseID(command))), .reply(reply), at: now, deadline)
         case .command(let command, let sink):
             admit(signed(command), .reply(sink), at: now, deadline)
         case .join(let command, let sink):

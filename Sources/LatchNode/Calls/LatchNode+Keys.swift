@@ -12,8 +12,9 @@ extension LatchNode {
         case .renew(let id, let sink):
             // A node that is behind may not know the lease yet. Then the machine looks it up.
             let lease = ask { $0.lease(withID: id, for: caller.name) }
+            let reply = KeyRenewal(id, sink, of: caller, at: self, since: now)
             let next: NodeRequest =
-                lease.map { .renew(Renewal(lease: $0), KeyRenewal(id, sink, of: caller, at: self)) }
+                lease.map { .renew(Renewal(lease: $0), reply) }
                 ?? .command(.keyed(.renew(id)), sink)
             accept(Submission(request: next, caller: caller), at: now, deadline)
         case .readLocally(let query, let sink):

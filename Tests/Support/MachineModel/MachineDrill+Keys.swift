@@ -97,9 +97,11 @@ extension MachineDrill {
         let id = leaseID()
         let owner = model.etcd.leases[id].flatMap { model.sessions[$0]?.owner }
         if model.etcd.leases.count < (queuesKeys ? 3 : 1) + generator.below(4) {
-            let seconds: UInt64 =
-                seldom() ? generator.pick([86_400, 86_401]) : generator.pick([0, 3])
-            return (.keyed(.grant(generator.pick([0, 0, 11, -12]), seconds: seconds)), nil)
+            let isLong = generator.happens(permille: 100)
+            let long: [UInt64] = [86_400, 86_401, 9_000_000_000, 9_000_000_001]
+            let seconds: UInt64 = generator.pick(isLong || seldom() ? long : [0, 3])
+            let wanted: KeyLeaseID = generator.pick([0, 0, 11, -12])
+            return (.keyed(.grant(wanted, seconds: seconds, isLong: isLong)), nil)
         }
         let latch = latchOfKeys()
         switch generator.below(24) {

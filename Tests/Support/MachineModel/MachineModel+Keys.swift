@@ -42,7 +42,9 @@ extension MachineModel {
         let before = etcd
         do throws(KeyRefusal) {
             switch command {
-            case .grant(let id, let seconds): return try grant(id, seconds: seconds)
+            case .grant(let id, let seconds, let isLong):
+                guard seconds <= (isLong ? 9_000_000_000 : 86_400) else { throw .ttlTooLarge }
+                return try grant(id, seconds: seconds)
             case .revoke(let id):
                 end([try lease(withID: id)], .closed)
                 return .done
@@ -127,13 +129,15 @@ extension MachineModel {
 
     // MARK: Leases
 
-    /// The session of a lease, unless it belongs to another caller.
+    /// The session of a lease, unless it belongs to another caller. Administrators know long ones.
     private func session(withID id: KeyLeaseID) -> Session? {
-        etcd.leases[id].flatMap { session($0) }
+        guard let lease = etcd.leases[id] else { return nil }
+        let isLong = sessions[lease]?.timeout ?? 0 > 86_401_000
+        return isLong && rules.allows(caller, .admin, on: nil) ? sessions[lease] : session(lease)
     }
 
     private func lease(withID id: KeyLeaseID) throws(KeyRefusal) -> LeaseID {
-        guard let lease = etcd.leases[id], session(lease) != nil else { throw .leaseNotFound }
+        guard let lease = etcd.leases[id], session(withID: id) != nil else { throw .leaseNotFound }
         return lease
     }
 
@@ -141,7 +145,6 @@ extension MachineModel {
     private mutating func grant(
         _ wanted: KeyLeaseID, seconds: UInt64
     ) throws(KeyRefusal) -> KeyAnswer {
-        guard seconds <= 86_400 else { throw .ttlTooLarge }
         guard etcd.leases[wanted] == nil else { throw .leaseExists }
         guard sessions.count < limits.sessions else { throw .limit("") }
         let (seconds, id) = (max(seconds, 2), wanted == 0 ? KeyLeaseID(1 << 62 | number) : wanted)

@@ -132,6 +132,7 @@ extension Command {
     /// The level that brought the command, by the documentation.
     package var documentedLevel: UInt8 {
         switch self {
+        case .keyed(.grant(_, _, isLong: true)): 3
         case .brief, .grantLease, .acquire, .release, .withdraw, .inSlot, .keyed: 2
         case .by(_, let command): command.documentedLevel
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
@@ -143,6 +144,7 @@ extension Command {
     /// The layout of a snapshot that the command needs, by the documentation.
     package var documentedLayout: UInt8 {
         if case .by(_, let command) = self { return command.documentedLayout }
+        if documentedLevel == 3 { return 9 }
         if case .acquire(let request) = self, request.slots != 1 || request.intervalMilliseconds > 0
         {
             return 8

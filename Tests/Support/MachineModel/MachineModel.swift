@@ -82,7 +82,7 @@ package struct MachineModel: Sendable {
         wallTime = record.wallTimeMilliseconds
         // Earlier layouts have no history. A restore before them has lost revisions too.
         let needed = record.command.documentedLayout
-        if layout < 8, needed == 8, incarnation > 0 { etcd.droppedThrough = index - 1 }
+        if layout < 8, needed >= 8, incarnation > 0 { etcd.droppedThrough = index - 1 }
         layout = max(layout, needed)
         let answer = perform(record.command)
         outcomes.append(.answer(answer))

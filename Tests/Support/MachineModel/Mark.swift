@@ -79,12 +79,12 @@ package enum Mark: Int, CaseIterable, Sendable {
     case lostByEviction, lostByHandOver, lostByDeletion, lostByWithdrawal
     case withdrawnWaiter, withdrawalEnded, withdrawalTakenBack
     case renewalReportedLoss, watchedLoss, watchedEnd
-    case leaseAtLevelOne, leaseAfterUpgrade, snapshotAfterUpgrade
+    case leaseAtLevelOne, leaseAfterUpgrade, snapshotAfterUpgrade, levelThreeAfterUpgrade
     // Slots and intervals
     case grantedFurtherSlot, filledSeveralSlots, changedSlotCount, slotsMismatch, joinedSemaphore
     case skippedAtOnce, skippedAtTurn, ranAfterInterval, ranAfterOutage
     // Keys
-    case heldKeyLock, expiredKey, revokedKey, evictedKey, foreignKey
+    case heldKeyLock, expiredKey, revokedKey, evictedKey, foreignKey, shortenedPromise
     case keyEvent, keyEventInSnapshot, keyStateForEvents, compactedWatch, dismissedWatch
     // Observers
     case observed, observedElsewhere, observedWhenApplied, observedAfterInstall, observedDeletion

@@ -38,6 +38,16 @@ extension Simulation {
         case (.command(let command, .latch), .answer(.latched, _)),
             (.command(let command, .latch), .answer(.applied, _)):
             throw Violation("I27 answers", "\(command) is answered without the latch")
+        case (.command(let command, _), .answer(.keyed(let answer, let revision), let index)):
+            let whole = try checkPromise(answer, at: index, to: call)
+            try truth.check(.keyed(whole, revision: revision), to: command.plain, at: index)
+            guard case .keyed(.grant(0, _, _)) = command, case .alive(let id, _) = answer else {
+                break
+            }
+            // Another cluster would give out the same id at this index.
+            try require(
+                id >= 1 << 62 && UInt64(id) & 0xFFFF_FFFF_FFFF != index, "I15 sessions",
+                "entry \(index) grants the lease \(id), which no node has drawn")
         case (.command(let command, _), .answer(let answer, let index)):
             try truth.check(answer, to: command.plain, at: index)
         case (.renew(let renewal), .renewed(let isAlive, let timeout, let view)):
@@ -51,9 +61,10 @@ extension Simulation {
                 "a watch begins at \(report.index), \(commit) was committed before it")
             try truth.models.check(report, of: lease)
         case (.renewKeys(let id), .answer(.keyed(let answer, let revision), let index)):
+            let whole = try checkPromise(answer, at: index, to: call)
             try require(
                 revision == index && index > commit
-                    && answer == truth.models[index].seen(by: call.caller).renewal(of: id),
+                    && whole == truth.models[index].seen(by: call.caller).renewal(of: id),
                 "I27 answers",
                 "a keep-alive of \(id) gets \(result), \(commit) was committed before it")
         case (.watchKeys(let interest, _), .answer(.keyed(.done, let revision), let index)):
@@ -88,6 +99,24 @@ extension Simulation {
         default:
             throw Violation("I27 answers", "\(request) is answered with \(result)")
         }
+    }
+
+    /// I16: a late answer promises only what is left of the TTL. Returns it with the whole TTL.
+    private func checkPromise(
+        _ answer: KeyAnswer, at index: UInt64, to call: GivenCall
+    ) throws(Violation) -> KeyAnswer {
+        guard case .alive(let id, let told) = answer, let committedAt = truth.commitTime(of: index),
+            case .alive(_, let seconds) = truth.models[index].seen(by: nil).renewal(of: id)
+        else { return answer }
+        // The node's clock may be 5 % slow.
+        let least = ((now - committedAt) * 94 / 100 + 490) / 1_000
+        let most = (call.waited + 500) / 1_000
+        try require(
+            told <= seconds - min(seconds, least) && told + most >= seconds, "I16 never early",
+            "lease \(id) is promised \(told) of \(seconds) s, \(now - committedAt) ms after its entry"
+        )
+        if told < seconds { mark(.shortenedPromise) }
+        return .alive(id, seconds: seconds)
     }
 
     /// Passes the answer to a stale read on to `sink`, and checks its age.

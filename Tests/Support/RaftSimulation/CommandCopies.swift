@@ -76,11 +76,14 @@ extension NodeFailure {
 }
 
 extension Command {
-    /// The command without its caller and its slot, in the full form.
-    /// A node may choose either form.
+    /// The command without its caller, its slot and a lease id that a node has drawn, in the full
+    /// form. A node may choose either form.
     var plain: Command {
         if case .by(_, let command) = self { return command.plain }
         if case .inSlot(_, let command) = self { return command.plain }
+        if case .keyed(.grant(let id, let seconds, let isLong)) = self, id >= 1 << 62 {
+            return .keyed(.grant(0, seconds: seconds, isLong: isLong))
+        }
         guard case .brief(let name, let session, let requestID, let command) = self else {
             return self
         }

@@ -118,7 +118,9 @@ final class KeyClient {
     private func grant() {
         grants += 1
         let wanted = draw(0...1) == 0 ? 0 : KeyLeaseID(number) * 10_000 + grants
-        let command = Command.keyed(.grant(wanted, seconds: Self.seconds))
+        // The TTL stays short, so that the lease of a dead program ends within the run.
+        let isLong = grants.isMultiple(of: 3)
+        let command = Command.keyed(.grant(wanted, seconds: Self.seconds, isLong: isLong))
         send(.command(command), as: .grant(ttlMilliseconds: Self.seconds * 1_000)) {
             [self] answer in
             guard case .alive(let id, _) = answer else { return nil }

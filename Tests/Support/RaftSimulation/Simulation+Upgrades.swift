@@ -34,7 +34,7 @@ extension Simulation {
         case 5:
             upgradeAll()
         case 6:
-            olderLevel == 1 ? upgradeAll() : useNextRelease()
+            newerLevel < NextRelease.level ? upgradeAll() : useNextRelease()
         default:  // default: open set (a draw)
             change(.raise(to: newerLevel))
         }
@@ -127,6 +127,7 @@ extension Simulation {
             "a command of level \(level) at \(index), the cluster is at \(members.newest.level)")
         if case .openSession = command, members.newest.level == 1 { wasUsedAtLevelOne = true }
         if case .grantLease = command, wasUsedAtLevelOne { mark(.leaseAfterUpgrade) }
+        if level == 3, hasUpgrades, olderLevel == 2 { mark(.levelThreeAfterUpgrade) }
     }
 
     /// I37: a snapshot has layout 6, which level 1 reads, until a command needs a later one.

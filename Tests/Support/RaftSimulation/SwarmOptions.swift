@@ -232,11 +232,19 @@ package struct SwarmOptions: Sendable {
         if own.happens(permille: 150) { largeWriteEntries = 2 }
     }
 
-    /// Makes the thresholds of some seeds small, and lets others dwell on rights.
+    /// Makes the thresholds of some seeds small, lets others dwell on rights, and lets some
+    /// upgrades begin at level 2.
     mutating func drawExtremes(for seed: UInt64) {
         var generator = SeededGenerator(seed: ~seed)
         hasAmbushes = generator.happens(permille: 400)
         if generator.happens(permille: 200) { shrinkThresholds(&generator) }
+        var own = generator
+        if members.upgrade > 0, own.happens(permille: members.olderLevel == 1 ? 250 : 600) {
+            members.olderLevel = 2
+            if clients.leases > 0, clients.slots == 0 {
+                (clients.leases, clients.keyClients) = (1, 2)
+            }
+        }
         let hasKeys = clients.keyClients > 0
         guard clients.leases > 0, generator.happens(permille: hasKeys ? 350 : 150) else { return }
         // A right can be lost only by a client that has come as far as using it.

@@ -71,11 +71,12 @@ def not_served(t):
 
 @check(short=True, latchd=True)
 def sizes(t):
-    """keys and values have at most 1,024 bytes, and a TTL at most 24 hours"""
+    """keys and values have at most 1,024 bytes, and a TTL at most 9,000,000,000 s"""
     client = t.client()
-    lease, longest = client.LeaseGrant(TTL=86_400), t.key.ljust(1024, b"k")
-    equal((lease.TTL, client.renew(lease.ID), client.LeaseTimeToLive(ID=lease.ID).grantedTTL), (86_400,) * 3)
-    equal(outcome(client.LeaseGrant, TTL=86_401), ("OUT_OF_RANGE", "etcdserver: too large lease TTL"))
+    lease, longest = client.LeaseGrant(TTL=9 * 10**9), t.key.ljust(1024, b"k")
+    assert client.renew(lease.ID) > 9 * 10**9 - 10
+    equal(client.LeaseTimeToLive(ID=lease.ID).grantedTTL, 9 * 10**9)
+    equal(outcome(client.LeaseGrant, TTL=9 * 10**9 + 1), ("OUT_OF_RANGE", "etcdserver: too large lease TTL"))
     equal([client.LeaseGrant(TTL=ttl).TTL for ttl in (0, -2**63)], [2, 2])
     client.Put(key=longest, value=b"v" * 1024, lease=lease.ID)
     for call, fields in (
