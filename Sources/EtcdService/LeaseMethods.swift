@@ -92,7 +92,7 @@ extension EtcdService {
 }
 
 extension Call {
-    /// What is left of some seconds that began at `start`. A delay below 100 ms does not count.
+    /// The rest of some seconds that began at `start`. A delay below 100 ms does not count.
     fileprivate func secondsLeft(of seconds: Int64, since start: NIODeadline) -> Int64 {
         max(0, seconds - ((loop.now - start).nanoseconds + 900_000_000) / 1_000_000_000)
     }

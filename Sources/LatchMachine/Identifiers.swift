@@ -36,7 +36,8 @@ package struct PrimitiveName: Hashable, Comparable, Sendable, CustomStringConver
 }
 
 /// The number of a session, never used twice; 0 means no session. The high 16 bits are the
-/// cluster's incarnation. The low 48 bits are the log index of the entry that opened the session.
+/// cluster's random prefix or its incarnation, whichever is larger. The low 48 bits are the log
+/// index of the entry that opened the session.
 package typealias SessionID = UInt64
 
 /// One Events stream: the session and the request id that opened it.

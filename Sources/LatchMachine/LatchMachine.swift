@@ -16,8 +16,7 @@ package struct LatchMachine: Sendable {
 
     /// Creates an empty machine.
     ///
-    /// - Parameter incarnation: The high 16 bits of every token and session id, until a backup is
-    ///   restored.
+    /// - Parameter incarnation: The high 16 bits of every token, until a backup is restored.
     package init(incarnation: UInt16 = 0, limits: Limits = .standard) {
         state = ReplicatedState(incarnation: incarnation)
         self.limits = limits
@@ -25,8 +24,10 @@ package struct LatchMachine: Sendable {
 
     /// The highest index that a snapshot may have.
     package static var highestSnapshotIndex: UInt64 { ReplicatedState.highestSnapshotIndex }
-    /// The high 16 bits of every fencing token and session id.
+    /// The high 16 bits of every fencing token.
     package var incarnation: UInt16 { state.incarnation }
+    /// Whether no command was applied yet.
+    package var isNew: Bool { state.digest == RollingDigest() }
     /// The index of the last applied entry; 0 before the first.
     package var lastApplied: UInt64 { state.lastApplied }
     /// The current log time, in milliseconds.
@@ -109,7 +110,8 @@ package struct LatchMachine: Sendable {
 
     private mutating func perform(_ command: Command, _ step: inout Step) -> Answer {
         switch command {
-        case .leaderElected(let grace):
+        case .leaderElected(let grace, let idPrefix):
+            state.idPrefix = max(state.idPrefix, idPrefix)
             state.time.beginGrace(milliseconds: grace)
             return .done
         case .restore(let incarnation):

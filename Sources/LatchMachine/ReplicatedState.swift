@@ -5,6 +5,8 @@ import HashTreeCollections
 struct ReplicatedState: Sendable {
     /// The high 16 bits of every entry number. It never goes back.
     var incarnation: UInt16
+    /// The number that the cluster's first leader has drawn; 0 before level 3.
+    var idPrefix: UInt16 = 0
     var lastApplied: UInt64 = 0
     var time = LogTime()
     var digest = RollingDigest()
@@ -44,7 +46,7 @@ struct ReplicatedState: Sendable {
     static let highestSnapshotIndex: UInt64 = 1 << 47
 
     /// The number that the entry at `index` gives out: the fencing token of a grant, or the id of a
-    /// session.
+    /// participant under a lease.
     ///
     /// It grows with the index, and the incarnation never goes back. So no number comes twice, not
     /// even after a backup was restored (I14).
@@ -52,12 +54,18 @@ struct ReplicatedState: Sendable {
         UInt64(incarnation) << 48 | Self.index(ofEntryNumber: index)
     }
 
+    /// The id of a session or lease that the entry at `index` opens. A cluster that is set up anew
+    /// has the same indexes again, so only the prefix keeps an old client out of a new session.
+    func sessionID(at index: UInt64) -> SessionID {
+        max(UInt64(idPrefix) << 48 | Self.index(ofEntryNumber: index), entryNumber(at: index))
+    }
+
     /// The index of the entry that gave out `number`.
     static func index(ofEntryNumber number: UInt64) -> UInt64 { number & 0xFFFF_FFFF_FFFF }
 
     /// Whether an applied entry can have given out this number.
     func hasGivenOut(_ number: UInt64) -> Bool {
-        number <= entryNumber(at: lastApplied) && Self.index(ofEntryNumber: number) <= lastApplied
+        number <= sessionID(at: lastApplied) && Self.index(ofEntryNumber: number) <= lastApplied
     }
 
     /// Changes a latch in place. Returns nil if there is no such latch.

@@ -150,7 +150,7 @@ extension LatchService {
         let sink = sink(call, header, session: session) { result -> Atomix_Leader_LatchResponse? in
             guard case .answer(.latched(let state, let index), _) = result else { return nil }
             return .with {
-                $0.header = .init(session: session, index: index)
+                $0.header = .init(session: session, index: header.indexPrefix | index)
                 // As in the original server, the stream id of a unary command is its session id.
                 $0.header.streamID = session
                 $0.header.responseID = 1
@@ -168,7 +168,7 @@ extension LatchService {
         let sink = sink(call, header, session: session) { result -> Atomix_Leader_GetResponse? in
             guard case .latch(let state, let index) = result else { return nil }
             return .with {
-                $0.header = .init(session: session, index: index)
+                $0.header = .init(session: session, index: header.indexPrefix | index)
                 $0.latch = Atomix_Leader_Latch(state)
             }
         }
@@ -182,7 +182,7 @@ extension LatchService {
         let key = StreamKey(session: header.session, stream: header.requestID)
         let command = Command.openStream(
             header.primitive, header.session, requestID: header.requestID, index: header.index)
-        let stream = EventsStream(call, header.primitive, key: key, node: node)
+        let stream = EventsStream(call, header, key: key, node: node)
         node.submit(.subscribe(command, stream), from: call.caller)
     }
 

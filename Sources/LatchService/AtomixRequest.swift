@@ -9,7 +9,11 @@ struct AtomixRequest {
     let primitive: PrimitiveName
     let session: SessionID
     let requestID: UInt64
+    /// The highest log index that the client has seen.
     let index: UInt64
+    /// The high bits of the indexes for this client. The stock client takes its session id for an
+    /// index, and ignores the headers with a smaller one (AS14).
+    let indexPrefix: UInt64
     /// The names of the texts in the request that are not UTF-8.
     private let notText: Set<String>
 
@@ -26,7 +30,8 @@ struct AtomixRequest {
         primitive = PrimitiveName(namespace: header.name.namespace, name: header.name.name)
         session = header.sessionID
         requestID = header.requestID
-        index = header.index
+        indexPrefix = header.index >> 48 == session >> 48 ? (session >> 48) << 48 : 0
+        index = header.index - indexPrefix
         self.notText = notText
     }
 

@@ -12,15 +12,17 @@ import SwiftProtobuf
 final class EventsStream: SubscriberSink, @unchecked Sendable {
     private let call: Call
     private let name: PrimitiveName
+    private let indexPrefix: UInt64
     private let key: StreamKey
     private let node: LatchNode
 
     /// The number of bytes that may wait for a slow client. Above it the stream ends (AE8).
     private static let maximumBufferedBytes = 1 << 20
 
-    init(_ call: Call, _ name: PrimitiveName, key: StreamKey, node: LatchNode) {
+    init(_ call: Call, _ request: AtomixRequest, key: StreamKey, node: LatchNode) {
         self.call = call
-        self.name = name
+        name = request.primitive
+        indexPrefix = request.indexPrefix
         self.key = key
         self.node = node
         call.onCancel = { [self] in unsubscribe() }
@@ -111,7 +113,7 @@ final class EventsStream: SubscriberSink, @unchecked Sendable {
                 $0.sessionID = key.session
                 $0.streamID = key.stream
                 $0.responseID = frame.responseID
-                $0.index = frame.index
+                $0.index = indexPrefix | frame.index
                 $0.type = type
             })
         if let state { response.latch = Atomix_Leader_Latch(state) }

@@ -114,7 +114,6 @@ struct IdentityTests {
             }
             for id in cluster.ids { try await cluster.start(id, arguments: ["--bootstrap"]) }
             _ = try await cluster.leader()
-            // The new log gives the same lease ids again.
             let other = try await cluster.client()
             let second = try await other.hold("job", ttl: .seconds(600))
             try await client.withLatch("other") { _ in }

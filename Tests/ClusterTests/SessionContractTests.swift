@@ -7,13 +7,33 @@ import Testing
 
 @Suite("The contract of sessions (AS rows)", .waiting)
 struct SessionContractTests {
-    @Test("AS1: Create answers a session id above zero and the same number as index")
+    @Test("AS1: Create answers a session id above zero whose low 48 bits are its index")
     func createReturnsAnIndex() async throws {
         try await onEveryNode("s1") { connection, name in
             let header = try await LatchCaller(connection, name: name).create().header
             #expect(header.sessionID > 0)
-            #expect(header.index == header.sessionID)
+            #expect(header.index == header.sessionID & 0xFFFF_FFFF_FFFF)
             #expect(header.streamID == 0 && header.responseID == 0)
+        }
+    }
+
+    @Test("AS14: a client that takes its session id for an index gets larger indexes")
+    func indexAfterSessionID() async throws {
+        try await onEveryNode("s14") { connection, name in
+            let holder = LatchCaller(connection, name: name)
+            try await holder.create()
+            let plain = try await holder.latch("one").header.index
+            let caller = LatchCaller(connection, name: name)
+            let session = try await caller.create().header.sessionID
+            caller.takeSessionForIndex()
+            #expect(session >> 48 > 0 && plain >> 48 == 0)
+            try await #expect(caller.latch("two").header.index > session)
+            try await #expect(caller.get().header.index > session)
+            // The latch has changed since that index, so its state follows at once (AE9).
+            try await caller.events(index: session) { frames in
+                let first = try await frames.wait(for: 2)
+                #expect(first.allSatisfy { $0.header.index > session })
+            }
         }
     }
 

@@ -36,7 +36,7 @@ struct BranchTests {
     }
 
     @Test(
-        "what latchd does not serve is refused only in the branch that is taken, without an effect",
+        "an operation that latchd does not serve is refused only in the branch that is taken",
         arguments: [true, false], [2, 3] as [UInt8])
     func branches(succeeds: Bool, level: UInt8) throws {
         let stage = try EtcdStage { $0.level = level }
@@ -58,7 +58,7 @@ struct BranchTests {
         }
     }
 
-    @Test("what etcd refuses in either branch stays refused")
+    @Test("a mistake that etcd refuses in either branch stays refused")
     func mistakes() throws {
         let stage = try EtcdStage()
         let unleased = Self.put("k", lease: 0)

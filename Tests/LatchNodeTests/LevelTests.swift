@@ -56,6 +56,24 @@ struct LevelTests {
         #expect(stage.node.raft.configuration.level == 3)
     }
 
+    @Test("new clusters with one story give their first sessions other ids, also before a leader")
+    func sessionIDs() throws {
+        let ids = try [1, 2].map { (seed: UInt64) in
+            let stage = try NodeStage(seed: seed) {
+                $0.introduction = Member(id: ServerID(1), disk: 7)
+            }
+            let sink = ResultSink(loop: stage.loop)
+            stage.node.submit(.command(.openSession(.demo, timeoutMilliseconds: 999), sink))
+            stage.node.startOnLoop()
+            stage.wait { !sink.isWaiting }
+            guard case .answer(.sessionOpened(let id), _)? = sink.result else {
+                return SessionID(0)
+            }
+            return id
+        }
+        #expect(ids[0] >> 48 != ids[1] >> 48 && ids[0] << 16 == ids[1] << 16)
+    }
+
     @Test("nobody can raise the level above what the leader knows, or lower it")
     func bounds() throws {
         let stage = try newerNode()

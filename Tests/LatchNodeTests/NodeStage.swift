@@ -120,7 +120,7 @@ struct NodeStage {
 
     init(
         members count: UInt16 = 1, recovered: PersistentState = PersistentState(),
-        mayHalt: Bool = false, links custom: (any PeerLinks)? = nil,
+        seed: UInt64 = 1, mayHalt: Bool = false, links custom: (any PeerLinks)? = nil,
         logger: Logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() },
         _ change: (inout NodeSettings) -> Void = { _ in },
         running nodeLoop: ((EmbeddedEventLoop) -> any EventLoop)? = nil
@@ -134,7 +134,7 @@ struct NodeStage {
         change(&settings)
         node = try LatchNode(
             settings: settings, disk: disk, recovered: recovered,
-            loop: nodeLoop?(loop) ?? loop, seed: 1,
+            loop: nodeLoop?(loop) ?? loop, seed: seed,
             logger: logger,
             runInBackground: { [background] in background.run($0) },
             onHalt: { [halts] reason in

@@ -24,6 +24,7 @@ private enum CommandCode: UInt8 {
     case acquireWithExtras = 19
     case releaseWithStatus = 20
     case inSlot = 21
+    case firstLeaderElected = 22
 }
 
 /// Receives the fields of a command in their order: for its bytes, or for a digest.
@@ -60,9 +61,10 @@ extension Command {
 
     func write(to sink: inout some FieldSink) {
         switch self {
-        case .leaderElected(let grace):
-            sink.write(CommandCode.leaderElected.rawValue)
+        case .leaderElected(let grace, let idPrefix):
+            sink.write((idPrefix == 0 ? CommandCode.leaderElected : .firstLeaderElected).rawValue)
             sink.write(grace)
+            if idPrefix != 0 { sink.write(idPrefix) }
         case .openSession(let name, let timeout):
             sink.write(CommandCode.openSession.rawValue)
             sink.write(name)
@@ -171,6 +173,11 @@ extension Command {
         switch code {
         case .leaderElected:
             self = .leaderElected(graceMilliseconds: try reader.read(UInt64.self, "grace"))
+        case .firstLeaderElected:
+            let grace = try reader.read(UInt64.self, "grace")
+            let idPrefix = try reader.read(UInt16.self, "id prefix")
+            guard idPrefix != 0 else { throw .invalid(field: "id prefix", reason: "it is 0") }
+            self = .leaderElected(graceMilliseconds: grace, idPrefix: idPrefix)
         case .openSession:
             self = .openSession(
                 try PrimitiveName(from: &reader),

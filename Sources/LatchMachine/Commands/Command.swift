@@ -1,8 +1,8 @@
 /// A command for the machine, from one log entry.
 package enum Command: Hashable, Sendable {
     /// A new leader's first entry. It starts the grace, so that clients have time to find the
-    /// leader.
-    case leaderElected(graceMilliseconds: UInt64)
+    /// leader. The first one of a new cluster also brings the high bits of its session ids.
+    case leaderElected(graceMilliseconds: UInt64, idPrefix: UInt16 = 0)
     case openSession(PrimitiveName, timeoutMilliseconds: UInt64)
     /// Keep-alives that arrived together. The machine handles them one by one, in this order.
     case renew([Renewal])
@@ -59,7 +59,8 @@ package enum Command: Hashable, Sendable {
     /// older nodes could not apply it.
     package var level: UInt8 {
         switch self {
-        case .leaderElected, .openSession, .renew, .closeSession, .delete, .closeGap, .expire,
+        case .leaderElected(_, let idPrefix): idPrefix == 0 ? 1 : 3
+        case .openSession, .renew, .closeSession, .delete, .closeGap, .expire,
             .handOverByOperator, .evict, .restore, .changeRules:
             1
         case .sequenced(_, _, _, let command): command.level
@@ -73,7 +74,8 @@ package enum Command: Hashable, Sendable {
     /// The oldest layout of a snapshot that can keep the effects of the command.
     var layout: UInt16 {
         switch self {
-        case .leaderElected, .openSession, .renew, .closeSession, .delete, .closeGap, .expire,
+        case .leaderElected(_, let idPrefix): idPrefix == 0 ? 6 : 9
+        case .openSession, .renew, .closeSession, .delete, .closeGap, .expire,
             .handOverByOperator, .evict, .restore, .changeRules, .sequenced:
             6
         case .brief, .grantLease, .withdraw: 7

@@ -29,7 +29,7 @@ extension LatchMachine {
         let timeout =
             min(max(timeoutMilliseconds, Limits.minimumTimeoutMilliseconds), longest) + margin
         let deadline = state.time.deadline(timeout: timeout)
-        let id: SessionID = state.entryNumber(at: step.index)
+        let id: SessionID = state.sessionID(at: step.index)
         let session = Session(
             primitive: name, owner: step.caller, timeoutMilliseconds: timeout,
             deadlineMilliseconds: deadline)

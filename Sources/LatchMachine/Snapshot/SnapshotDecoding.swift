@@ -46,6 +46,7 @@ private struct SnapshotDecoder {
         state.layout = version
         reader.isCompact = hasLeases
         state.incarnation = try reader.read(UInt16.self, "incarnation")
+        if version >= 9 { state.idPrefix = try reader.read(UInt16.self, "id prefix") }
         state.lastApplied = try reader.read(UInt64.self, "last applied")
         guard state.lastApplied <= ReplicatedState.highestSnapshotIndex else {
             throw .invalid(field: "last applied", reason: "no log is as long")
@@ -203,7 +204,8 @@ private struct SnapshotDecoder {
                     lease: try reader.read(UInt64.self, "lease"), requestID: requestID)
                 if slot != 0 { value = try reader.readText(&texts) }
                 if hasExtras { interval = try reader.read(UInt64.self, "interval") }
-                guard session > key.owner, state.hasGivenOut(session) else {
+                let index = ReplicatedState.index(ofEntryNumber:)
+                guard index(session) > index(key.owner), state.hasGivenOut(session) else {
                     throw .invalid(field: "acquisition", reason: "\(session) is out of its time")
                 }
                 acquisitions.append((key, name))

@@ -18,6 +18,7 @@ package struct SnapshotImage: Sendable {
         writer.write(state.layout)
         writer.isCompact = hasLeases
         writer.write(state.incarnation)
+        if state.layout >= 9 { writer.write(state.idPrefix) }
         writer.write(state.lastApplied)
         writer.write(state.time.nowMilliseconds)
         writer.write(state.time.graceStartMilliseconds)

@@ -6,7 +6,8 @@
 ///
 /// In layout 6, integers are big-endian. Layout 7 writes them compactly (``ByteWriter/isCompact``),
 /// and adds leases, the owners and values of participants, and brief commands and answers.
-/// Layout 8 adds slots, minimum intervals, exit statuses, and the keys of etcd's API.
+/// Layout 8 adds slots, minimum intervals, exit statuses, and the keys of etcd's API. Layout 9 adds
+/// the prefix of session ids, and leases with a long TTL.
 enum SnapshotLayout {
     static let magic: [UInt8] = Array("LATCHSNP".utf8)
 

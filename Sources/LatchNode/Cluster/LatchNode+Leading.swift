@@ -11,6 +11,17 @@ extension LatchNode {
         !introductions.isMissing(settings.server, in: raft.configuration)
     }
 
+    /// Whether the next command would be the first of a cluster that draws the prefix of its ids.
+    /// That one must come before those of clients.
+    var lacksIDPrefix: Bool { ask { $0.isNew } && raft.configuration.level >= 3 }
+
+    /// Adds the prefix to the first command of a new cluster. Ids stay below 2⁶³.
+    private func withIDPrefix(_ command: Command) -> Command {
+        guard case .leaderElected(let grace, _) = command, lacksIDPrefix else { return command }
+        return .leaderElected(
+            graceMilliseconds: grace, idPrefix: UInt16(ids.draw(from: 1...32_767)))
+    }
+
     /// Does the work of a serving leader in each turn: log time runs, and the leader proposes its
     /// own commands.
     func proposeDuties(at now: Instant) {
@@ -21,7 +32,8 @@ extension LatchNode {
         let due = duties.commandsDue(
             in: raft.currentTerm, at: now, logTimeMilliseconds: logTime, for: &machine,
             mayExpire: !route.isPaused(at: now) && !rivalWatch.rivalry.standsBack)
-        for (duty, command) in due {
+        for (duty, plain) in due {
+            let command: Command = withIDPrefix(plain)
             let number = calls.takeNumber()
             duties.proposed(duty, number: number)
             // The first command of a term comes before this turn's client commands: see

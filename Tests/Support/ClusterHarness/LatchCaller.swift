@@ -43,6 +43,9 @@ package final class LatchCaller: Sendable {
         return other
     }
 
+    /// Does what the stock client does after `Create` (AS14).
+    package func takeSessionForIndex() { state.withLock { $0.index = $0.session } }
+
     package func nextRequestID() -> UInt64 {
         state.withLock {
             $0.requestID += 1

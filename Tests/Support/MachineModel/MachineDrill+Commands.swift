@@ -80,7 +80,11 @@ extension MachineDrill {
             return .restore(incarnation: UInt16(generator.below(4)))
         }
         switch generator.below(16) {
-        case 0, 1: return .leaderElected(graceMilliseconds: generator.pick([0, 15, 60, 400]))
+        case 0, 1:
+            let hasPrefix = entriesAtLevelOne <= 0 && model.index.isMultiple(of: 4)
+            return .leaderElected(
+                graceMilliseconds: generator.pick([0, 15, 60, 400]),
+                idPrefix: hasPrefix ? UInt16(model.index % 32_767) : 0)
         case 2: return .delete([name, self.name()], evenIfHeld: generator.happens(permille: 400))
         case 3..<7:
             let slot = slot(of: name)

@@ -280,7 +280,9 @@ extension LatchMachine {
     /// A snapshot that differs only in the incarnation, and so in all later ids and tokens.
     package func snapshotOfNextIncarnation() -> [UInt8] {
         var (bytes, writer) = (encodeSnapshot(), ByteWriter(reservingCapacity: 2))
-        writer.write(incarnation + 1)
+        // In layout 9 the prefix of ids follows it, and would hide a smaller incarnation.
+        let idPrefix = bytes[9] >= 9 ? UInt16(bytes[12]) << 8 | UInt16(bytes[13]) : 0
+        writer.write(max(incarnation, idPrefix) + 1)
         bytes.replaceSubrange(10..<12, with: writer.bytes)
         return bytes.resealed()
     }

@@ -147,11 +147,12 @@ extension MachineModel {
     ) throws(KeyRefusal) -> KeyAnswer {
         guard etcd.leases[wanted] == nil else { throw .leaseExists }
         guard sessions.count < limits.sessions else { throw .limit("") }
-        let (seconds, id) = (max(seconds, 2), wanted == 0 ? KeyLeaseID(1 << 62 | number) : wanted)
+        let free = KeyLeaseID(1 << 62 | sessionID & (1 << 62 - 1))
+        let (seconds, id) = (max(seconds, 2), wanted == 0 ? free : wanted)
         let timeout = (seconds + 1) * 1_000
-        sessions[number] = Session(
+        sessions[sessionID] = Session(
             latch: .lease, owner: caller, timeout: timeout, deadline: logTime + timeout)
-        etcd.leases[id] = number
+        etcd.leases[id] = sessionID
         return .alive(id, seconds: seconds)
     }
 

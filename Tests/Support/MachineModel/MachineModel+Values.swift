@@ -132,7 +132,7 @@ extension Command {
     /// The level that brought the command, by the documentation.
     package var documentedLevel: UInt8 {
         switch self {
-        case .keyed(.grant(_, _, isLong: true)): 3
+        case .keyed(.grant(_, _, isLong: true)), .leaderElected(_, idPrefix: 1...): 3
         case .brief, .grantLease, .acquire, .release, .withdraw, .inSlot, .keyed: 2
         case .by(_, let command): command.documentedLevel
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,

@@ -49,6 +49,7 @@ package struct MachineModel: Sendable {
     package var deleters: [PrimitiveName: String] = [:]
     var highestForgottenTerm: UInt64 = 0
     private(set) var incarnation: UInt16 = 0
+    private var idPrefix: UInt16 = 0
     private var grace: (start: UInt64, length: UInt64) = (0, 0)
 
     // The newest entry.
@@ -70,8 +71,9 @@ package struct MachineModel: Sendable {
 
     package init(limits: Limits) { self.limits = limits }
 
-    /// The session id or fencing token that the newest entry gives out.
+    /// The fencing token or the participant's id that the newest entry gives out.
     var number: UInt64 { UInt64(incarnation) << 48 | index }
+    var sessionID: SessionID { UInt64(max(incarnation, idPrefix)) << 48 | index }
 
     /// Applies an entry. It has no record if it is a no-op or a configuration.
     package mutating func apply(_ record: LogRecord?, at index: UInt64, in term: UInt64) {
@@ -105,7 +107,8 @@ package struct MachineModel: Sendable {
         case .by(let name, let command):
             caller = name
             return perform(command)
-        case .leaderElected(let length):
+        case .leaderElected(let length, let prefix):
+            idPrefix = max(idPrefix, prefix)
             grace = (logTime, max(logTime + length, grace.start + grace.length) - logTime)
         case .restore(let number):
             incarnation = max(incarnation, number)
@@ -191,10 +194,10 @@ package struct MachineModel: Sendable {
         guard !isForKeys(name) else { return .refused(.onlyForKeys) }
         guard name == .lease || use(name) else { return .refused(.limit("latches")) }
         let timeout = min(max(timeout, 10), 86_400_000)
-        sessions[number] = Session(
+        sessions[sessionID] = Session(
             latch: name, owner: caller, timeout: timeout, deadline: logTime + timeout)
         if name == .lease { marks.append(.grantedLease) }
-        return name == .lease ? .leaseGranted(number) : .sessionOpened(number)
+        return name == .lease ? .leaseGranted(sessionID) : .sessionOpened(sessionID)
     }
 
     private mutating func renew(_ renewal: Renewal) -> Bool {

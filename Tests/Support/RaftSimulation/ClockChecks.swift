@@ -88,7 +88,7 @@ extension Simulation {
             try require(condition, "I45 never late", "\(process.id) writes \(entry): \(text())")
         }
         try expect(entry.wallTimeMilliseconds == wallTime, "the wall clock says \(wallTime)")
-        if case .leaderElected(let grace) = entry.command {
+        if case .leaderElected(let grace, _) = entry.command {
             let last = truth.models[record.applied].logTime
             try expect(
                 grace == options.graceMilliseconds && record.leading == nil

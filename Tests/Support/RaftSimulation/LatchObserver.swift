@@ -48,6 +48,7 @@ struct LatchObserver: Sendable {
     private var highestToken: [PrimitiveName: UInt64] = [:]
     /// The incarnation of the newest restore.
     private var incarnation: UInt64 = 0
+    private var idPrefix: UInt64 = 0
     /// The highest token that may have been granted after a backup that was restored.
     private var lostToken: UInt64 = 0
     /// The sessions that joined under each participant name. Names are not unique.
@@ -107,6 +108,7 @@ struct LatchObserver: Sendable {
             isRestore = true
             incarnation = max(incarnation, UInt64(number))
         }
+        if case .leaderElected(_, let prefix) = record.command { idPrefix |= UInt64(prefix) }
         if case .sequenced(let name, let session, _, .join(let participant)) = record.command {
             joined[name, default: [:]][participant.text, default: []].append(session)
         }
@@ -173,7 +175,7 @@ struct LatchObserver: Sendable {
         case (.grantLease, .leaseGranted(let lease)):
             try noteOpening(of: lease, .lease, at: index)
         case (.keyed(.grant), .keyed(.alive, _)):
-            try noteOpening(of: incarnation << 48 | index, .lease, at: index)
+            try noteOpening(of: max(incarnation, idPrefix) << 48 | index, .lease, at: index)
         case (.sequenced(_, let session, let requestID, _), _):
             try noteCommand(answer, StreamKey(session: session, stream: requestID), at: index)
         case (.renew(let renewals), .renewed(let results)):
@@ -194,7 +196,7 @@ struct LatchObserver: Sendable {
         of session: SessionID, _ name: PrimitiveName, at index: UInt64
     ) throws(Violation) {
         try require(
-            session == incarnation << 48 | index, "I15 sessions",
+            session == max(incarnation, idPrefix) << 48 | index, "I15 sessions",
             "session \(session) was opened by entry \(index) of incarnation \(incarnation)")
         sessions[session] = Session(primitive: name, safeUntil: 0)
     }

@@ -125,6 +125,13 @@ extension Simulation {
         try require(
             members.newest.level >= level, "I37 levels",
             "a command of level \(level) at \(index), the cluster is at \(members.newest.level)")
+        // An upgrade may be finished while the first command waits.
+        let isFirst = truth.firstIndexes.values.min() == index.rawValue
+        let hasPrefix = if case .leaderElected(_, 1...) = command { true } else { false }
+        try require(
+            hasPrefix == (isFirst && members.newest.level >= 3) || isFirst && hasUpgrades,
+            "I15 sessions",
+            "only the first command has the prefix of ids, but \(index) is \(command)")
         if case .openSession = command, members.newest.level == 1 { wasUsedAtLevelOne = true }
         if case .grantLease = command, wasUsedAtLevelOne { mark(.leaseAfterUpgrade) }
         if level == 3, hasUpgrades, olderLevel == 2 { mark(.levelThreeAfterUpgrade) }

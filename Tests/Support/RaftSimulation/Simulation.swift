@@ -103,6 +103,7 @@ package final class Simulation: @unchecked Sendable {
         let process = SimulatedProcess(
             position: processes.count, id: id, diskID: diskID, capacity: options.capacity)
         process.isImpostor = positions[id] != nil
+        process.level = options.members.knownLevel
         if hasUpgrades {
             // A machine with an older version cannot join.
             process.level = max(members.newest.level, generator.pick([olderLevel, newerLevel]))

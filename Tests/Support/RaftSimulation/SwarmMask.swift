@@ -10,7 +10,7 @@ package struct SwarmMask: Sendable, Equatable, CustomStringConvertible {
         case lostReplies, reconnects, tinyLimits, tinyRaft, snapshots, tinyQueues, isolate
         case strand, hold, sticking, moves, observers
         case severalCalls, stockClients, sight, unsettle, backup, latecomer, members, rights
-        case upgrades, leases, echoes, sharing, keys, extremes
+        case upgrades, leases, echoes, sharing, keys, extremes, levelThree
     }
 
     package var parts: Set<Part> = []
@@ -99,6 +99,7 @@ extension SwarmOptions {
         case .latecomer: hasLatecomer = false
         case .members: members = Members()
         case .upgrades: members.upgrade = 0
+        case .levelThree: members.knownLevel = 2
         case .leases: (clients.leases, clients.slots, clients.keyClients) = (0, 0, 0)
         case .keys: clients.keyClients = 0
         // These are never drawn then.

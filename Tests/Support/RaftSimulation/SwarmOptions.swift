@@ -111,6 +111,8 @@ package struct SwarmOptions: Sendable {
         package var upgrade = 0
         /// The level of the older version in a run with upgrades. The newer one knows one more.
         package var olderLevel = ClusterConfiguration.newestLevel
+        /// The level that all servers know in a run without upgrades.
+        package var knownLevel = ClusterConfiguration.newestLevel
 
         package var isOn: Bool { joinLimit > 0 }
     }
