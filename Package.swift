@@ -313,7 +313,7 @@ let package = Package(
             name: "EtcdServiceTests",
             dependencies: [
                 "EtcdService", "GRPCEdge", "LatchNode", "LatchMachine", "PeerTransport", "RaftCore",
-                "RaftStorage", "Sockets", nioCore, protobuf, logging,
+                "RaftStorage", "Sockets", "FaultyDisk", "SeededRandom", nioCore, protobuf, logging,
                 product("NIOEmbedded", "swift-nio"),
             ],
             swiftSettings: strict),

@@ -1,6 +1,7 @@
 import EtcdService
 import Foundation
 import LatchMachine
+import SeededRandom
 import SwiftProtobuf
 import Testing
 
@@ -122,6 +123,34 @@ struct WatchTests {
             ])
         let later = try stage.delete("still")
         #expect(try stream.lines() == ["0: -still@\(later)", "5: -still@\(later)"])
+    }
+
+    @Test(
+        "a range from before the history gets all its events, or is compacted",
+        arguments: 1...effort(short: 3, long: 40))
+    func oldRanges(seed: Int) throws {
+        var chance = SplitMix(seed: UInt64(seed))
+        let stage = try EtcdStage { $0.limits.keyEvents = 40 }
+        try stage.grant(1)
+        var written: [(key: String, revision: Int64)] = []
+        for step in 0..<120 {
+            // The names that are in use move on, so earlier ones fall quiet.
+            let key = "\(step / 20 + Int(chance.next(below: 2)))/\(chance.next(below: 12))"
+            written.append((key, try stage.put(key)))
+        }
+        var spared = 0
+        for name in 0...7 {
+            for start in stride(from: written[0].revision, to: written[79].revision, by: 6) {
+                let request = watchRequest("\(name)/", "\(name)0", from: start)
+                let lines = try stage.open("Watch/Watch").send(request).lines().dropFirst()
+                guard lines.first?.contains("compacted") != true else { continue }
+                let missed = written.filter { $0.key.hasPrefix("\(name)/") && $0.revision >= start }
+                #expect(Array(lines) == missed.map { "0: +\($0.key)@\($0.revision)" })
+                spared += 1
+            }
+        }
+        // No dropped key begins with 5, 6 or 7.
+        #expect(spared >= 3 * 14)
     }
 
     @Test("overload and a slow reader end a stream with UNAVAILABLE, after which clients resume")

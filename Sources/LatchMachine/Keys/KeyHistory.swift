@@ -7,9 +7,11 @@ struct KeyHistory: Sendable {
     /// The newest revision whose events are not kept; 0 if all are.
     private(set) var droppedThrough: Revision
     private(set) var byteCount: Int = 0
+    private(set) var dropped: DroppedEvents
 
     init(droppedThrough: Revision = 0, events: [KeyEvent] = []) {
         self.droppedThrough = droppedThrough
+        dropped = DroppedEvents(unknownThrough: droppedThrough)
         self.events = Deque(events)
         byteCount = events.reduce(0) { $0 + $1.byteCount }
     }
@@ -29,6 +31,7 @@ struct KeyHistory: Sendable {
         }
         while let first = events.first, exceeds(limits) || first.revision == droppedThrough {
             droppedThrough = first.revision
+            dropped.note(first, limits)
             byteCount -= events.removeFirst().byteCount
         }
     }

@@ -30,7 +30,7 @@ extension LatchNode {
     }
 
     private func past(of watch: KeyWatches.Watch, from start: Revision) -> KeyReplay {
-        ask { $0.replay(watch.interest.range, from: start) }
+        ask { $0.resume(watch.interest.range, from: start) }
     }
 
     /// The past of a new watch that may pass those that are behind, as that of a waiter does.
