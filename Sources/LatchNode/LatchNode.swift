@@ -38,6 +38,7 @@ package final class LatchNode: @unchecked Sendable {
     var envelopesAfterPersist: [(id: PersistID, envelopes: [Envelope])] = []
 
     var calls: CallTable
+    var lateAnswers: LateAnswers = LateAnswers()
     var reads: ReadTable
     var watchers: Watchers
     var largeRequests: LargeRequests = LargeRequests()

@@ -11,12 +11,15 @@ package protocol ReplySink: AnyObject, Sendable {
     /// The latch that the caller wants to see right after its command; nil if it needs only the
     /// answer.
     var shownLatch: PrimitiveName? { get }
+    /// Gets the answer if the command is applied after this sink has heard that it timed out.
+    var lateSink: (any ReplySink)? { get }
     func complete(_ result: NodeResult)
 }
 
 extension ReplySink {
     package var canAskElsewhere: Bool { false }
     package var shownLatch: PrimitiveName? { nil }
+    package var lateSink: (any ReplySink)? { nil }
 }
 
 /// Receives what a node says about itself. The node calls it on `loop`, at most once.

@@ -141,6 +141,7 @@ private final class Receipt: ReplySink {
 
     var loop: any EventLoop { sink.loop }
     var canAskElsewhere: Bool { sink.canAskElsewhere }
+    var lateSink: (any ReplySink)? { sink.lateSink }
 
     func complete(_ result: NodeResult) {
         sink.complete(result)

@@ -51,6 +51,7 @@ final class LeaseReply: ReplySink {
 
     var loop: any EventLoop { sink.loop }
     var canAskElsewhere: Bool { sink.canAskElsewhere }
+    var lateSink: (any ReplySink)? { sink.lateSink }
 
     func complete(_ result: NodeResult) {
         guard case .answer(.keyed(let answer, _), let index) = result else {

@@ -16,6 +16,7 @@ extension LatchNode {
         }
         for request in gate.removeExpired(at: now) { refuse(request, .noLeader) }
         for call in calls.removeExpired(at: now) {
+            lateAnswers.note(expired: call)
             fail(call.waiter, call.state == .waiting ? .noLeader : .outcomeUnknown)
         }
         if !reads.isEmpty {

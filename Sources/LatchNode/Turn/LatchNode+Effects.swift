@@ -93,6 +93,8 @@ extension LatchNode {
                     let call = calls.remove(record.number)
                 {
                     complete(call, with: answer, at: index)
+                } else if let sink = lateAnswers.take(record.number) {
+                    outbox.complete(sink, with: .answer(answer, index: index))
                 }
             case .earlyAnswer(let session, let requestID, let answer):
                 reads.sessionAdvanced(session)
