@@ -1,19 +1,24 @@
 import GRPCEdge
 import LatchNode
 import NIOCore
-import ServiceSupport
 import SwiftProtobuf
-import Synchronization
 
 /// A call that stays open for long. Only the call's event loop may touch it.
 class Conversation: @unchecked Sendable {
     let call: Call
     let service: EtcdService
+    /// Its number among the conversations of the node.
+    private var number: UInt64 = 0
 
     init(_ call: Call, of service: EtcdService) {
         self.call = call
         self.service = service
     }
+
+    final var loop: any EventLoop { call.loop }
+
+    /// Whether it ends if the node has no leader for long. Any thread may ask.
+    var needsLeader: Bool { call.needsLeader }
 
     /// Begins the work.
     func begin() {}
@@ -21,8 +26,16 @@ class Conversation: @unchecked Sendable {
     /// Stops the work. Runs once, however the call ends.
     func end() {}
 
+    /// Ends the call, because this node cannot serve it any longer.
+    func dismiss(with failure: EtcdFailure) { call.fail(failure) }
+
     final func open() {
-        service.conversations.add(call)
+        guard let number = service.conversations.add(self) else {
+            // gRPC repeats a call that was turned away, at another node.
+            return call.method.kind == .unary
+                ? call.turnAway() : call.fail(.undecided(.shuttingDown))
+        }
+        self.number = number
         call.onCancel = { [self] in close() }
         begin()
     }
@@ -35,8 +48,9 @@ class Conversation: @unchecked Sendable {
     }
 
     private func close() {
-        service.conversations.remove(call)
+        // A node that stops must learn of the last commands first.
         end()
+        service.conversations.remove(number)
     }
 
     /// Runs `step` if the call is open. Ends the call with the failure that it throws.
@@ -45,7 +59,7 @@ class Conversation: @unchecked Sendable {
         do throws(EtcdFailure) {
             try step()
         } catch {
-            call.fail(error)
+            service.fail(call, error)
         }
     }
 
@@ -71,59 +85,5 @@ class Conversation: @unchecked Sendable {
     final func requireReader() throws(EtcdFailure) {
         guard call.bufferedBytes > 4 << 20 else { return }
         throw .other(.unavailable, "latchd: the client reads too slowly; watch again")
-    }
-}
-
-/// The open conversations of a node. They end when it stops, or when the others go on without it.
-/// Those that need a leader also end when it has none for long.
-final class Conversations: Sendable {
-    private struct State {
-        var isReady: Bool = false
-        var isLooking: Bool = false
-    }
-
-    private let node: LatchNode
-    private let calls: OpenCalls = OpenCalls()
-    private let state: Mutex<State> = Mutex(State())
-
-    init(_ node: LatchNode) {
-        self.node = node
-        node.observeReadiness { [weak self] readiness in
-            guard let self else { return }
-            state.withLock { $0.isReady = readiness == .ready }
-            if readiness == .stopping { fail(.undecided(.shuttingDown)) } else { keepLooking() }
-        }
-    }
-
-    func add(_ call: Call) {
-        calls.add(call)
-        keepLooking()
-    }
-
-    func remove(_ call: Call) { calls.remove(call) }
-
-    /// Looks for a leader four times a second, while the node is not ready and has conversations.
-    private func keepLooking() {
-        let begins = state.withLock { state in
-            guard !state.isReady, !state.isLooking, !calls.isEmpty else { return false }
-            state.isLooking = true
-            return true
-        }
-        guard begins else { return }
-        node.loop.scheduleTask(in: .milliseconds(250)) { [self] in
-            if node.beacon.isLeftBehind {
-                // A waiter would sleep through its turn, while another node renews its lease.
-                fail(.useAnotherNode)
-            } else if node.isLeaderless(times: 2) {
-                // Go's waiters give up after this failure, so it comes later than for new calls.
-                fail(.undecided(.noLeader)) { $0.needsLeader }
-            }
-            state.withLock { $0.isLooking = false }
-            keepLooking()
-        }
-    }
-
-    private func fail(_ failure: EtcdFailure, where isConcerned: (Call) -> Bool = { _ in true }) {
-        calls.tell(where: isConcerned) { $0.fail(failure) }
     }
 }

@@ -89,10 +89,11 @@ package final class EtcdService: Sendable {
     /// - Parameter isRepeatable: Whether the client can repeat the call even if it writes keys.
     func ask(
         _ question: Question, for call: Call, isRepeatable: Bool = false,
-        _ receive: @escaping (NodeResult) -> Void
+        late: (any ReplySink)? = nil, _ receive: @escaping (NodeResult) -> Void
     ) {
         let sink = ResultSink(
-            on: call.loop, canAskElsewhere: isRepeatable || question.isRepeatable, receive: receive)
+            on: call.loop, canAskElsewhere: isRepeatable || question.isRepeatable, late: late,
+            receive: receive)
         let request: NodeRequest =
             switch question {
             case .command(let command): .command(.keyed(command), sink)

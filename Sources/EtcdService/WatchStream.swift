@@ -13,7 +13,14 @@ final class WatchStream: Conversation, @unchecked Sendable {
     private struct Watch {
         let watcher: Watcher
         let wantsProgress: Bool
-        var hasBegun: Bool = false
+        /// The revision after which its client would resume; nil until the watch has begun.
+        var seen: Revision?
+
+        /// Whether its client would resume a range before the history. Only a node that has run
+        /// since then can tell that nothing was missed.
+        func isStale(dropped: Revision) -> Bool {
+            !watcher.interest.range.isOneKey && seen.map { max($0, 1) <= dropped } == true
+        }
 
         /// Whether it may hear of this revision. Its client resumes right after it, and must not
         /// get events from before the start then.
@@ -25,6 +32,7 @@ final class WatchStream: Conversation, @unchecked Sendable {
     private var progressTimer: Scheduled<Void>?
     /// The next try to answer a progress request.
     private var progressRetry: Scheduled<Void>?
+    private var isRefreshing: Bool = false
 
     /// The id of a response that belongs to no watch.
     private static let noWatch: Int64 = -1
@@ -51,6 +59,14 @@ final class WatchStream: Conversation, @unchecked Sendable {
         progressRetry?.cancel()
         for watch in watches.values { watch.watcher.stop() }
         watches = [:]
+    }
+
+    override func dismiss(with failure: EtcdFailure) {
+        guard watches.values.contains(where: isStale) else { return call.fail(failure) }
+        afterEvents { [self] revision in
+            answerProgress(revision, tries: 0)
+            call.fail(failure)
+        }
     }
 
     /// - Parameter revision: Nil for that of the node.
@@ -82,7 +98,7 @@ final class WatchStream: Conversation, @unchecked Sendable {
             },
             news: { [self, hasPrevious = request.prevKv] news throws(EtcdFailure) in
                 try show(news, to: id, hasPrevious: hasPrevious)
-            })
+            }, snapshot: { [self] in refresh(id) })
         // Clients match `created` with their requests by order, so the next request waits.
         call.hold()
         watches[id] = Watch(
@@ -112,7 +128,8 @@ final class WatchStream: Conversation, @unchecked Sendable {
             refuse(failure.status.message)
         } else {
             if takesID { nextID += 1 }
-            watches[id]?.hasBegun = true
+            let start: Revision = watches[id]?.watcher.interest.start ?? 0
+            watches[id]?.seen = start == 0 ? ruling.revision : start - 1
             send(id, at: ruling.revision) { $0.created = true }
         }
         call.release()
@@ -130,6 +147,7 @@ final class WatchStream: Conversation, @unchecked Sendable {
         switch news {
         case .events(let events):
             try requireReader()
+            watches[id]?.seen = events.first?.revision
             // Some clients resume after the revision in the header.
             send(id, at: events.first?.revision) {
                 $0.events = events.map { Etcd_Event($0, hasPrevious: hasPrevious) }
@@ -162,11 +180,27 @@ final class WatchStream: Conversation, @unchecked Sendable {
     private func answerProgress(_ revision: Revision?, tries: Int = 50) {
         progressRetry?.cancel()
         if let revision, watches.values.allSatisfy({ $0.isReached(by: revision) }) {
+            for (id, watch) in watches where watch.seen != nil { watches[id]?.seen = revision }
             return send(Self.noWatch, at: revision) { _ in }
         }
         guard tries > 0 else { return }
         progressRetry = call.loop.scheduleTask(in: .milliseconds(100)) { [self] in
             afterEvents { [self] in answerProgress($0, tries: tries - 1) }
+        }
+    }
+
+    private func isStale(_ watch: Watch) -> Bool {
+        watch.isStale(dropped: service.node.beacon.droppedRevision)
+    }
+
+    /// Reports progress unasked, so that a stale watch survives the death of this node. The
+    /// response names no watch, because Python's `etcd3` fails at an empty one that does.
+    private func refresh(_ id: Int64) {
+        guard !isRefreshing, let watch = watches[id], isStale(watch) else { return }
+        isRefreshing = true
+        afterEvents { [self] revision in
+            isRefreshing = false
+            answerProgress(revision)
         }
     }
 
@@ -176,7 +210,8 @@ final class WatchStream: Conversation, @unchecked Sendable {
             afterEvents { [self] revision in
                 guard let revision else { return }
                 for (id, watch) in watches.sorted(by: { $0.key < $1.key })
-                where watch.wantsProgress && watch.hasBegun && watch.isReached(by: revision) {
+                where watch.wantsProgress && watch.seen != nil && watch.isReached(by: revision) {
+                    watches[id]?.seen = revision
                     send(id, at: revision) { _ in }
                 }
             }

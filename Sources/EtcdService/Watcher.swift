@@ -4,7 +4,7 @@ import LatchNode
 import NIOCore
 
 /// One watch at the node, for a conversation. Only the call's event loop may touch it.
-final class Watcher: KeyWatchSink, @unchecked Sendable {
+final class Watcher: ResumingWatchSink, @unchecked Sendable {
     /// The steps of its conversation.
     struct Steps {
         /// The watch has begun, or is refused.
@@ -12,6 +12,8 @@ final class Watcher: KeyWatchSink, @unchecked Sendable {
             _ = try ruling.answer()
         }
         let news: (KeyNews) throws(EtcdFailure) -> Void
+        /// The node has taken a snapshot. Only the watch of a range hears of it.
+        var snapshot: () -> Void = {}
     }
 
     let interest: KeyInterest
@@ -51,6 +53,8 @@ final class Watcher: KeyWatchSink, @unchecked Sendable {
         if !isKnownToNode { stop() }
         conversation.attempt { () throws(EtcdFailure) in try steps.began(ruling) }
     }
+
+    func noteSnapshot() { steps?.snapshot() }
 
     func show(_ news: KeyNews) {
         guard let steps else { return }

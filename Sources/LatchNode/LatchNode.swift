@@ -255,7 +255,7 @@ package final class LatchNode: @unchecked Sendable {
         transport.flush()
         beacon.update(
             term: raft.currentTerm, revision: machine.revision, hasLeader: raft.leader != nil,
-            isLeftBehind: reasonToAskElsewhere(at: now) != nil, at: now)
+            isLeftBehind: judgeAbsence(at: now), dropped: machine.droppedKeyRevision, at: now)
         outbox.flush()
         var next = nextDeadline(at: now)
         if publication.isDue(leadership, at: now) {

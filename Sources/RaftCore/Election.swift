@@ -59,6 +59,12 @@ extension Raft {
     /// The number of quick vote rounds. After them the ordinary election timeouts apply.
     private static let hastenedCampaignLimit = 6
 
+    /// Whether the other voters are a majority, without those that are gone according to evidence.
+    package var othersMayLead: Bool {
+        configuration.voters.count { $0 != id && !election.unreachable.contains($0) }
+            >= configuration.majority
+    }
+
     /// Whether the evidence still says that the last leader is gone.
     var isSuspectGone: Bool {
         guard let suspect = election.suspect else { return false }

@@ -8,18 +8,13 @@ package final class OpenCalls: Sendable {
 
     package init() {}
 
-    package var isEmpty: Bool { calls.withLock { $0.isEmpty } }
-
     package func add(_ call: Call) { calls.withLock { $0[ObjectIdentifier(call)] = call } }
 
     package func remove(_ call: Call) { calls.withLock { $0[ObjectIdentifier(call)] = nil } }
 
     /// Runs `step` for each call, on the call's event loop.
-    package func tell(
-        where isConcerned: (Call) -> Bool = { _ in true },
-        _ step: @escaping @Sendable (Call) -> Void
-    ) {
-        for call in calls.withLock({ Array($0.values) }) where isConcerned(call) {
+    package func tell(_ step: @escaping @Sendable (Call) -> Void) {
+        for call in calls.withLock({ Array($0.values) }) {
             call.loop.execute { step(call) }
         }
     }

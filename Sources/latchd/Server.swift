@@ -87,11 +87,12 @@ struct Server: Service {
         }
         let terms = TermMeter(after: node.lastOldIndex)
         node.termObserver = terms
+        let etcd = EtcdService(node: node, life: storage.identity.life)
         let edge = GRPCServer(
             methods: LatchService(
                 node: node, cluster: configuration.cluster, version: latchdVersion,
                 life: storage.identity.life
-            ).methods + EtcdService(node: node, life: storage.identity.life).methods,
+            ).methods + etcd.methods,
             settings: edgeSettings(of: node), group: edgeGroup,
             onEvent: { [logger] in Self.report($0, logger, to: node) })
         do {
@@ -122,7 +123,7 @@ struct Server: Service {
         manager?.attend(node)
         try? await gracefulShutdown()
         manager?.stopping()
-        await shutDown(node, edge)
+        await shutDown(node, etcd, edge)
         // All calls are decided and the disk is closed. The remaining clean-up must not delay the
         // end of the process, for example if a thread writes to a blocked standard error.
         MultiThreadedEventLoopGroup.singleton.any().scheduleTask(in: .milliseconds(300)) {
@@ -136,9 +137,10 @@ struct Server: Service {
 
     /// Stops the node in less than five seconds.
     ///
-    /// It first hands leadership over, so that the cluster continues at once. Then each caller gets
-    /// an answer, and each open stream the address of another node. The client port closes last.
-    private func shutDown(_ node: LatchNode, _ edge: GRPCServer) async {
+    /// It first takes etcd's waiters out of their queues, which needs the log. It hands leadership
+    /// over, so that the cluster continues at once. Then each caller gets an answer, and each open
+    /// stream the address of another node. The client port closes last.
+    private func shutDown(_ node: LatchNode, _ etcd: EtcdService, _ edge: GRPCServer) async {
         // A second signal has no effect: the process already stops, and within a time limit.
         signal(SIGTERM, SIG_IGN)
         signal(SIGINT, SIG_IGN)
@@ -151,6 +153,7 @@ struct Server: Service {
             LogSink.standardError.end(with: "stopping took too long; was the disk hanging?")
             _exit(ExitStatus.tryAgain.rawValue)
         }
+        try? await etcd.retire(within: .milliseconds(1_000)).get()
         await node.retire(within: .milliseconds(1_500))
         await node.stop()
         await edge.shutdown(drainTimeout: .milliseconds(1_000))

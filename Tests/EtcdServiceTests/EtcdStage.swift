@@ -14,44 +14,59 @@ import SwiftProtobuf
 
 /// etcd's API on a running node in virtual time, without a socket. The fuzzer uses it too.
 final class EtcdStage {
-    let loop = EmbeddedEventLoop()
+    let loop: EmbeddedEventLoop
     let node: LatchNode
+    let service: EtcdService
     let methods: [Method]
     let links = StageLinks()
-    let disk = PromptDisk()
+    let disk: PromptDisk
     private let connection: Connection
     private var calls: [EtcdCall] = []
 
     /// - Parameter members: Several have no leader, unless the test plays one.
-    init(
+    convenience init(
         members count: UInt16 = 1, seed: UInt64 = 1,
         log: any LogHandler = SwiftLogNoOpLogHandler(),
         _ change: (inout NodeSettings) -> Void = { _ in }
     ) throws {
+        try self.init(
+            1, of: count, on: EmbeddedEventLoop(), disk: PromptDisk(), from: .init(), seed: seed,
+            log: log, change)
+        for _ in 0..<(count == 1 ? 60 : 20) where node.status.readiness != .ready {
+            pass(milliseconds: 50)
+        }
+    }
+
+    /// Starts one member, and lets no time pass.
+    init(
+        _ number: UInt16, of count: UInt16, on loop: EmbeddedEventLoop, disk: PromptDisk,
+        from recovered: PersistentState, seed: UInt64,
+        log: any LogHandler = SwiftLogNoOpLogHandler(), _ change: (inout NodeSettings) -> Void
+    ) throws {
+        self.loop = loop
+        self.disk = disk
         let members = (1...count).map {
             Member(id: ServerID($0), peer: .loopback(port: 1), client: .loopback(port: 2))
         }
-        var settings = NodeSettings(server: ServerID(1), members: members)
-        settings.introduction = members[0]
-        settings.introduction.disk = 7
+        var settings = NodeSettings(server: ServerID(number), members: members)
+        settings.introduction = members[Int(number) - 1]
+        settings.introduction.disk = 6 + UInt64(number)
         // Time stands still during a call.
         settings.releasePatienceMilliseconds = 0
         change(&settings)
         node = try LatchNode(
-            settings: settings, disk: disk, recovered: PersistentState(), loop: loop,
+            settings: settings, disk: disk, recovered: recovered, loop: loop,
             seed: seed, logger: Logger(label: "test") { _ in log },
             runInBackground: { $0() }, onHalt: { preconditionFailure("halted: \($0)") },
             links: { [links] _ in links })
-        methods = EtcdService(node: node, life: 99).methods
+        service = EtcdService(node: node, life: 99)
+        methods = service.methods
         let shared = EdgeShared(
             methods: methods, settings: EdgeSettings(), events: EventGate { _ in })
         connection = Connection(
             shared: shared, shard: ConnectionShard(loop: loop, shared: shared),
             client: try shared.admitConnection(from: nil))
         node.startOnLoop()
-        for _ in 0..<(count == 1 ? 60 : 20) where node.status.readiness != .ready {
-            pass(milliseconds: 50)
-        }
     }
 
     deinit {
@@ -61,6 +76,9 @@ final class EtcdStage {
         node.stopOnLoop()
         loop.advanceTime(by: .seconds(10))
     }
+
+    /// Ends the calls that are open, as the loss of their connections does.
+    func dropCalls() { for call in calls where call.call.isOpen { call.call.streamClosed() } }
 
     func pass(milliseconds: Int64) { loop.advanceTime(by: .milliseconds(milliseconds)) }
 
@@ -164,7 +182,8 @@ final class EtcdCall {
 
 final class PromptDisk: NodeDisk, @unchecked Sendable {
     var isHung = false
-    private var unfinished: PersistID?
+    var onWrite: (Persist) -> Void = { _ in }
+    private var unfinished: [Persist] = []
     private var onPersisted: (PersistID) -> Void = { _ in }
 
     func start(
@@ -172,20 +191,32 @@ final class PromptDisk: NodeDisk, @unchecked Sendable {
         onFailure: @escaping @Sendable (StorageFailure) -> Void
     ) { self.onPersisted = onPersisted }
     func persist(_ persist: Persist) {
-        unfinished = persist.id
+        unfinished.append(persist)
         if !isHung { finishWrites() }
     }
-    func finishWrites() { if let id = unfinished.take() { onPersisted(id) } }
+    func finishWrites() {
+        while !unfinished.isEmpty {
+            let persist = unfinished.removeFirst()
+            onWrite(persist)
+            onPersisted(persist.id)
+        }
+    }
     func close() {}
 }
 
 final class StageLinks: PeerLinks {
     /// The frames that the node has sent; nil while the links are down.
     var sent: [PeerFrame]?
+    /// The links that lead to other nodes.
+    var wires: [ServerID: (PeerFrame) -> Void] = [:]
 
     func start() async throws {}
     func shutdown() async {}
-    func send(_ frame: PeerFrame, to server: ServerID) -> Bool { sent?.append(frame) != nil }
+    func send(_ frame: PeerFrame, to server: ServerID) -> Bool {
+        sent?.append(frame)
+        wires[server]?(frame)
+        return isConnected(server)
+    }
     func flush() {}
-    func isConnected(_ server: ServerID) -> Bool { sent != nil }
+    func isConnected(_ server: ServerID) -> Bool { sent != nil || wires[server] != nil }
 }

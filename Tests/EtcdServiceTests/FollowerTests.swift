@@ -127,6 +127,49 @@ final class FollowerTests {
         #expect(try stream.read(Etcd_LeaseKeepAliveResponse.self).map(\.ttl) == [0, 8])
     }
 
+    @Test("a waiter whose key is gone does not write it again, and so wins at no later place")
+    func lostPlace() throws {
+        func put(_ lease: KeyLeaseID) -> KeyCommand {
+            let put = KeyPut(ByteString("a/\(lease)"), value: ByteString(), lease: lease)
+            return .transact(Transaction(then: [.put(put)]))
+        }
+        commit(put(1))
+        let waiter = stage.lock(lease: 2)
+        commit(try takeForwarded())
+        // Another call writes the key, so the waiter must write it again before it wins.
+        commit(put(2), .revoke(1))
+        let rewrite = try takeForwarded()
+        try #require(rewrite.count == 1)
+        // That call unlocks first, and somebody else takes the lock.
+        let unlock = Transaction(then: [.delete(KeyRange(ByteString("a/2")))])
+        let commands: [KeyCommand] = [.transact(unlock), .grant(3, seconds: 9), put(3)]
+        let before = commands.map {
+            LogRecord(origin: 2, number: 0, logTimeMilliseconds: 0, command: .keyed($0))
+        }
+        commit(before + rewrite)
+        #expect(waiter.end?.hasPrefix("10 ") == true && stage.node.machine.keyCount == 1)
+        #expect(try takeForwarded().count == 1, "only its withdrawal follows")
+    }
+
+    @Test("a second write keeps the newest value, and its late answer is no win")
+    func lateRewrite() throws {
+        func put(_ lease: KeyLeaseID) -> KeyCommand {
+            let put = KeyPut(ByteString("a/\(lease)"), value: ByteString("new"), lease: lease)
+            return .transact(Transaction(then: [.put(put)]))
+        }
+        commit(put(1))
+        let waiter = stage.lock(lease: 2)
+        commit(try takeForwarded())
+        commit(put(2), .revoke(1))
+        let rewrite = try takeForwarded()
+        stage.pass(milliseconds: 220)
+        commit(rewrite)
+        let request = Etcd_RangeRequest.with { ($0.key, $0.serializable) = ("a/2".bytes, true) }
+        let response: Etcd_RangeResponse = try stage.call("KV/Range", request)
+        #expect(response.kvs.map { "\($0.version) \($0.value.text)" } == ["3 new"])
+        #expect(waiter.end == nil)
+    }
+
     /// A Go waiter and one of the Lock service behind the key `a/1`, and a stream of renewals.
     private func waitingCalls() throws -> [EtcdCall] {
         let put = KeyPut(ByteString("a/1"), value: ByteString(), lease: 1)
@@ -171,6 +214,12 @@ final class FollowerTests {
         }
         let read = stage.open("KV/Range").send(rangeRequest("a/1"))
         #expect(Set((calls + [read]).map(\.end)) == ["14 latchd: use another node"])
+        // It still reaches the leader, so the key of its waiter need not wait for the disk.
+        for _ in 0..<40 {
+            commit([], withheld: 9)
+            stage.pass(milliseconds: 100)
+        }
+        #expect(try !takeForwarded().isEmpty)
     }
 
     @Test("a large write waits until the one before it is applied, and a keep-alive passes it")

@@ -259,7 +259,7 @@ struct KeyCallTests {
     }
 
     @Test(
-        "a stopping node ends its streams with UNAVAILABLE, keeps the waiters' keys, and turns writes away"
+        "a stopping node ends its streams with UNAVAILABLE, deletes the waiters' keys, and turns writes away"
     )
     func stop() throws {
         let stage = try EtcdStage()
@@ -270,10 +270,12 @@ struct KeyCallTests {
             stage.open("Watch/Watch").send(watchRequest("a")), stage.open("Lease/LeaseKeepAlive"),
             stage.lock(lease: 2),
         ]
-        stage.node.retire(within: .seconds(1), completing: stage.loop.makePromise())
+        _ = stage.service.retire(within: .seconds(1))
         stage.loop.run()
         #expect(streams.allSatisfy { $0.end == "14 etcdserver: server stopped" })
+        #expect(stage.lock(lease: 2).end == "reset")
+        stage.node.retire(within: .seconds(1), completing: stage.loop.makePromise())
         #expect(stage.end(of: "KV/Put", putRequest("b", lease: 1)) == "reset")
-        #expect(stage.node.machine.keyCount == 2)
+        #expect(stage.node.machine.keyCount == 1)
     }
 }

@@ -42,6 +42,13 @@ struct LockTests {
         #expect(stage.lock(lease: 2).end == "5 etcdserver: requested lease not found")
     }
 
+    @Test("a waiter whose key is deleted hears that, and not that its lease has ended")
+    func waiterWithoutKey() throws {
+        let calls = [1, 2].map { stage.lock(lease: $0) }
+        try stage.delete("a/2")
+        #expect(calls[1].end == "10 latchd: the key of this call was deleted; call again")
+    }
+
     @Test("a cancelled call deletes its key, even if it is cancelled before the write is applied")
     func cancellation() throws {
         _ = stage.lock(lease: 1)

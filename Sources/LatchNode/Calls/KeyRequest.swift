@@ -54,6 +54,12 @@ package protocol KeyWatchSink: ReplySink {
     func show(_ news: KeyNews)
 }
 
+/// A watch that hears when its node takes a snapshot. After a restart the node knows nothing of the
+/// events that the snapshot lacks, so the client should be able to resume behind them.
+package protocol ResumingWatchSink: KeyWatchSink {
+    func noteSnapshot()
+}
+
 /// The news for one watch. The node forgets the watch after anything but events.
 package enum KeyNews: Sendable, Equatable {
     /// All its events of one revision, at least one.
@@ -69,18 +75,23 @@ package enum KeyNews: Sendable, Equatable {
 package final class Beacon: Sendable {
     private let currentTerm: Atomic<UInt64> = Atomic(0)
     private let currentRevision: Atomic<Revision> = Atomic(1)
+    private let lastDropped: Atomic<Revision> = Atomic(0)
     /// In milliseconds on the node's clock; the largest number while there is a leader.
     private let leaderlessSince: Atomic<UInt64> = Atomic(.max)
     private let hasReasonToAskElsewhere: Atomic<Bool> = Atomic(false)
 
     package var term: UInt64 { currentTerm.load(ordering: .relaxed) }
     package var revision: Revision { currentRevision.load(ordering: .relaxed) }
-    /// Whether the node knows that the others commit entries which it does not get.
+    /// The newest revision whose events the history lacks.
+    package var droppedRevision: Revision { lastDropped.load(ordering: .relaxed) }
+    /// Whether the others commit entries which the node does not get, or may have done so for long.
     package var isLeftBehind: Bool { hasReasonToAskElsewhere.load(ordering: .relaxed) }
 
     func update(
-        term: Term, revision: Revision, hasLeader: Bool, isLeftBehind: Bool, at now: Instant
+        term: Term, revision: Revision, hasLeader: Bool, isLeftBehind: Bool, dropped: Revision,
+        at now: Instant
     ) {
+        lastDropped.store(dropped, ordering: .relaxed)
         hasReasonToAskElsewhere.store(isLeftBehind, ordering: .relaxed)
         currentTerm.store(term.rawValue, ordering: .relaxed)
         currentRevision.store(revision, ordering: .relaxed)

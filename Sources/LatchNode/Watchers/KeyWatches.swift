@@ -54,6 +54,7 @@ struct KeyWatches {
     /// The number of watched ranges for each length of a common prefix.
     private var prefixLengths: [Int: Int] = [:]
     private var lastNumber: UInt64 = 0
+    private var snapshotIndex: UInt64 = 0
 
     /// The watches that are behind, oldest first. Some may be removed already.
     private var laggards: Deque<Watch> = []
@@ -143,6 +144,17 @@ struct KeyWatches {
         {
             if watch.events.isEmpty { concerned.append(watch) }
             watch.events.append(event)
+        }
+    }
+
+    /// Tells the watches of ranges if the node has a new snapshot.
+    mutating func noteSnapshot(at index: UInt64, into outbox: inout Outbox) {
+        guard index != snapshotIndex else { return }
+        snapshotIndex = index
+        let ranges: [Watch] = bySink.values.filter { !$0.anchor.isWhole }
+        for watch in ranges.sorted(by: { $0.number < $1.number }) {
+            guard let sink = watch.sink as? any ResumingWatchSink else { continue }
+            outbox.run(on: sink.loop) { sink.noteSnapshot() }
         }
     }
 

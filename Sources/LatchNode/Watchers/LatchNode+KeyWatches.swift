@@ -44,6 +44,7 @@ extension LatchNode {
 
     /// Goes on with the watches that are behind, and learns when their loop has room again.
     func paceWatches() {
+        watchers.keys.noteSnapshot(at: committed.snapshotIndex.rawValue, into: &outbox)
         if watchers.keys.hasLaggards, schedule.isSliceDue(at: loop.now) { catchUpLaggards() }
         guard let (effort, clientLoop) = watchers.keys.takeBill() else { return }
         outbox.run(on: clientLoop) { [self] in

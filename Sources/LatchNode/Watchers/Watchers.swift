@@ -9,6 +9,7 @@ struct Watchers {
     var contenders: Contenders = Contenders()
     var leases: LeaseWatchers = LeaseWatchers()
     var keys: KeyWatches
+    var absence: Absence = Absence()
 
     var isEmpty: Bool {
         subscribers.count + observers.count + contenders.count + leases.count + keys.count == 0
