@@ -170,6 +170,20 @@ final class FollowerTests {
         #expect(waiter.end == nil)
     }
 
+    @Test("a repetition that is cancelled during its write leaves the holder's key alone")
+    func cancelledRepetition() throws {
+        let holder = stage.lock(lease: 1)
+        commit(try takeForwarded())
+        let again = stage.lock(lease: 1)
+        // Its first command only finds the key.
+        commit(try takeForwarded())
+        let write = try takeForwarded()
+        try #require(holder.end == "0 " && write.count == 1)
+        again.cancel()
+        commit(write)
+        #expect(try takeForwarded().isEmpty && stage.node.machine.keyCount == 1)
+    }
+
     /// A Go waiter and one of the Lock service behind the key `a/1`, and a stream of renewals.
     private func waitingCalls() throws -> [EtcdCall] {
         let put = KeyPut(ByteString("a/1"), value: ByteString(), lease: 1)

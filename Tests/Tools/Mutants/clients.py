@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""Proves that `make test` finds real bugs in the clients: each mutant of clients.toml has to be killed.
+"""Proves that `make test` finds real bugs in the clients, and in the waits that a node runs for etcd's clients: each
+mutant of clients.toml has to be killed.
 
 It works in a copy of the tree. Swift is built once, with its mutants as switches. A mutant of Python or Go is written
 into its file for its own run. The checks of its client then run, the quickest first, until one fails. That check must
@@ -44,6 +45,10 @@ CHECKS = {
         "LatchClientTests": f"{SWIFT} '^LatchClientTests'",
         "scenarios": f'{SCENARIOS} --runner "swift=$bin/latchbench scenario"',
         "the library's ClusterTests": f"{SWIFT} '^ClusterTests.*Library'",
+    },
+    ("Sources/EtcdService", "Sources/LatchNode", "Sources/LatchMachine"): {
+        **{name: f"{SWIFT} '^EtcdServiceTests.{name}'" for name in ("RandomFaultTests", "NodeFaultTests")},
+        "EtcdServiceTests": f"{SWIFT} '^EtcdServiceTests'",
     },
     "Sources": {
         "CommandGuardTests": f"{SWIFT} '^(CommandGuard|Latchctl)Tests'",
