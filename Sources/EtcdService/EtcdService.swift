@@ -41,7 +41,8 @@ package final class EtcdService: Sendable {
         _ path: String, kind: Method.Kind = .unary,
         reading serve: @escaping Handler<UnsafeRawBufferPointer>
     ) -> Method {
-        Method(path, kind: kind, refusal: { call, _, _ in self.fail(call, .refused(.tooLarge)) }) {
+        let refusal: Method.Refusal = { call, _, _ in self.fail(call, .refused(.tooLarge)) }
+        return Method(path, kind: kind, startsAtFirstMessage: true, refusal: refusal) {
             [self] call, bytes in
             do throws(EtcdFailure) {
                 try requireLeader(for: call)

@@ -3,10 +3,8 @@
 extension Call {
     /// Takes a part of the request's body. `isFinal` is true for the last DATA frame.
     func receive(_ chunk: UnsafeRawBufferPointer, isFinal: Bool) {
-        announcedBytes? -= chunk.count
-        if announcedBytes ?? 0 < 0 { reset(because: .malformed) }
-        guard isOpen, let connection else {
-            // The call is finished and discards the bytes, so the client gets its credit back.
+        guard isOpen, request.isAwaited, let connection else {
+            // The call discards the bytes, so the client gets its credit back.
             connection?.session?.credit(self, chunk.count)
             return
         }
@@ -23,6 +21,7 @@ extension Call {
         }
         keepBorrowed()
         keep(chunk, connection)
+        if method.startsAtFirstMessage, request.hasWholeMessage { return requestEnded() }
         refuseEarly(connection)
     }
 
@@ -36,8 +35,8 @@ extension Call {
 
     /// The client has sent its whole request.
     func requestEnded() {
+        guard request.isAwaited else { return }
         request.received()
-        if announcedBytes ?? 0 > 0 { reset(because: .malformed) }
         guard isOpen, let connection else { return }
         if method.kind == .bidirectional {
             endMessages()
@@ -56,7 +55,8 @@ extension Call {
 
     private func dispatch(_ request: UnsafeRawBufferPointer, _ connection: Connection) {
         let limit = connection.settings.maximumRequestBytes
-        switch MessageReader.single(in: request, limit: limit) {
+        let ignoresRest = method.startsAtFirstMessage
+        switch MessageReader.single(in: request, limit: limit, ignoresRest: ignoresRest) {
         case .success(let message) where MessageReader.isCompressed(request):
             inflate(message) { method.handler(self, $0) }
         case .success(let message): method.handler(self, message)

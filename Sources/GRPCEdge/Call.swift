@@ -65,8 +65,6 @@ package final class Call: @unchecked Sendable {
     var borrowed: UnsafeRawBufferPointer?
     /// Whether the request has announced a compression.
     var isCompressible = false
-    /// The bytes of the request that are still to come; nil if it has announced no length.
-    var announcedBytes: Int?
     /// Whether HTTP/2 has taken bytes of the answer.
     private(set) var isAnswered = false
     private var expiry: NIOScheduledCallback?

@@ -90,7 +90,6 @@ extension Connection {
         }
         guard session.adopt(call) else { return unlink(call) }
         call.isCompressible = head.encoding == .zlib
-        call.announcedBytes = head.form.contentLength
         call.needsLeader = head.needsLeader
         call.noteBegan(self, method: index)
         if deadline != nil { newDeadlines.append(call) }

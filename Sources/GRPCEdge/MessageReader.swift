@@ -66,8 +66,10 @@ struct MessageReader {
     static func isCompressed(_ bytes: UnsafeRawBufferPointer) -> Bool { bytes.first == 1 }
 
     /// Returns the message in `bytes`, a whole request that must contain exactly one message.
+    ///
+    /// - Parameter ignoresRest: Whether any bytes may follow that message.
     static func single(
-        in bytes: UnsafeRawBufferPointer, limit: Int
+        in bytes: UnsafeRawBufferPointer, limit: Int, ignoresRest: Bool
     ) -> Result<UnsafeRawBufferPointer, GRPCStatusFailure> {
         switch prefix(of: bytes, limit: limit) {
         case .bad(let failure):
@@ -77,7 +79,9 @@ struct MessageReader {
             return .failure(GRPCStatusFailure(.internalError, "the request \(what)"))
         case .message(let length):
             let body = UnsafeRawBufferPointer(rebasing: bytes[FramedMessage.prefixBytes...])
-            if body.count == length { return .success(body) }
+            if body.count == length || ignoresRest && body.count > length {
+                return .success(UnsafeRawBufferPointer(rebasing: body.prefix(length)))
+            }
             let what = body.count < length ? "ends inside its message" : "has more than one message"
             return .failure(GRPCStatusFailure(.internalError, "the request \(what)"))
         }

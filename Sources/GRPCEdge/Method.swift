@@ -41,6 +41,9 @@ package struct Method: Sendable {
     /// Whether clients repeat the call after UNAVAILABLE, and give up after RESOURCE_EXHAUSTED. The
     /// server then tells of its own limits with the first.
     let isResumable: Bool
+    /// Whether a call with one request starts as soon as that is complete, as in servers in Go.
+    /// The client need not end its stream, and further bytes are ignored.
+    let startsAtFirstMessage: Bool
     let handler: Handler
     /// Nil: the server sends its own status.
     let refusal: Refusal?
@@ -49,12 +52,13 @@ package struct Method: Sendable {
 
     package init(
         _ path: String, kind: Kind, for access: Access = .clients, isResumable: Bool = false,
-        refusal: Refusal? = nil, handler: @escaping Handler
+        startsAtFirstMessage: Bool = false, refusal: Refusal? = nil, handler: @escaping Handler
     ) {
         self.path = path
         self.kind = kind
         self.access = access
         self.isResumable = isResumable
+        self.startsAtFirstMessage = startsAtFirstMessage
         self.handler = handler
         self.refusal = refusal
         pathBytes = Array(path.utf8)
@@ -102,6 +106,10 @@ struct MethodTable: Sendable {
 
     /// Returns the position of the first method that handles calls to `path`.
     func index(of path: UnsafeBufferPointer<UInt8>) -> Int? {
-        methods.firstIndex { $0.answers(path) }
+        guard path.first == UInt8(ascii: "/") else {
+            // Servers in Go do not need the first slash.
+            return ([UInt8(ascii: "/")] + path).withUnsafeBufferPointer { index(of: $0) }
+        }
+        return methods.firstIndex { $0.answers(path) }
     }
 }

@@ -1,22 +1,18 @@
 import CNGHTTP2
 
-/// Checks one header block by the rules of RFC 9113 §8.2 and §8.3.
+/// Checks one header block by those rules of RFC 9113 §8.2 and §8.3 that etcd's server enforces.
 ///
-/// nghttp2 can check them too, but only together with the syntax of `:authority`. Several of etcd's
-/// clients put a whole URL or a list of addresses there, and this server never reads that field.
+/// nghttp2 can check only all rules or none. Several of etcd's clients put a whole URL or a list of
+/// addresses into `:authority`. This server is no proxy, so that field, `content-length` and the
+/// fields of an HTTP/1 connection cannot mislead it.
 struct RequestForm {
     private var isBroken: Bool = false
     private var hasRegularField: Bool = false
     /// One bit for each of `pseudoNames` that has come.
     private var pseudoFields: UInt8 = 0
-    /// The length that the body must have; nil if none is announced.
-    private(set) var contentLength: Int?
 
-    /// A request needs all but the last.
-    private static let pseudoNames: [StaticString] = [":method", ":scheme", ":path", ":authority"]
-    private static let connectionNames: [StaticString] = [
-        "connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade",
-    ]
+    /// A request needs the first.
+    private static let pseudoNames: [StaticString] = [":path", ":method", ":scheme", ":authority"]
 
     mutating func take(name: UnsafeBufferPointer<UInt8>, value: UnsafeBufferPointer<UInt8>) {
         if nghttp2_check_header_name(name.baseAddress, name.count) == 0
@@ -27,12 +23,7 @@ struct RequestForm {
             let bit = Self.pseudoNames.firstIndex(where: name.equals).map { UInt8(1) << $0 } ?? 0
             if bit == 0 || pseudoFields & bit != 0 || hasRegularField { isBroken = true }
             pseudoFields |= bit
-        } else if name.equals("content-length") {
-            let length = UInt(String(decoding: value, as: UTF8.self)).flatMap(Int.init(exactly:))
-            if length == nil || contentLength != nil { isBroken = true }
-            (contentLength, hasRegularField) = (length, true)
         } else {
-            if Self.connectionNames.contains(where: name.equals) { isBroken = true }
             hasRegularField = true
         }
     }
@@ -40,7 +31,7 @@ struct RequestForm {
     /// - Parameter isFinal: Whether the block ends its stream, as trailers must.
     func isMalformed(asRequest isRequest: Bool, isFinal: Bool) -> Bool {
         guard isRequest else { return isBroken || pseudoFields != 0 || !isFinal }
-        return isBroken || pseudoFields & 0b111 != 0b111
+        return isBroken || pseudoFields & 1 == 0
     }
 }
 

@@ -18,7 +18,6 @@ struct RequestHead {
     private(set) var form: RequestForm = RequestForm()
     private var isPost = false
     private var isGRPC = false
-    private var takesTrailers = false
     private var timeout: TimeAmount?
     private var isTimeoutMalformed = false
     /// The request names another server.
@@ -33,15 +32,14 @@ struct RequestHead {
     ) {
         listBytes &+= name.count &+ value.count &+ 32
         form.take(name: name, value: value)
-        // The length of a name rules out most fields. Only these seven and the addressee matter.
+        // The length of a name rules out most fields. Only these six and the addressee matter.
         switch name.count {
-        case 2: if name.equals("te") { takesTrailers = value.equals("trailers") }
         case 5: if name.equals(":path") { methodIndex = methods.index(of: value) }
         case 7: if name.equals(":method") { isPost = value.equals("POST") }
         case 9 where name.equals("hasleader"): needsLeader = value.equals("true")
         case 12:
             if name.equals("content-type") {
-                isGRPC = Self.isGRPCContentType(value)
+                isGRPC = isGRPC || Self.isGRPCContentType(value)
             } else if name.equals("grpc-timeout") {
                 timeout = GRPCTimeout.parse(value)
                 isTimeoutMalformed = timeout == nil
@@ -57,13 +55,12 @@ struct RequestHead {
     }
 
     /// Returns the reason for a refusal, or nil if the server can handle the request.
+    ///
+    /// As in etcd, the content-type alone makes a request a call. Erlang's clients send no `te`.
     func refusal(by addressee: Addressee?) -> Refusal? {
-        guard isPost else { return .http([(":status", "405"), ("allow", "POST")]) }
-        // The gRPC specification demands this status for a wrong content-type.
-        guard isGRPC else { return .http([(":status", "415")]) }
-        guard takesTrailers else {
-            let message = "the request lacks 'te: trailers': a proxy in between may drop the status"
-            return .grpc(GRPCStatusFailure(.internalError, message))
+        guard isGRPC else {
+            // The gRPC specification demands 415 for a wrong content-type.
+            return .http(isPost ? [(":status", "415")] : [(":status", "405"), ("allow", "POST")])
         }
         if isTimeoutMalformed {
             return .grpc(GRPCStatusFailure(.internalError, "grpc-timeout is malformed"))
@@ -95,11 +92,14 @@ enum GRPCTimeout {
     /// Returns the timeout, or nil if `value` is malformed.
     static func parse(_ value: UnsafeBufferPointer<UInt8>) -> TimeAmount? {
         guard (2...9).contains(value.count), let unit = value.last else { return nil }
+        // Go's parser takes a sign. A negative timeout has passed.
+        let hasSign = value.count > 2 && "+-".utf8.contains(value[0])
         var number: Int64 = 0
-        for byte in value.dropLast() {
+        for byte in value.dropLast().dropFirst(hasSign ? 1 : 0) {
             guard (UInt8(ascii: "0")...UInt8(ascii: "9")).contains(byte) else { return nil }
             number = number * 10 + Int64(byte - UInt8(ascii: "0"))
         }
+        if value[0] == UInt8(ascii: "-") { number = 0 }
         // Eight digits of hours are 3.6e20 ns, which overflows 64 bits. So apply the limit before
         // the multiplication.
         switch unit {

@@ -55,6 +55,9 @@ struct RequestState {
         incompleteSinceSweep = sweep
     }
 
+    /// Whether the call takes more bytes of its request.
+    var isAwaited: Bool { end == .awaited }
+
     /// The client has sent its whole request.
     mutating func received() { end = .received }
 
@@ -64,6 +67,11 @@ struct RequestState {
     }
 
     // MARK: - One message
+
+    /// Whether the kept bytes begin with a complete message.
+    var hasWholeMessage: Bool {
+        if case .message = kept.withKept({ first(in: $0) }) { true } else { false }
+    }
 
     /// Returns the error that the first bytes of a single message already show.
     ///

@@ -12,9 +12,9 @@ extension GRPCEdgeTests {
             /// CVE-2023-44487, CVE-2019-9515, CVE-2019-9512, CVE-2019-9518 and VU#421644.
             case rapidReset, settings, ping, emptyData, continuation
             case windowUpdate, largeHeaders
-            /// MadeYouReset (CVE-2025-8671): the client makes the server reset its calls, with a
-            /// body longer than announced or with a window that is too large.
-            case bodyTooLong, windowTooLarge
+            /// MadeYouReset (CVE-2025-8671): the client makes the server reset its calls, with
+            /// trailers that do not end the request or with a window that is too large.
+            case openTrailers, windowTooLarge
             /// Rapid resets of calls that the server refuses, or answers at once.
             case resetRefused, resetUnread
             case pingAnswer, compressionBomb
@@ -56,9 +56,9 @@ extension GRPCEdgeTests {
                         : RawPeer.frame(9, flags: 0, stream: 1, RawPeer.field("x", "y"))
                 case .largeHeaders:
                     return RawPeer.frame(1, flags: 4, stream: stream, Self.largeBlock)
-                case .bodyTooLong:
-                    return RawPeer.frame(1, flags: 4, stream: stream, Self.shortBlock)
-                        + RawPeer.frame(0, flags: 0, stream: stream, [0, 0])
+                case .openTrailers:
+                    return RawPeer.open("/t.T/Chat", stream: stream)
+                        + RawPeer.frame(1, flags: 4, stream: stream, RawPeer.field("x", "y"))
                 case .windowTooLarge:
                     return RawPeer.call("/t.T/Hold", stream: stream)
                         + RawPeer.frame(8, flags: 0, stream: stream, [0x7F, 0xFF, 0xFF, 0xFF])
@@ -75,9 +75,6 @@ extension GRPCEdgeTests {
             private static let gzipBlock =
                 RawPeer.requestBlock("/t.T/Hold") + RawPeer.field("grpc-encoding", "gzip")
             private static let bomb = compressedMessage([UInt8](repeating: 0, count: 3 << 20))
-
-            private static let shortBlock =
-                RawPeer.requestBlock("/t.T/Chat") + RawPeer.field("content-length", "1")
 
             /// The number of frames in one burst. Large frames fill the socket sooner.
             var perBurst: Int { [.largeHeaders, .compressionBomb].contains(self) ? 50 : 500 }

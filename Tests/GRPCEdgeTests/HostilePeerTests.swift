@@ -44,8 +44,7 @@ extension GRPCEdgeTests {
         func fewResets() async throws {
             try await withClient { test, client in
                 for _ in 0..<100 {
-                    let id = client.open("/t.T/Chat", [("content-length", "1")])
-                    client.sendRaw([0, 0], on: id)
+                    let id = client.open("/t.T/Chat", [("a b", "c")])
                     #expect(try client.finish(id).errorCode != 0)
                 }
                 try client.expectEcho()

@@ -18,7 +18,8 @@ import Testing
         #expect(timeout("0n") == .nanoseconds(0))
         #expect(timeout("99999999H") == .hours(24 * 365))
         #expect(timeout("99999999M") == .hours(24 * 365))
-        for bad in ["", "S", "1", "1s", "-1S", "123456789S", "1.5S", "1 S"] {
+        #expect(timeout("+3S") == .seconds(3) && timeout("-3S") == .zero)
+        for bad in ["", "S", "1", "1s", "-S", "123456789S", "1.5S", "1 S"] {
             #expect(timeout(bad) == nil, "\(bad)")
         }
     }

@@ -115,7 +115,7 @@ extension GRPCEdgeTests {
             }
         }
 
-        @Test("Any :authority is served; other malformed header fields reset the stream")
+        @Test("Header fields reset a stream only if they do so in etcd")
         func malformedFields() async throws {
             try await withClient { _, client throws in
                 let pseudo = [(":method", "POST"), (":scheme", "http"), (":path", "/t.T/Echo")]
@@ -129,11 +129,17 @@ extension GRPCEdgeTests {
                     #expect(
                         try call(pseudo + [(":authority", authority)] + regular).messages == [[5]])
                 }
-                #expect(try call(pseudo + regular + [("content-length", "6")]).messages == [[5]])
-                let additions = [
+                let ignored = [
                     ("content-length", "5"), ("content-length", "7"), ("content-length", "x"),
-                    ("connection", "close"), ("a b", "c"), ("a", "b\nc"), (":authority", "late"),
+                    ("connection", "close"), ("keep-alive", "1"), ("content-type", "text/plain"),
                 ]
+                let served =
+                    ignored.map { pseudo + regular + [$0] } + [
+                        [(":path", "t.T/Echo")] + regular,
+                        [(":method", "PUT"), (":path", "/t.T/Echo")] + regular,
+                    ]
+                for fields in served { #expect(try call(fields).messages == [[5]], "\(fields)") }
+                let additions = [("a b", "c"), ("a", "b\nc"), (":authority", "late")]
                 let malformed =
                     additions.map { pseudo + regular + [$0] } + [
                         pseudo.dropLast() + regular, pseudo + pseudo + regular,
@@ -143,19 +149,38 @@ extension GRPCEdgeTests {
             }
         }
 
-        @Test("application/grpc+proto is gRPC; a request without 'te: trailers' is INTERNAL")
+        @Test("application/grpc+proto is gRPC; a call needs no 'te: trailers'")
         func contentTypeAndTE() async throws {
             try await withClient { _, client throws in
                 let base = [
                     (":method", "POST"), (":scheme", "http"), (":path", "/t.T/Echo"),
                     (":authority", "test"), ("content-type", "application/grpc+proto"),
                 ]
-                let good = client.openRaw(base + [("te", "trailers")])
-                client.send([5], on: good)
-                #expect(try client.complete(good).messages == [[5]])
-                let bad = client.openRaw(base)
-                client.send([5], on: bad)
-                #expect(try client.complete(bad).grpcStatus == 13)
+                for fields in [base, base + [("te", "trailers")], base + [("te", "gzip")]] {
+                    let id = client.openRaw(fields)
+                    client.send([5], on: id)
+                    #expect(try client.complete(id).messages == [[5]])
+                }
+            }
+        }
+
+        @Test("A method can start at its first message, and ignore the rest of the request")
+        func firstMessage() async throws {
+            try await withClient { test, client throws in
+                let (open, double) = (client.open("/t.T/First"), client.open("/t.T/First"))
+                client.send([5], on: open)
+                try client.run("the open request is answered") {
+                    client.answers[open]?.messages == [[5]]
+                }
+                for id in [open, double] {
+                    client.sendRaw([0, 0, 0, 0, 1, 6, 0, 0, 0, 0, 1, 7], on: id)
+                    client.end(id)
+                }
+                try client.expectEcho()
+                test.service.withHeld { $0.finish() }
+                #expect(try client.finish(open).messages == [[5]])
+                #expect(try client.finish(double).messages == [[6]])
+                #expect(test.service.opened == 2 && test.service.cancelled == 0)
             }
         }
 

@@ -67,6 +67,10 @@ final class TestService: Sendable {
             Method("/t.T/Echo", kind: .unary) { call, message in
                 call.reply(FramedMessage(prefixing: Array(message)))
             },
+            Method("/t.T/First", kind: .serverStreaming, startsAtFirstMessage: true) {
+                self.hold($0)
+                $0.send(FramedMessage(prefixing: Array($1)))
+            },
             Method("/t.T/Late", kind: .unary) { call, message in
                 let bytes = Array(message)
                 NIOThreadPool.singleton.submit { _ in
