@@ -91,7 +91,7 @@ let package = Package(
         .systemLibrary(name: "CZlib", providers: [.apt(["zlib1g-dev"])]),
         .target(
             name: "GRPCEdge",
-            dependencies: ["Meters", "CNGHTTP2", "CZlib", "Sockets", nioCore, nioPosix],
+            dependencies: ["Meters", "CNGHTTP2", "CZlib", "Sockets", nioCore, nioPosix, nioHTTP1],
             swiftSettings: strict),
 
         // The node and its client-facing side.

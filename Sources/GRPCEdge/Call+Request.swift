@@ -25,6 +25,12 @@ extension Call {
         refuseEarly(connection)
     }
 
+    /// Refuses a single JSON request that announces more bytes than it may have.
+    func expect(bytes: Int) {
+        guard method.kind != .bidirectional, bytes > request.limit else { return }
+        refuse(JSONScanner.tooLarge(request.limit))
+    }
+
     /// Copies the borrowed bytes, because the read buffer will be freed before the frame ends.
     func keepBorrowed() {
         guard let chunk = borrowed, let connection else { return }
@@ -54,6 +60,12 @@ extension Call {
     }
 
     private func dispatch(_ request: UnsafeRawBufferPointer, _ connection: Connection) {
+        guard translation == nil else {
+            switch self.request.singleObject(in: request) {
+            case .success(let json): return translate(json) { method.handler(self, $0) }
+            case .failure(let failure): return refuse(failure)
+            }
+        }
         let limit = connection.settings.maximumRequestBytes
         let ignoresRest = method.startsAtFirstMessage
         switch MessageReader.single(in: request, limit: limit, ignoresRest: ignoresRest) {
@@ -61,6 +73,20 @@ extension Call {
             inflate(message) { method.handler(self, $0) }
         case .success(let message): method.handler(self, message)
         case .failure(let failure): refuse(failure, seeing: visibleMessage(of: request))
+        }
+    }
+
+    /// Calls `body` with the message of a JSON object, or ends the call. Without an object the
+    /// message is empty.
+    private func translate(_ json: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer) -> Void)
+    {
+        guard !json.isEmpty, let convert = translation?.conversions?.request else {
+            return body(json)
+        }
+        do {
+            try convert(json).withUnsafeBytes(body)
+        } catch {
+            refuse(GRPCStatusFailure(.invalidArgument, "\(error)"))
         }
     }
 
@@ -210,6 +236,7 @@ extension Call {
         case .wait: return false
         case .message(let message): onMessage?(message)
         case .compressed(let message): inflate(message) { onMessage?($0) }
+        case .json(let object): translate(object) { onMessage?($0) }
         case .end: onHalfClose?()
         case .refuse(let failure): refuse(failure)
         }

@@ -55,6 +55,8 @@ package final class Call: @unchecked Sendable {
 
     let streamID: Int32
     package let method: Method
+    /// Nil for a call of gRPC.
+    let translation: Translation?
     /// Nil after the HTTP/2 stream is closed.
     var connection: Connection?
 
@@ -77,7 +79,11 @@ package final class Call: @unchecked Sendable {
     unowned(unsafe) var next: Call?
     unowned(unsafe) var previous: Call?
 
-    init(streamID: Int32, method: Method, deadline: NIODeadline?, connection: Connection) {
+    init(
+        streamID: Int32, method: Method, deadline: NIODeadline?, connection: Connection,
+        translation: Translation? = nil
+    ) {
+        self.translation = translation
         self.streamID = streamID
         self.method = method
         self.deadline = deadline
@@ -87,7 +93,8 @@ package final class Call: @unchecked Sendable {
         let settings = connection.settings
         request = RequestState(
             limit: settings.maximumRequestBytes,
-            since: method.kind == .bidirectional ? nil : connection.liveness.sweeps)
+            since: method.kind == .bidirectional ? nil : connection.liveness.sweeps,
+            isJSON: translation != nil)
         answer = AnswerState(limit: settings.maximumBufferedBytesPerCall)
     }
 
@@ -98,13 +105,20 @@ package final class Call: @unchecked Sendable {
     /// `bufferedBytes` before sending.
     package func send(_ message: FramedMessage) {
         guard isOpen, let connection else { return }
-        let count = message.bytes.count
-        guard connection.allowsQueueing(count, behind: bufferedBytes) else {
+        guard let translation else { return queue(message.bytes, connection) }
+        guard let bytes = try? translation.bytes(for: message) else {
+            return interrupt(with: GRPCStatus(.internalError, "the answer has no JSON"))
+        }
+        if !bytes.isEmpty { queue(bytes, connection) }
+    }
+
+    private func queue(_ bytes: [UInt8], _ connection: Connection) {
+        guard connection.allowsQueueing(bytes.count, behind: bufferedBytes) else {
             connection.dropSlowReader(self)
             return
         }
-        answer.append(message.bytes)
-        connection.queuedBytes &+= count
+        answer.append(bytes)
+        connection.queuedBytes &+= bytes.count
         wake(connection)
     }
 
@@ -122,7 +136,7 @@ package final class Call: @unchecked Sendable {
     /// Ends the call with OK and an empty `grpc-message`, as servers in Go do. Erlang's client
     /// for etcd expects it.
     package func finishWithEmptyMessage() {
-        guard isOpen, let connection else { return }
+        guard isOpen, let connection, translation == nil else { return finish() }
         settle(.trailers(.emptyMessage), .ok, connection)
         forgetCallbacks()
     }
@@ -207,7 +221,10 @@ extension Call: NIOScheduledCallbackHandler {
 
     /// Ends a call that had no effect with REFUSED_STREAM. gRPC's clients repeat such a call by
     /// themselves, at another server if they know one.
-    package func turnAway() { reset(because: .refused) }
+    package func turnAway() {
+        guard translation != nil else { return reset(because: .refused) }
+        interrupt(with: GRPCStatus(.unavailable, "the call had no effect; use another server"))
+    }
 
     func reset(because reason: ResetReason) {
         guard isOpen, let connection else { return }
@@ -250,6 +267,15 @@ extension Call: NIOScheduledCallbackHandler {
     private func settle(
         _ status: GRPCStatus, _ trailers: [(name: String, value: String)], _ connection: Connection
     ) {
+        if let bytes = translation?.lastBytes(for: status) {
+            guard bytes.isEmpty || connection.allowsQueueing(bytes.count, behind: 0) else {
+                onCancel = nil
+                return connection.dropSlowReader(self)
+            }
+            if !bytes.isEmpty { answer.append(bytes) }
+            connection.queuedBytes &+= bytes.count
+            return settle(.ok, status.code, connection)
+        }
         if status.code == .ok, status.message.isEmpty, trailers.isEmpty {
             return settle(.ok, .ok, connection)
         }

@@ -1,3 +1,6 @@
+import NIOCore
+import NIOHTTP1
+
 // The events that the HTTP/2 session reports about its streams.
 
 extension Connection {
@@ -38,7 +41,7 @@ extension Connection {
             setNeedsFlush()
             return false
         }
-        if head.isRequest, let session { requestBegan(streamID, session) }
+        if head.isRequest, let http2 { requestBegan(streamID, http2) }
         return true
     }
 
@@ -49,9 +52,16 @@ extension Connection {
             let message =
                 "the request has \(head.listBytes) bytes of metadata; the limit is "
                 + "\(settings.maximumHeaderListBytes)"
-            refuse(streamID, GRPCStatusFailure(.resourceExhausted, message), session)
+            if let request = head.plainRequest {
+                let translation = Translation(request)
+                translation.status = .requestHeaderFieldsTooLarge
+                answer(translation, with: GRPCStatus(.resourceExhausted, message), streamID)
+            } else {
+                refuse(streamID, GRPCStatusFailure(.resourceExhausted, message), session)
+            }
             return spendFaultyStream()
         }
+        if let request = head.plainRequest { return openGatewayCall(request, streamID) }
         switch head.refusal(by: settings.addressee) {
         case .http(let fields):
             var block = HeaderBlock()
@@ -62,11 +72,23 @@ extension Connection {
             refuse(streamID, failure, session)
         case nil:
             guard let index = head.methodIndex else { return }
-            open(index, streamID, session)
+            let refusal = open(index, streamID, until: head.deadline()) { call in
+                call.isCompressible = head.encoding == .zlib
+                call.needsLeader = head.needsLeader
+                if call.deadline != nil { newDeadlines.append(call) }
+            }
+            guard let refusal else { return }
+            refuse(streamID, GRPCStatusFailure(refusal.code, refusal.message), session)
         }
     }
 
-    private func open(_ index: Int, _ streamID: Int32, _ session: HTTP2Session) {
+    /// Opens a call of the method at `index`, or returns why the caller may not have one now.
+    ///
+    /// - Parameter prepare: Runs before the method sees the call.
+    func open(
+        _ index: Int, _ streamID: Int32, until deadline: NIODeadline?,
+        _ translation: Translation? = nil, prepare: (Call) -> Void
+    ) -> GRPCStatus? {
         let method = shared.methods.methods[index]
         if strangerReport == nil, let refusal = method.refusal(to: caller),
             case let isAdmitted = refusal.code == .unauthenticated
@@ -74,28 +96,30 @@ extension Connection {
             isAdmitted != true
         {
             guard settings.servesStrangers else {
-                let code = isAdmitted == nil ? .unavailable : refusal.code
-                return refuse(streamID, GRPCStatusFailure(code, refusal.message), session)
+                return GRPCStatus(isAdmitted == nil ? .unavailable : refusal.code, refusal.message)
             }
             let report = EdgeEvent.strangerServed(
                 method: method.path, reason: refusal.message, address: address)
             strangerReport = report
             shared.events.report(report)
         }
-        let deadline = head.deadline()
-        let call = Call(streamID: streamID, method: method, deadline: deadline, connection: self)
+        let call = Call(
+            streamID: streamID, method: method, deadline: deadline, connection: self,
+            translation: translation)
         guard link(call) else {
             let message = "too many calls are open on this server; try again later"
-            return refuse(streamID, GRPCStatusFailure(method.overload, message), session)
+            return GRPCStatus(method.overload, message)
         }
-        guard session.adopt(call) else { return unlink(call) }
-        call.isCompressible = head.encoding == .zlib
-        call.needsLeader = head.needsLeader
+        guard session?.adopt(call) == true else {
+            unlink(call)
+            return nil
+        }
         call.noteBegan(self, method: index)
-        if deadline != nil { newDeadlines.append(call) }
+        prepare(call)
         if method.kind == .bidirectional {
             method.handler(call, UnsafeRawBufferPointer(start: nil, count: 0))
         }
+        return nil
     }
 
     private func refuse(_ streamID: Int32, _ failure: GRPCStatusFailure, _ session: HTTP2Session) {
@@ -113,7 +137,7 @@ extension Connection {
     private static let bytesOfCall: Int = 2 << 10
 
     /// Returns false if the server has no memory for the call.
-    private func link(_ call: Call) -> Bool {
+    func link(_ call: Call) -> Bool {
         guard
             callCount < Self.assuredCalls
                 || shared.reserveRequestBytes(Self.bytesOfCall, for: client)
@@ -125,7 +149,7 @@ extension Connection {
         return true
     }
 
-    private func unlink(_ call: Call) {
+    func unlink(_ call: Call) {
         callCount &-= 1
         if callCount >= Self.assuredCalls {
             shared.releaseRequestBytes(Self.bytesOfCall, of: client)
@@ -151,8 +175,8 @@ extension Connection {
         while let call = firstCall {
             unlink(call)
             // `held` takes over the session's strong reference, the only one left.
-            let held = HTTP2Session.release(call)
-            held.streamClosed()
+            let held = session?.release(call)
+            held?.streamClosed()
         }
         newDeadlines.removeAll()
         writableCalls.removeAll()

@@ -1,12 +1,13 @@
 import NIOCore
 import Sockets
 
-/// One client's connection: the channel handler between the socket and the HTTP/2 session.
+/// One client's connection: the channel handler between the socket and its `HTTPSession`.
 ///
 /// Only its event loop may touch it. All frames of one turn of the loop leave in one write: at the
 /// end of a burst of reads, or else in a task at the end of the loop's queue.
 final class Connection: @unchecked Sendable {
     typealias InboundIn = ByteBuffer
+    typealias InboundOut = ByteBuffer
     typealias OutboundIn = Never
     typealias OutboundOut = ByteBuffer
 
@@ -19,7 +20,9 @@ final class Connection: @unchecked Sendable {
     /// Nil if the server has no certificates.
     let tls: TLSHandler?
 
-    private(set) var session: HTTP2Session?
+    // The greeting makes one of them.
+    private(set) var http2: HTTP2Session?
+    private var http1: HTTP1Session?
     private var context: ChannelHandlerContext?
     private var greeting = Greeting()
     private(set) var address = "an unknown address"
@@ -76,6 +79,10 @@ final class Connection: @unchecked Sendable {
         liveness = Liveness(settings)
     }
 
+    var session: (any HTTPSession)? {
+        if let http2 { http2 } else { http1 }
+    }
+
     var caller: Caller { tls?.caller ?? .unchecked }
 
     /// Returns whether a call that has `queued` bytes waiting may queue `count` more.
@@ -130,10 +137,13 @@ extension Connection: ChannelInboundHandler, ChannelOutboundHandler {
         guard !isClosing else { return }
         liveness.ponged()
         let buffer = unwrapInboundIn(data)
-        if session == nil {
-            greet(buffer)
-        } else {
+        if http2 != nil {
             buffer.withUnsafeReadableBytes { receive($0) }
+        } else if let http1 {
+            http1.willRead(buffer)
+            context.fireChannelRead(data)
+        } else {
+            greet(buffer, context)
         }
     }
 
@@ -145,36 +155,34 @@ extension Connection: ChannelInboundHandler, ChannelOutboundHandler {
     func channelWritabilityChanged(context: ChannelHandlerContext) {
         guard context.channel.isWritable else { return }
         flushNow()
-        guard isReadHeldBack, context.channel.isWritable else { return }
-        isReadHeldBack = false
-        context.read()
+        if isReadHeldBack { read(context: context) }
     }
 
     /// Stops reading while the socket takes no bytes. Otherwise a client that sends but does not
     /// read could make the session grow without limit.
     func read(context: ChannelHandlerContext) {
-        if context.channel.isWritable {
-            context.read()
-        } else {
-            isReadHeldBack = true
-        }
+        isReadHeldBack = !context.channel.isWritable || http1?.wantsBytes == false
+        if !isReadHeldBack { context.read() }
     }
 
-    private func greet(_ buffer: ByteBuffer) {
+    private func greet(_ buffer: ByteBuffer, _ context: ChannelHandlerContext) {
         greeting.bytes.append(contentsOf: buffer.readableBytesView)
         switch greeting.verdict {
         case .undecided:
             break
         case .http2:
-            session = HTTP2Session(connection: self)
-            guard session != nil else { return close() }
+            http2 = HTTP2Session(connection: self)
+            guard http2 != nil else { return close() }
             let bytes = greeting.bytes
             greeting.bytes = []
             bytes.withUnsafeBytes { receive($0) }
         case .http1:
-            context?.write(wrapOutboundOut(ByteBuffer(string: Greeting.refusal)), promise: nil)
-            report("HTTP/1 instead of HTTP/2")
-            closeAfterWrites()
+            http1 = try? HTTP1Session(connection: self, on: context.channel)
+            guard http1 != nil else { return close() }
+            liveness.greeted()
+            let bytes = ByteBuffer(bytes: greeting.bytes)
+            greeting.bytes = []
+            channelRead(context: context, data: wrapInboundOut(bytes))
         case .foreign:
             report("no HTTP/2 preface")
             close()
@@ -182,7 +190,7 @@ extension Connection: ChannelInboundHandler, ChannelOutboundHandler {
     }
 
     private func receive(_ bytes: UnsafeRawBufferPointer) {
-        guard let session else { return }
+        guard let session = http2 else { return }
         let failure = session.receive(bytes)
         borrower?.keepBorrowed()
         if !newDeadlines.isEmpty {
@@ -240,21 +248,22 @@ extension Connection {
             break
         } while true
         if session.isDone { closeAfterWrites() }
+        if isReadHeldBack { read(context: context) }
     }
 
     /// Moves frames to the socket until the socket is full or no frames are left.
-    private func writeAll(_ session: HTTP2Session, _ context: ChannelHandlerContext) -> WriteResult
+    private func writeAll(_ session: any HTTPSession, _ context: ChannelHandlerContext)
+        -> WriteResult
     {
         var result = WriteResult.blocked
         while result == .blocked, context.channel.isWritable {
             output.clear()
             while output.readableBytes < Self.writeBytes {
-                guard let frame = session.nextFrame() else { return .broken }
-                if frame.isEmpty {
+                guard let count = session.writeNext(to: &output) else { return .broken }
+                if count == 0 {
                     result = .drained
                     break
                 }
-                output.writeBytes(frame)
             }
             if output.readableBytes > 0 { context.write(wrapOutboundOut(output), promise: nil) }
         }
@@ -280,7 +289,11 @@ extension Connection {
         isClosing = true
         liveness.beginClosing()
         let written = context.eventLoop.makePromise(of: Void.self)
-        written.futureResult.assumeIsolated().whenComplete { _ in context.close(promise: nil) }
+        // A socket that is closed with unread bytes loses the last ones that it has sent.
+        let mode: CloseMode = http1?.hasUnreadInput == true ? .output : .all
+        written.futureResult.assumeIsolated().whenComplete { _ in
+            context.close(mode: mode, promise: nil)
+        }
         context.writeAndFlush(wrapOutboundOut(ByteBuffer()), promise: written)
     }
 
@@ -302,7 +315,7 @@ extension Connection {
         guard context != nil else { return }
         isClosing = true
         cancelAllCalls()
-        session = nil
+        (http2, http1) = (nil, nil)
         context = nil
         shared.releaseConnection(from: client)
         shard.remove(self)

@@ -52,6 +52,8 @@ package struct EdgeSettings: Sendable {
     package var admitsStrangers: @Sendable () -> Bool? = { false }
     /// The header field by which a request may name the server it wants. Nil: none.
     package var addressee: Addressee?
+    /// The paths for plain HTTP. Nil: none.
+    package var gateway: Gateway?
     /// Whether a timer sweeps the connections. Without it, no time limit runs until a test sweeps.
     var sweepsByTimer: Bool = true
 

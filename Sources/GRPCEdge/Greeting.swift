@@ -1,7 +1,6 @@
 /// The first bytes of a connection. HTTP/2 starts with a fixed preface (RFC 9113 §3.4).
 ///
-/// The server sends nothing before it has seen them, so that an HTTP/1 client gets a readable error
-/// instead of frames.
+/// They choose the version of HTTP, with TLS too. The server sends nothing before it has seen them.
 struct Greeting {
     enum Verdict {
         case undecided
@@ -27,11 +26,4 @@ struct Greeting {
         }
         return length < Self.decisive ? .undecided : .http2
     }
-
-    /// The answer to an HTTP/1 client.
-    static let refusal = {
-        let text = "This port speaks gRPC over HTTP/2 only.\n"
-        return "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\n"
-            + "Content-Length: \(text.utf8.count)\r\nConnection: close\r\n\r\n\(text)"
-    }()
 }

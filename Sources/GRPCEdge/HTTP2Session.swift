@@ -1,11 +1,13 @@
 import CNGHTTP2
+import NIOCore
+import NIOHTTP1
 
-/// The server's side of one HTTP/2 connection. Only this file calls libnghttp2.
+/// The server's side of one HTTP/2 connection. Only this file drives libnghttp2.
 ///
 /// nghttp2 holds one strong reference to the `Call` of each open stream, as the stream's user data.
 /// `adopt` takes the reference, and the stream-close callback releases it. nghttp2 runs no
 /// callbacks when it deletes a session; then `Connection.cancelAllCalls` releases the references.
-final class HTTP2Session {
+final class HTTP2Session: HTTPSession {
     private let session: OpaquePointer
     /// Nil if the library counts these frames itself.
     private var continuations: ContinuationCounter? =
@@ -53,15 +55,14 @@ final class HTTP2Session {
         return result < 0 ? reason(Int32(truncatingIfNeeded: result)) : nil
     }
 
-    /// Returns the next frame to send, or an empty buffer if there is none. The bytes are valid
-    /// until the next call. Returns nil if the session is broken.
-    func nextFrame() -> UnsafeRawBufferPointer? {
+    /// Appends the next frame.
+    func writeNext(to output: inout ByteBuffer) -> Int? {
         var bytes: UnsafePointer<UInt8>?
         let count = nghttp2_session_mem_send(session, &bytes)
-        return count < 0 ? nil : UnsafeRawBufferPointer(start: bytes, count: count)
+        guard count > 0 else { return count < 0 ? nil : 0 }
+        return output.writeBytes(UnsafeRawBufferPointer(start: bytes, count: count))
     }
 
-    /// Whether neither side has anything more to send, so that the connection can close.
     var isDone: Bool {
         nghttp2_session_want_read(session) == 0 && nghttp2_session_want_write(session) == 0
     }
@@ -85,13 +86,31 @@ final class HTTP2Session {
     }
 
     /// Releases the reference that `adopt` took. Only for a session that will be deleted.
-    static func release(_ call: Call) -> Call {
+    func release(_ call: Call) -> Call {
         Unmanaged.passUnretained(call).takeRetainedValue()
+    }
+
+    func invite(_ call: Call) {
+        var block = HeaderBlock()
+        block.append(":status", "100")
+        withFields(block) {
+            _ = nghttp2_submit_headers(session, 0, call.streamID, nil, $0, $1, nil)
+        }
     }
 
     /// Starts an answer: headers, then the bytes from `Call.fill`, then trailers. A call that has
     /// ended without a message gets Trailers-Only, a single HEADERS frame.
     func submitAnswer(_ call: Call) {
+        let source = nghttp2_data_source(ptr: Unmanaged.passUnretained(call).toOpaque())
+        var provider = nghttp2_data_provider(source: source, read_callback: fillFrame)
+        if let translation = call.translation {
+            var block = HeaderBlock()
+            block.append(":status", String((translation.status ?? .ok).code))
+            for (name, value) in translation.headers { block.append(name, value) }
+            return withFields(block) {
+                _ = nghttp2_submit_response(session, call.streamID, $0, $1, &provider)
+            }
+        }
         if call.bufferedBytes == 0 {
             var block = answerHead
             switch call.answer.end {
@@ -102,8 +121,6 @@ final class HTTP2Session {
             submit(block, on: call.streamID)
             return
         }
-        let source = nghttp2_data_source(ptr: Unmanaged.passUnretained(call).toOpaque())
-        var provider = nghttp2_data_provider(source: source, read_callback: fillFrame)
         nghttp2_submit_response(session, call.streamID, headFields, 2, &provider)
     }
 
@@ -150,56 +167,6 @@ final class HTTP2Session {
     /// Sends GOAWAY with ENHANCE_YOUR_CALM. The session ignores all further input.
     func terminate() {
         nghttp2_session_terminate_session(session, NGHTTP2_ENHANCE_YOUR_CALM.rawValue)
-    }
-}
-
-// MARK: - Header fields
-
-/// The two header fields of every answer. Their bytes are static, so nghttp2 copies nothing.
-nonisolated(unsafe) private let headFields: UnsafeMutablePointer<nghttp2_nv> = {
-    let fields = UnsafeMutablePointer<nghttp2_nv>.allocate(capacity: 2)
-    fields.initialize(to: staticField(":status", "200"))
-    (fields + 1).initialize(to: staticField("content-type", "application/grpc"))
-    return fields
-}()
-
-/// The trailer of a successful call.
-nonisolated(unsafe) private let okTrailer: UnsafeMutablePointer<nghttp2_nv> = {
-    let field = UnsafeMutablePointer<nghttp2_nv>.allocate(capacity: 1)
-    field.initialize(to: staticField("grpc-status", "0"))
-    return field
-}()
-
-/// The header fields of an answer that is a single HEADERS frame.
-let answerHead: HeaderBlock = {
-    var block = HeaderBlock()
-    block.append(":status", "200")
-    block.append("content-type", "application/grpc")
-    return block
-}()
-
-private func staticField(_ name: StaticString, _ value: StaticString) -> nghttp2_nv {
-    nghttp2_nv(
-        name: UnsafeMutablePointer(mutating: name.utf8Start),
-        value: UnsafeMutablePointer(mutating: value.utf8Start),
-        namelen: name.utf8CodeUnitCount, valuelen: value.utf8CodeUnitCount,
-        flags: UInt8(NGHTTP2_NV_FLAG_NO_COPY_NAME.rawValue | NGHTTP2_NV_FLAG_NO_COPY_VALUE.rawValue)
-    )
-}
-
-/// Passes the fields of `block` to `body` in the form of nghttp2, which copies them.
-private func withFields(
-    _ block: HeaderBlock, _ body: (UnsafePointer<nghttp2_nv>?, Int) -> Void
-) {
-    block.bytes.withUnsafeBufferPointer { bytes in
-        guard let base = bytes.baseAddress.map(UnsafeMutablePointer.init(mutating:)) else { return }
-        let fields = block.fields.map { field in
-            nghttp2_nv(
-                name: base + field.name.lowerBound, value: base + field.value.lowerBound,
-                namelen: field.name.count, valuelen: field.value.count,
-                flags: UInt8(NGHTTP2_NV_FLAG_NONE.rawValue))
-        }
-        fields.withUnsafeBufferPointer { body($0.baseAddress, $0.count) }
     }
 }
 
@@ -347,7 +314,7 @@ private func frameSent(
     _ user: UnsafeMutableRawPointer
 ) {
     let head = frame.pointee.hd
-    if UInt32(head.type) == NGHTTP2_HEADERS.rawValue {
+    if UInt32(head.type) == NGHTTP2_HEADERS.rawValue || UInt32(head.type) == NGHTTP2_DATA.rawValue {
         guard head.flags & endStream != 0 else { return }
         // RFC 9113 §8.1: the answer is complete before the request. The reset without an error
         // tells the client to stop sending.
@@ -384,7 +351,9 @@ private let fillFrame: nghttp2_data_source_read_callback = {
     case .bytes(let count):
         return count
     case .last(let count):
-        flags.pointee |= NGHTTP2_DATA_FLAG_EOF.rawValue | NGHTTP2_DATA_FLAG_NO_END_STREAM.rawValue
+        flags.pointee |= NGHTTP2_DATA_FLAG_EOF.rawValue
+        guard call.translation == nil else { return count }
+        flags.pointee |= NGHTTP2_DATA_FLAG_NO_END_STREAM.rawValue
         var result: Int32 = 0
         if case .trailers(let block) = call.answer.end {
             withFields(block) { result = nghttp2_submit_trailer(session, streamID, $0, $1) }

@@ -46,6 +46,7 @@ struct Liveness {
     /// Any bytes of the client count as the answer to a PING, which may wait behind large messages.
     mutating func ponged() { isAwaitingPong = false }
     mutating func headBegan() { headBeganInSweep = sweeps }
+    mutating func headContinues() { headBeganInSweep = headBeganInSweep ?? sweeps }
     mutating func headEnded() { headBeganInSweep = nil }
     mutating func beginClosing() { closingBeganInSweep = sweeps }
 

@@ -6,7 +6,7 @@ import CNGHTTP2
 /// addresses into `:authority`. This server is no proxy, so that field, `content-length` and the
 /// fields of an HTTP/1 connection cannot mislead it.
 struct RequestForm {
-    private var isBroken: Bool = false
+    private(set) var isBroken: Bool = false
     private var hasRegularField: Bool = false
     /// One bit for each of `pseudoNames` that has come.
     private var pseudoFields: UInt8 = 0

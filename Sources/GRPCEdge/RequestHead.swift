@@ -1,4 +1,5 @@
 import NIOCore
+import NIOHTTP1
 
 /// The facts that the server needs from a request's headers, collected field by field.
 struct RequestHead {
@@ -16,7 +17,9 @@ struct RequestHead {
     /// See ``Call/needsLeader``.
     private(set) var needsLeader: Bool = false
     private(set) var form: RequestForm = RequestForm()
-    private var isPost = false
+    private var httpMethod: HTTPMethod = .GET
+    /// The path and the regular fields of a request whose path is no method's.
+    private var plain: HTTPRequestHead?
     private var isGRPC = false
     private var timeout: TimeAmount?
     private var isTimeoutMalformed = false
@@ -32,10 +35,17 @@ struct RequestHead {
     ) {
         listBytes &+= name.count &+ value.count &+ 32
         form.take(name: name, value: value)
+        if plain != nil, name.first != UInt8(ascii: ":"), !form.isBroken {
+            plain?.headers.add(name: name.text, value: value.text)
+        }
         // The length of a name rules out most fields. Only these six and the addressee matter.
         switch name.count {
-        case 5: if name.equals(":path") { methodIndex = methods.index(of: value) }
-        case 7: if name.equals(":method") { isPost = value.equals("POST") }
+        case 5 where name.equals(":path"):
+            methodIndex = methods.index(of: value)
+            guard methodIndex == nil else { break }
+            plain = HTTPRequestHead(version: .http2, method: .GET, uri: value.text)
+        case 7 where name.equals(":method"):
+            httpMethod = value.equals("POST") ? .POST : HTTPMethod(rawValue: value.text)
         case 9 where name.equals("hasleader"): needsLeader = value.equals("true")
         case 12:
             if name.equals("content-type") {
@@ -49,6 +59,13 @@ struct RequestHead {
         }
     }
 
+    /// The request, if it is for the ``Gateway``.
+    var plainRequest: HTTPRequestHead? {
+        guard !isGRPC, var plain else { return nil }
+        plain.method = httpMethod
+        return plain
+    }
+
     /// Returns the time at which the client gives up, counted from now.
     func deadline() -> NIODeadline? {
         timeout.map { .now() + $0 }
@@ -60,6 +77,7 @@ struct RequestHead {
     func refusal(by addressee: Addressee?) -> Refusal? {
         guard isGRPC else {
             // The gRPC specification demands 415 for a wrong content-type.
+            let isPost: Bool = httpMethod == .POST
             return .http(isPost ? [(":status", "415")] : [(":status", "405"), ("allow", "POST")])
         }
         if isTimeoutMalformed {
@@ -116,6 +134,8 @@ enum GRPCTimeout {
 }
 
 extension UnsafeBufferPointer<UInt8> {
+    fileprivate var text: String { String(decoding: self, as: UTF8.self) }
+
     /// Returns whether these are the bytes of `text`.
     func equals(_ text: StaticString) -> Bool {
         guard count == text.utf8CodeUnitCount else { return false }

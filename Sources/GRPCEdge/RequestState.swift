@@ -10,6 +10,8 @@ struct RequestState {
         case message(UnsafeRawBufferPointer)
         /// Decompress this message, and give it to the service.
         case compressed(UnsafeRawBufferPointer)
+        /// Make a message of this JSON object, and give it to the service.
+        case json(UnsafeRawBufferPointer)
         /// Tell the service that the last message was delivered.
         case end
         /// End the call with this error.
@@ -46,12 +48,15 @@ struct RequestState {
     /// The sweep in which the incomplete message began. A sweep is a tick of ``Liveness``.
     private var incompleteSinceSweep: Int?
     /// The size limit of a message.
-    private let limit: Int
+    let limit: Int
+    /// Has looked at the first waiting message. Nil if the messages have gRPC's prefix.
+    private var scanner: JSONScanner?
 
     /// - Parameter sweep: the current sweep, from which the time for a whole request counts. Nil
     ///   for a bidirectional call, where it counts for each message.
-    init(limit: Int, since sweep: Int?) {
-        self.limit = limit
+    init(limit: Int, since sweep: Int?, isJSON: Bool = false) {
+        self.limit = isJSON ? min(limit, JSONScanner.mostBytes) : limit
+        scanner = isJSON ? JSONScanner() : nil
         incompleteSinceSweep = sweep
     }
 
@@ -70,13 +75,18 @@ struct RequestState {
 
     /// Whether the kept bytes begin with a complete message.
     var hasWholeMessage: Bool {
-        if case .message = kept.withKept({ first(in: $0) }) { true } else { false }
+        guard scanner == nil, case .message = kept.withKept({ first(in: $0) }) else { return false }
+        return true
     }
 
     /// Returns the error that the first bytes of a single message already show.
     ///
     /// - Parameter seenBytes: the number of bytes that must be there to refuse a large message.
-    func earlyFailure(seeing seenBytes: Int) -> GRPCStatusFailure? {
+    mutating func earlyFailure(seeing seenBytes: Int) -> GRPCStatusFailure? {
+        if let verdict = scanKept() {
+            if case .bad(let failure) = verdict { return failure }
+            return kept.count > limit ? JSONScanner.tooLarge(limit) : nil
+        }
         switch kept.withKept({ MessageReader.prefix(of: $0, limit: limit) }) {
         case .incomplete:
             return nil
@@ -86,6 +96,25 @@ struct RequestState {
             guard kept.count > length + FramedMessage.prefixBytes else { return nil }
             return GRPCStatusFailure(.internalError, "the request has more than one message")
         }
+    }
+
+    /// Returns the first object of a whole request in JSON, or no bytes if it is blank. As in etcd,
+    /// the rest is ignored.
+    mutating func singleObject(
+        in bytes: UnsafeRawBufferPointer
+    ) -> Result<UnsafeRawBufferPointer, GRPCStatusFailure> {
+        switch scanner?.scan(bytes, limit: limit) {
+        case .blank, nil: .success(UnsafeRawBufferPointer(start: nil, count: 0))
+        case .incomplete: .failure(JSONScanner.unfinished)
+        case .object(let length): .success(UnsafeRawBufferPointer(rebasing: bytes[..<length]))
+        case .bad(let failure): .failure(failure)
+        }
+    }
+
+    private mutating func scanKept() -> JSONScanner.Verdict? {
+        guard var scanner else { return nil }
+        defer { self.scanner = scanner }
+        return kept.withKept { scanner.scan($0, limit: limit) }
     }
 
     // MARK: - Many messages
@@ -104,7 +133,7 @@ struct RequestState {
     var awaitsReader: Bool { pause == .unreadAnswers && !kept.isEmpty }
 
     /// Whether bytes wait because of a pause, not because a message is incomplete.
-    private var isWaiting: Bool { pause != .none && !kept.isEmpty }
+    var isWaiting: Bool { pause != .none && !kept.isEmpty }
 
     private mutating func isPaused(_ unreadBytes: Int) -> Bool {
         if pause != .held { pause = unreadBytes > Self.unreadAnswerBytes ? .unreadAnswers : .none }
@@ -116,6 +145,18 @@ struct RequestState {
     /// - Parameter unreadBytes: the bytes of answers that the client has not read.
     mutating func next(in bytes: inout UnsafeRawBufferPointer, unreadBytes: Int) -> Step {
         guard !isPaused(unreadBytes) else { return .wait }
+        switch scanner?.scan(bytes, limit: limit) {
+        case nil: break
+        case .incomplete: return .wait
+        case .bad(let failure): return .refuse(failure)
+        case .blank:
+            (bytes, scanner) = (UnsafeRawBufferPointer(start: nil, count: 0), JSONScanner())
+            return .wait
+        case .object(let length):
+            let object = UnsafeRawBufferPointer(rebasing: bytes[..<length])
+            (bytes, scanner) = (UnsafeRawBufferPointer(rebasing: bytes[length...]), JSONScanner())
+            return .json(object)
+        }
         let step = first(in: bytes)
         guard case .message(let message) = step else { return step }
         let isCompressed = MessageReader.isCompressed(bytes)
@@ -130,7 +171,11 @@ struct RequestState {
     /// is copied once and not with each frame.
     mutating func takeMessages(unreadBytes: Int) -> MessageReader? {
         guard !isPaused(unreadBytes) else { return nil }
-        if case .wait = kept.withKept({ first(in: $0) }) { return nil }
+        if let verdict = scanKept() {
+            if case .incomplete = verdict { return nil }
+        } else if case .wait = kept.withKept({ first(in: $0) }) {
+            return nil
+        }
         return kept.take()
     }
 
@@ -151,6 +196,7 @@ struct RequestState {
     mutating func finish() -> Step {
         guard end == .received, !isDelivering, !isWaiting else { return .wait }
         guard kept.isEmpty else {
+            if scanner != nil { return .refuse(JSONScanner.unfinished) }
             return .refuse(GRPCStatusFailure(.internalError, "the request ends inside a message"))
         }
         end = .delivered

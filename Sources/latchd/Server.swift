@@ -321,6 +321,7 @@ struct Server: Service {
             DescriptorLimit.shares(wanted: limits.clientConnections).clients
         settings.maximumConnectionsPerAddress = limits.clientConnectionsPerAddress
         settings.credentials = credentials
+        settings.gateway = EtcdService.gateway(of: node)
         settings.servesStrangers = configuration.isInsecure
         settings.admitsStrangers = { node.admitsStrangers }
         settings.addressee = LatchService.addressee(

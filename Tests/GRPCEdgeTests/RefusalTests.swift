@@ -184,15 +184,15 @@ extension GRPCEdgeTests {
             }
         }
 
-        @Test("An HTTP/1.1 client reads a short 400 instead of frames")
+        @Test("An HTTP/1.1 client reads a short 404 instead of frames")
         func http1() async throws {
             try await withServer { test in
                 let peer = try RawPeer(port: test.port, greets: false)
-                peer.send(Array("POST / HTTP/1.1\r\nHost: x\r\n\r\n".utf8))
+                peer.send(Array("POST / HTTP/1.1\r\nConnection: close\r\n\r\n".utf8))
                 try peer.waitForClose()
                 let text = String(decoding: peer.received, as: UTF8.self)
-                #expect(text.hasPrefix("HTTP/1.1 400 Bad Request\r\n"))
-                #expect(text.hasSuffix("gRPC over HTTP/2 only.\n"))
+                #expect(text.hasPrefix("HTTP/1.1 404 Not Found\r\n"))
+                #expect(text.contains("gRPC needs HTTP/2"))
                 try test.expectServes()
             }
         }

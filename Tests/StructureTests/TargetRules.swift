@@ -42,7 +42,7 @@ enum TargetRules {
         TargetRule(name: "CZlib", targets: []),
         TargetRule(
             name: "GRPCEdge", targets: ["Meters", "CNGHTTP2", "CZlib", "Sockets"],
-            products: ["NIOCore", "NIOPosix"]),
+            products: ["NIOCore", "NIOPosix", "NIOHTTP1"]),
         TargetRule(
             name: "LatchNode",
             targets: [

@@ -11,6 +11,8 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
     case clientRequest
     /// Requests of etcd's API, each after the number of its method and its length.
     case etcdCalls
+    /// The size of the pieces, and a client's bytes for the JSON gateway.
+    case gateway
     /// The bytes of a client's HTTP/2 connection: see ``HTTP2Connection``.
     case http2
     /// A stranger's bytes in a TLS connection: see ``TLSConnection``.
@@ -35,6 +37,7 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
         case .peerSession: try PeerSession.run(input)
         case .clientRequest: try fuzzClientRequest(input)
         case .etcdCalls: try fuzzEtcdCalls(input)
+        case .gateway: try fuzzGateway(input)
         case .http2: try HTTP2Connection.run(input)
         case .tls: try TLSConnection.run(input)
         case .configuration: try fuzzConfiguration(input)
@@ -52,6 +55,7 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
         case .peerSession: PeerSession.seeds
         case .clientRequest: clientRequestSeeds
         case .etcdCalls: etcdCallSeeds
+        case .gateway: gatewaySeeds
         case .http2: HTTP2Connection.seeds
         case .tls: TLSConnection.seeds
         case .configuration: configurationSeeds

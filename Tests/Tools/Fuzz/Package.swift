@@ -27,6 +27,7 @@ func product(_ name: String, _ package: String) -> Target.Dependency {
 
 let nioCore = product("NIOCore", "swift-nio")
 let nioPosix = product("NIOPosix", "swift-nio")
+let nioHTTP1 = product("NIOHTTP1", "swift-nio")
 let nioEmbedded = product("NIOEmbedded", "swift-nio")
 let protobuf = product("SwiftProtobuf", "swift-protobuf")
 let deque = product("DequeModule", "swift-collections")
@@ -73,7 +74,7 @@ let package = Package(
         .systemLibrary(name: "CZlib"),
         .target(
             name: "GRPCEdge",
-            dependencies: ["Meters", "CNGHTTP2", "CZlib", "Sockets", nioCore, nioPosix],
+            dependencies: ["Meters", "CNGHTTP2", "CZlib", "Sockets", nioCore, nioPosix, nioHTTP1],
             swiftSettings: watched),
         .target(
             name: "LatchNode",

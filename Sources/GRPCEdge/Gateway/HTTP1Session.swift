@@ -1,0 +1,211 @@
+import NIOCore
+import NIOHTTP1
+
+#if canImport(Glibc)
+import Glibc
+#else
+import Darwin
+#endif
+
+/// The server's side of one HTTP/1 connection. It has one call at a time.
+///
+/// The `Connection` passes the client's bytes on to NIO's decoder, and this handler gets the parts.
+final class HTTP1Session: HTTPSession, ChannelInboundHandler {
+    typealias InboundIn = HTTPServerRequestPart
+
+    private enum Input {
+        case part(HTTPServerRequestPart)
+        /// Nothing can be read after it.
+        case fault(HTTPResponseStatus, GRPCStatus)
+    }
+
+    private enum Answer {
+        case none
+        /// The head is not written yet.
+        case submitted
+        case begun
+    }
+
+    private let connection: Connection
+    /// The parts of later requests. The socket is not read while any wait.
+    private var waiting = CircularBuffer<Input>()
+    private var call: Call?
+    private var answer = Answer.none
+    private var isInviting = false
+    /// Whether the newest request is incomplete.
+    private var isInRequest = false
+    /// Whether the connection ends with the next answer.
+    private var isLast = false
+    private(set) var isDone = false
+
+    /// Adds the decoder and the session to the end of the channel's pipeline.
+    init(connection: Connection, on channel: any Channel) throws {
+        self.connection = connection
+        let bytes: Int = connection.settings.maximumHeaderListBytes
+        var limits = NIOHTTPDecoderLimitConfiguration()
+        (limits.maxHeaderFieldSize, limits.maxHeaderListSize) = (bytes, bytes)
+        let decoder = HTTPRequestDecoder(limitConfiguration: limits)
+        let pipeline = channel.pipeline.syncOperations
+        try pipeline.addHandler(ByteToMessageHandler(decoder, maximumBufferSize: 4 * bytes))
+        try pipeline.addHandler(self)
+        Self.probe(channel, after: connection.settings.pingIntervalSeconds)
+    }
+
+    /// Lets TCP notice a dead client as soon as the PING frames of HTTP/2 would.
+    private static func probe(_ channel: any Channel, after seconds: Int) {
+        channel.setOption(.socketOption(.so_keepalive), value: 1).whenFailure { _ in }
+        #if canImport(Glibc)
+        let options = [TCP_KEEPIDLE: seconds, TCP_KEEPINTVL: max(1, seconds / 3), TCP_KEEPCNT: 3]
+        for (name, value) in options {
+            let option = ChannelOptions.Types.SocketOption(level: .tcp, name: .init(rawValue: name))
+            channel.setOption(option, value: .init(clamping: value)).whenFailure { _ in }
+        }
+        #endif
+    }
+
+    /// Whether the socket should be read. This takes the place of HTTP/2's flow control.
+    var wantsBytes: Bool { isDone || waiting.isEmpty && call?.request.isWaiting != true }
+
+    /// Whether the client may still be sending. A close would then destroy the last answer.
+    var hasUnreadInput: Bool { isInRequest || !waiting.isEmpty }
+
+    // MARK: - Requests
+
+    /// Starts the time limit for a head, if these bytes belong to one.
+    func willRead(_ bytes: ByteBuffer) {
+        guard call == nil, bytes.readableBytesView.contains(where: { $0 > 0x20 }) else { return }
+        connection.liveness.headContinues()
+    }
+
+    func channelRead(context: ChannelHandlerContext, data: NIOAny) {
+        take(.part(unwrapInboundIn(data)))
+    }
+
+    func errorCaught(context: ChannelHandlerContext, error: any Error) {
+        guard error as? HTTPParserError == .headerOverflow else {
+            let text = "the request is not valid HTTP/1: \(error)"
+            return take(.fault(.badRequest, GRPCStatus(.invalidArgument, text)))
+        }
+        let text =
+            "the request's header fields exceed the limit of "
+            + "\(connection.settings.maximumHeaderListBytes) bytes, or are too many"
+        take(.fault(.requestHeaderFieldsTooLarge, GRPCStatus(.resourceExhausted, text)))
+    }
+
+    func terminate() {
+        let text = "the request's header fields did not arrive in time"
+        take(.fault(.requestTimeout, GRPCStatus(.deadlineExceeded, text)))
+    }
+
+    private func take(_ input: Input) {
+        guard !connection.isClosing else { return }
+        waiting.append(input)
+        proceed()
+    }
+
+    private func proceed() {
+        while !isDone, call == nil || isInRequest, let input = waiting.popFirst() {
+            switch input {
+            case .part(.head(let head)):
+                connection.liveness.headEnded()
+                isInRequest = true
+                // The decoder reads nothing after an offer to upgrade, such as Java's of HTTP/2.
+                if !head.isKeepAlive || head.headers.contains(name: "upgrade") { isLast = true }
+                connection.openGatewayCall(head, 0)
+            case .part(.body(let bytes)):
+                bytes.withUnsafeReadableBytes { call?.receive($0, isFinal: false) }
+            case .part(.end):
+                isInRequest = false
+                call?.requestEnded()
+            case .fault(let http, let status):
+                (isInRequest, isLast) = (true, true)
+                waiting.removeAll()
+                connection.report(status.message)
+                if let call { return call.interrupt(with: status) }
+                let head = HTTPRequestHead(version: .http1_1, method: .GET, uri: "")
+                let translation = Translation(head)
+                translation.status = http
+                connection.answer(translation, with: status, 0)
+            }
+        }
+    }
+
+    // MARK: - Answers
+
+    func writeNext(to output: inout ByteBuffer) -> Int? {
+        guard !isDone, let call, let translation = call.translation else { return 0 }
+        let before: Int = output.readableBytes
+        if isInviting, isInRequest, translation.status ?? .ok == .ok {
+            output.writeString("HTTP/1.1 100 Continue\r\n\r\n")
+        }
+        isInviting = false
+        if answer == .submitted {
+            output.writeString(head(of: translation))
+            answer = .begun
+        }
+        guard answer == .begun else { return output.readableBytes - before }
+        var isComplete = false
+        let room: Int = min(call.bufferedBytes, 16 << 10)
+        output.writeWithUnsafeMutableBytes(minimumWritableBytes: room) { frame in
+            switch call.fill(frame) {
+            case .nothing: return 0
+            case .bytes(let count): return count
+            case .last(let count):
+                isComplete = true
+                return count
+            }
+        }
+        if isComplete {
+            if translation.isChunked { output.writeString("0\r\n\r\n") }
+            (self.call, answer, isDone) = (nil, .none, isLast || isInRequest)
+            connection.streamClosed(call)
+            proceed()
+        }
+        return output.readableBytes - before
+    }
+
+    private func head(of translation: Translation) -> String {
+        let status: HTTPResponseStatus = translation.status ?? .ok
+        var text: String = "HTTP/1.1 \(status.code) \(status.reasonPhrase)\r\n"
+        for (name, value) in translation.headers { text += "\(name): \(value)\r\n" }
+        if translation.isChunked {
+            text += "transfer-encoding: chunked\r\n"
+        } else if translation.isStreaming || isInRequest {
+            // The end of the connection ends a stream of HTTP/1.0, or a body that nobody wants.
+            isLast = true
+        }
+        return text + "connection: \(isLast ? "close" : "keep-alive")\r\n\r\n"
+    }
+
+    // MARK: - The session
+
+    func adopt(_ call: Call) -> Bool {
+        self.call = call
+        return true
+    }
+
+    func release(_ call: Call) -> Call {
+        self.call = nil
+        return call
+    }
+
+    func invite(_ call: Call) { isInviting = call.translation?.request.version == .http1_1 }
+
+    func submitAnswer(_ call: Call) { answer = .submitted }
+
+    // Each write asks the call for bytes, and `wantsBytes` paces the client.
+    func resume(_ call: Call) {}
+    func credit(_ call: Call, _ count: Int) {}
+
+    func reset(_ streamID: Int32, because reason: ResetReason) {
+        isDone = true
+        connection.loop.execute { [connection] in connection.close() }
+    }
+
+    /// TCP's probes stand in for it.
+    func ping() { connection.liveness.ponged() }
+
+    func submitShutdownNotice() { isLast = true }
+
+    func submitFinalGoAway() { if call == nil { isDone = true } }
+}

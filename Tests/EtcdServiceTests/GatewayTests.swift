@@ -1,0 +1,180 @@
+import EtcdService
+import Foundation
+import NIOCore
+import NIOEmbedded
+import Sockets
+import Testing
+
+@testable import GRPCEdge
+
+private let lock = #"{"name":"YQ==","lease":2}"#
+private let chunked = "POST /v3/lease/keepalive HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n"
+
+extension String {
+    /// The status of each answer in the text.
+    fileprivate var statuses: [Int] {
+        components(separatedBy: "HTTP/1.1 ").dropFirst().compactMap { Int($0.prefix(3)) }
+    }
+}
+
+@Suite("etcd's API: the JSON gateway over HTTP/1")
+struct GatewayTests {
+    private let stage: EtcdStage
+    private let client: PlainConnection
+
+    init() throws {
+        stage = try EtcdStage()
+        for id: Int64 in [1, 2] { try stage.grant(id) }
+        client = try PlainConnection(stage)
+    }
+
+    private func queue() throws -> [String] {
+        let found: Etcd_RangeResponse = try stage.call("KV/Range", rangeRequest("a/", "a0"))
+        return found.kvs.map(\.key.text)
+    }
+
+    @Test("pipelined requests are answered in order, however they are cut", arguments: [1, 7, 999])
+    func pipelined(size: Int) throws {
+        try stage.put("a/1")
+        let requests =
+            PlainConnection.post("lock/lock", lock) + "HEAD /version HTTP/1.1\r\n\r\n"
+            + PlainConnection.post("lease/keepalive", #" {"ID":2,"x":"\"}\\"}"# + "\n{\"ID\":9}\n")
+            + PlainConnection.post("kv/lease/revoke", #"{"ID":9}"#)
+        var rest = Array(requests.utf8)[...]
+        while !rest.isEmpty {
+            #expect(client.send(bytes: rest.prefix(size)) == "")
+            rest = rest.dropFirst(size)
+        }
+        try stage.delete("a/1")
+        let answers = client.read()
+        #expect(answers.statuses == [200, 200, 200, 404])
+        #expect(answers.contains(#""key":"YS8y""#) && !answers.contains("etcdcluster"))
+        #expect(answers.contains(#""ID":"9"}}"# + "\n\r\n0\r\n\r\n"))
+        #expect(client.channel.isActive && client.isClean)
+        #expect(client.shard.meters.map { $0.ended.reduce(0, +) }.reduce(0, +) == 3)
+    }
+
+    @Test("a closed connection, or the end of its time, removes a waiter's key")
+    func waiter() throws {
+        try stage.put("a/1")
+        client.send(PlainConnection.post("lock/lock", lock, "Grpc-Timeout: 100m"))
+        #expect(try queue() == ["a/1", "a/2"])
+        stage.pass(milliseconds: 100)
+        #expect(client.read().statuses == [504])
+        #expect(try queue() == ["a/1"])
+        client.send(PlainConnection.post("lock/lock", lock))
+        for _ in 0..<200 { client.connection.sweep() }
+        #expect(try queue() == ["a/1", "a/2"])
+        client.close()
+        #expect(try queue() == ["a/1"] && client.isClean)
+    }
+
+    @Test("a stream answers while its request goes on, and its error is its last message")
+    func stream() {
+        #expect(client.send(chunked + "5\r\n{\"ID\"\r\n") == "")
+        let first = client.send("3\r\n:1}\r\n")
+        #expect(first.statuses == [200] && first.hasSuffix("}}\n\r\n"))
+        let last = client.send("2\r\n[]\r\n")
+        #expect(last.contains(#"{"error":{"grpc_code":3,"#) && last.hasSuffix("\r\n0\r\n\r\n"))
+        #expect(!client.channel.isActive && client.isClean)
+    }
+
+    @Test("HTTP/1.0 gets no chunks, and an offer to upgrade is declined")
+    func oldAndNew() throws {
+        let old = PlainConnection.post("lease/keepalive", #"{"ID":1}"#, "Connection: keep-alive")
+        let answer = client.send(old.replacing("HTTP/1.1", with: "HTTP/1.0"))
+        #expect(answer.contains("close\r\n\r\n{\"result\":") && !client.channel.isActive)
+        let java = try PlainConnection(stage)
+        let offer = PlainConnection.post("lock/lock", lock, "Connection: Upgrade", "Upgrade: h2c")
+        #expect(java.send(offer).statuses == [200] && !java.channel.isActive)
+    }
+
+    @Test("a client that expects 100 is invited, unless its request is refused anyway")
+    func invitation() {
+        let head = "POST /v3/lock/lock HTTP/1.1\r\nExpect: 100-Continue\r\nContent-Length: "
+        #expect(client.send(head + "\(lock.utf8.count)\r\n\r\n").statuses == [100])
+        #expect(client.send(lock).statuses == [200])
+        let refusal = client.send(head + "3000000\r\n\r\n")
+        #expect(refusal.statuses == [400] && refusal.contains("request is too large"))
+        #expect(!client.channel.isActive)
+    }
+
+    @Test(
+        "bad input gets an error that names the cause, before the request is complete",
+        arguments: [
+            ("{\"a\":" + String(repeating: "[", count: 32), "deeper than 32"),
+            ("{\"success\":[" + String(repeating: "{},", count: 8_200), "over 16384 values"),
+            ("{\"a\":\"" + String(repeating: "a", count: 1 << 16), "too large"),
+            ("{}" + String(repeating: " ", count: 1 << 16), "too large"),
+            ("key=a", "does not begin with {"),
+        ])
+    func bounds(body: String, cause: String) throws {
+        let client = try PlainConnection(stage) { $0.maximumRequestBytes = 1 << 16 }
+        let head = chunked.replacing("lease/keepalive", with: "kv/txn")
+        let answer = client.send(head + "ffffff\r\n" + body)
+        #expect(answer.statuses == [400] && answer.contains(cause), "\(answer)")
+        #expect(!client.channel.isActive && client.isClean)
+    }
+
+    @Test(
+        "a request that is slow, or no HTTP, gets an answer and loses its connection",
+        arguments: [
+            ("POST /v3/kv/range HTTP/1.1\r\nA: ", 408),
+            ("POST /v3/kv/range HTTP/1.1\r\nContent-Length: 99\r\n\r\n{", 504),
+            (chunked + "ff\r\n{", 504), (chunked + "x\r\n", 400), ("POST\r\n\r\n", 400),
+            ("POST / HTTP/1.1\r\nA: " + String(repeating: "a", count: 17_000), 431),
+        ])
+    func slow(beginning: String, status: Int) {
+        var answer = client.send(beginning)
+        for _ in 0..<32 {
+            client.connection.sweep()
+            answer += client.send(" ")
+        }
+        #expect(answer.statuses == [status] && !client.channel.isActive && client.isClean)
+    }
+
+    @Test("a misspelled enum value is refused, but not in an unknown field")
+    func enums() {
+        let wrong = #"{"compare":[{"x":1,"key":"YQ","result":"not_equal"}]}"#
+        let answer = client.send(PlainConnection.post("kv/txn", wrong))
+        #expect(answer.statuses == [400] && answer.contains("LESS or NOT_EQUAL"))
+        let unknown = PlainConnection.post("kv/range", #"{"result":"any","key":"YQ"}"#)
+        #expect(client.send(unknown).statuses == [200])
+    }
+
+    @Test(
+        "web pages are refused, and other clients are not",
+        arguments: [
+            ("Host: 127.0.0.1:1\r\nOrigin: http://a.example", 403), ("Origin: null", 403),
+            ("Host: 127.0.0.1:1\r\nOrigin: http://127.0.0.1:2", 403),
+            ("Host: a:1\r\nOrigin: http://a:1", 403), ("Sec-Fetch-Site: same-site", 403),
+            ("Host: a.example:1", 403), ("Host: a.example:1\r\nVia: 1.1 proxy", 200),
+            ("Host: localhost:1\r\nOrigin: http://localhost:1", 200), ("Host: node1:1", 200),
+            ("Sec-Fetch-Mode: cors", 200),
+        ])
+    func webPages(fields: String, status: Int) throws {
+        #expect(client.send(PlainConnection.post("lock/lock", lock, fields)).statuses == [status])
+        #expect(try queue().isEmpty == (status == 403))
+    }
+
+    @Test("a drain closes an idle connection, and ends a waiter with 503")
+    func drain() throws {
+        try stage.put("a/1")
+        let idle = try PlainConnection(stage)
+        #expect(idle.send("GET /health HTTP/1.1\r\n\r\n").contains(#"{"health":"true","#))
+        client.send(PlainConnection.post("lock/lock", lock))
+        for one in [idle, client] { _ = one.shard.drain(timeout: .milliseconds(500)) }
+        stage.pass(milliseconds: 100)
+        #expect(!idle.channel.isActive && client.channel.isActive)
+        stage.pass(milliseconds: 400)
+        #expect(client.read().statuses == [503] && !client.channel.isActive)
+        #expect(try queue() == ["a/1"])
+    }
+
+    @Test("a node without a leader is not healthy")
+    func health() throws {
+        let client = try PlainConnection(EtcdStage(members: 3))
+        let answer = client.send("GET /health?a HTTP/1.1\r\nHost: a.example:1\r\n\r\n")
+        #expect(answer.statuses == [503] && answer.contains(#"{"health":"false","#))
+    }
+}

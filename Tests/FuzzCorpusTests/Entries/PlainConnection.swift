@@ -1,0 +1,1 @@
+../../EtcdServiceTests/PlainConnection.swift
