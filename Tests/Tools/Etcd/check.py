@@ -22,7 +22,7 @@ from servers import Etcd, Latchd
 from trial import CHECKS, Trial
 
 # The checks that run alone keep this order.
-PARTS = ("clients", "shapes", "semantics", "services", "refusals", "rights", "failover", "latches")
+PARTS = ("clients", "gateway", "shapes", "semantics", "services", "refusals", "rights", "failover", "latches")
 SYSTEMS = {"etcd": Etcd, "latchd": Latchd}
 # `make verify` sets it. Without it, the short form uses etcd only as the reference of the differential test.
 IS_LONG = "LATCH_LONG" in os.environ
