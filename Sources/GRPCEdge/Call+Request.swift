@@ -25,8 +25,10 @@ extension Call {
         refuseEarly(connection)
     }
 
-    /// Refuses a single JSON request that announces more bytes than it may have.
+    /// Takes the length that a request in JSON announces. The time limit for those bytes begins.
     func expect(bytes: Int) {
+        guard bytes > 0, let connection else { return }
+        request.expectMessage(since: connection.liveness.sweeps)
         guard method.kind != .bidirectional, bytes > request.limit else { return }
         refuse(JSONScanner.tooLarge(request.limit))
     }

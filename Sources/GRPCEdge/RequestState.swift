@@ -66,6 +66,8 @@ struct RequestState {
     /// The client has sent its whole request.
     mutating func received() { end = .received }
 
+    mutating func expectMessage(since sweep: Int) { incompleteSinceSweep = sweep }
+
     /// Returns whether the rest of a message is overdue.
     func isOverdue(_ liveness: Liveness) -> Bool {
         end == .awaited && incompleteSinceSweep.map(liveness.isOverdue) ?? false

@@ -17,6 +17,14 @@ extension String {
     }
 }
 
+/// Counts how often the socket is asked for more bytes.
+private final class ReadCounter: ChannelOutboundHandler {
+    typealias OutboundIn = NIOAny
+    var count = 0
+
+    func read(context: ChannelHandlerContext) { count += 1 }
+}
+
 @Suite("etcd's API: the JSON gateway over HTTP/1")
 struct GatewayTests {
     private let stage: EtcdStage
@@ -63,10 +71,33 @@ struct GatewayTests {
         #expect(client.read().statuses == [504])
         #expect(try queue() == ["a/1"])
         client.send(PlainConnection.post("lock/lock", lock))
-        for _ in 0..<200 { client.connection.sweep() }
+        for _ in 0..<700 { client.connection.sweep() }
         #expect(try queue() == ["a/1", "a/2"])
         client.close()
         #expect(try queue() == ["a/1"] && client.isClean)
+    }
+
+    @Test("the socket is not read while a pipelined request waits")
+    func backPressure() throws {
+        try stage.put("a/1")
+        let reads = ReadCounter()
+        try client.channel.pipeline.syncOperations.addHandler(reads, position: .first)
+        for _ in 0..<2 {
+            client.send(PlainConnection.post("lock/lock", lock))
+            client.channel.read()
+            #expect(reads.count == 1)
+        }
+        try stage.delete("a/1")
+        #expect(client.read().statuses == [200, 200] && reads.count == 2)
+    }
+
+    @Test("an idle connection ends after ten minutes")
+    func idle() {
+        for seconds in [600, 600, 660] {
+            #expect(client.send("GET /version HTTP/1.1\r\n\r\n").statuses == [200])
+            for _ in 0..<seconds { client.connection.sweep() }
+        }
+        #expect(client.read() == "" && !client.channel.isActive)
     }
 
     @Test("a stream answers while its request goes on, and its error is its last message")
@@ -121,6 +152,7 @@ struct GatewayTests {
         arguments: [
             ("POST /v3/kv/range HTTP/1.1\r\nA: ", 408),
             ("POST /v3/kv/range HTTP/1.1\r\nContent-Length: 99\r\n\r\n{", 504),
+            ("POST /v3/watch HTTP/1.1\r\nContent-Length: 99\r\n\r\n", 504),
             (chunked + "ff\r\n{", 504), (chunked + "x\r\n", 400), ("POST\r\n\r\n", 400),
             ("POST / HTTP/1.1\r\nA: " + String(repeating: "a", count: 17_000), 431),
         ])
@@ -128,7 +160,8 @@ struct GatewayTests {
         var answer = client.send(beginning)
         for _ in 0..<32 {
             client.connection.sweep()
-            answer += client.send(" ")
+            // A client that trickles gains no time.
+            answer += beginning.hasSuffix("\n") ? client.read() : client.send(" ")
         }
         #expect(answer.statuses == [status] && !client.channel.isActive && client.isClean)
     }
@@ -174,7 +207,7 @@ struct GatewayTests {
     @Test("a node without a leader is not healthy")
     func health() throws {
         let client = try PlainConnection(EtcdStage(members: 3))
-        let answer = client.send("GET /health?a HTTP/1.1\r\nHost: a.example:1\r\n\r\n")
+        let answer = client.send("OPTIONS http://a//health?a HTTP/1.1\r\nHost: a.example:1\r\n\r\n")
         #expect(answer.statuses == [503] && answer.contains(#"{"health":"false","#))
     }
 }

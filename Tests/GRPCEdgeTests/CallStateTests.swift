@@ -35,7 +35,7 @@ extension RequestState {
     fileprivate mutating func afterHalfClose() -> String {
         switch finish() {
         case .wait: "wait"
-        case .message, .compressed: "message"
+        case .message, .compressed, .json: "message"
         case .end: "end"
         case .refuse(let failure): "\(failure.status.code)"
         }

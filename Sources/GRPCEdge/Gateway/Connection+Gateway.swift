@@ -28,8 +28,9 @@ extension Connection {
             let path: String = quoted(shortened(request.path, to: 100))
             end(.notFound, "there is no path \(path); gRPC needs HTTP/2, and JSON a path in /v3/")
         case .page(let json, let isWell):
-            guard request.method == .GET || request.method == .HEAD else {
-                return allow("GET, HEAD")
+            // HAProxy checks the health with OPTIONS.
+            guard [.GET, .HEAD, .OPTIONS].contains(request.method) else {
+                return allow("GET, HEAD, OPTIONS")
             }
             translation.body = Array(json.utf8)
             end(.ok, as: isWell ? .ok : .serviceUnavailable)
@@ -99,13 +100,11 @@ extension Connection {
 }
 
 extension HTTPRequestHead {
-    /// The path without a query. Proxies may send a whole URL.
+    /// The path without a query and without empty parts. Proxies may send a whole URL.
     fileprivate var path: String {
-        var bytes: Substring.UTF8View = uri[...].utf8.prefix { $0 != UInt8(ascii: "?") }
         let slash: UInt8 = UInt8(ascii: "/")
-        if bytes.first != slash {
-            bytes = bytes.drop { $0 != slash }.dropFirst(2).drop { $0 != slash }
-        }
-        return String(decoding: bytes, as: UTF8.self)
+        let parts = uri.utf8.prefix { $0 != UInt8(ascii: "?") }.split(separator: slash)
+        let own = parts.dropFirst(uri.utf8.first == slash ? 0 : 2)
+        return "/" + own.map { String(decoding: $0, as: UTF8.self) }.joined(separator: "/")
     }
 }

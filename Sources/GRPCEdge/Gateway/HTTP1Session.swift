@@ -37,6 +37,8 @@ final class HTTP1Session: HTTPSession, ChannelInboundHandler {
     /// Whether the connection ends with the next answer.
     private var isLast = false
     private(set) var isDone = false
+    /// The PING intervals that have ended without a call since the newest request.
+    private var idleIntervals = 0
 
     /// Adds the decoder and the session to the end of the channel's pipeline.
     init(connection: Connection, on channel: any Channel) throws {
@@ -55,7 +57,11 @@ final class HTTP1Session: HTTPSession, ChannelInboundHandler {
     private static func probe(_ channel: any Channel, after seconds: Int) {
         channel.setOption(.socketOption(.so_keepalive), value: 1).whenFailure { _ in }
         #if canImport(Glibc)
-        let options = [TCP_KEEPIDLE: seconds, TCP_KEEPINTVL: max(1, seconds / 3), TCP_KEEPCNT: 3]
+        // The last option also ends a wait for an acknowledgement, during which no probe is sent.
+        let options: [Int32: Int] = [
+            TCP_KEEPIDLE: seconds, TCP_KEEPINTVL: max(1, seconds / 3),
+            Int32(TCP_USER_TIMEOUT): 2_000 * seconds,
+        ]
         for (name, value) in options {
             let option = ChannelOptions.Types.SocketOption(level: .tcp, name: .init(rawValue: name))
             channel.setOption(option, value: .init(clamping: value)).whenFailure { _ in }
@@ -108,7 +114,7 @@ final class HTTP1Session: HTTPSession, ChannelInboundHandler {
             switch input {
             case .part(.head(let head)):
                 connection.liveness.headEnded()
-                isInRequest = true
+                (isInRequest, idleIntervals) = (true, 0)
                 // The decoder reads nothing after an offer to upgrade, such as Java's of HTTP/2.
                 if !head.isKeepAlive || head.headers.contains(name: "upgrade") { isLast = true }
                 connection.openGatewayCall(head, 0)
@@ -202,8 +208,13 @@ final class HTTP1Session: HTTPSession, ChannelInboundHandler {
         connection.loop.execute { [connection] in connection.close() }
     }
 
-    /// TCP's probes stand in for it.
-    func ping() { connection.liveness.ponged() }
+    /// TCP's probes stand in for it. They do not notice a connection that its program has
+    /// forgotten, so an idle one ends after ten minutes.
+    func ping() {
+        connection.liveness.ponged()
+        if call == nil { idleIntervals += 1 }
+        if idleIntervals * connection.settings.pingIntervalSeconds > 600 { isDone = true }
+    }
 
     func submitShutdownNotice() { isLast = true }
 

@@ -3,7 +3,7 @@
 /// It looks at each byte once. The decoder checks the syntax.
 struct JSONScanner {
     enum Verdict {
-        /// There is only white space.
+        /// There is only white space, or `null`.
         case blank
         case incomplete
         /// The length includes the white space before the object.
@@ -33,10 +33,14 @@ struct JSONScanner {
             if values > 0, depth == 0 { return .object(length: position) }
             guard position < bytes.count else { return values == 0 ? .blank : .incomplete }
             let byte: UInt8 = bytes[position]
-            if values == 0, byte != UInt8(ascii: "{"), !" \t\r\n".utf8.contains(byte) {
-                return Self.bad("does not begin with {")
+            if values > 0 || "{ \t\r\n".utf8.contains(byte) {
+                take(byte)
+            } else if bytes[position...].starts(with: "null".utf8) {
+                position += 4
+            } else {
+                let isCut: Bool = "null".utf8.starts(with: bytes[position...])
+                return isCut ? .incomplete : Self.bad("does not begin with {")
             }
-            take(byte)
         }
     }
 

@@ -1,3 +1,5 @@
+import GRPCEdge
+
 @testable import LatchNode
 
 /// Input: the size of the pieces less one, and a client's bytes in HTTP/1. They reach a real node.
