@@ -59,7 +59,8 @@ struct GatewayTests {
         #expect(answers.contains(#""key":"YS8y""#) && !answers.contains("etcdcluster"))
         #expect(answers.contains(#""ID":"9"}}"# + "\n\r\n0\r\n\r\n"))
         #expect(client.channel.isActive && client.isClean)
-        #expect(client.shard.meters.map { $0.ended.reduce(0, +) }.reduce(0, +) == 3)
+        let counted: [UInt64] = client.shard.meters.flatMap(\.ended)
+        #expect(counted.reduce(0, +) == 3)
     }
 
     @Test("a closed connection, or the end of its time, removes a waiter's key")
@@ -138,7 +139,7 @@ struct GatewayTests {
             ("{\"a\":\"" + String(repeating: "a", count: 1 << 16), "too large"),
             ("{}" + String(repeating: " ", count: 1 << 16), "too large"),
             ("key=a", "does not begin with {"),
-        ])
+        ] as [(String, String)])
     func bounds(body: String, cause: String) throws {
         let client = try PlainConnection(stage) { $0.maximumRequestBytes = 1 << 16 }
         let head = chunked.replacing("lease/keepalive", with: "kv/txn")
@@ -155,13 +156,13 @@ struct GatewayTests {
             ("POST /v3/watch HTTP/1.1\r\nContent-Length: 99\r\n\r\n", 504),
             (chunked + "ff\r\n{", 504), (chunked + "x\r\n", 400), ("POST\r\n\r\n", 400),
             ("POST / HTTP/1.1\r\nA: " + String(repeating: "a", count: 17_000), 431),
-        ])
+        ] as [(String, Int)])
     func slow(beginning: String, status: Int) {
         var answer = client.send(beginning)
         for _ in 0..<32 {
             client.connection.sweep()
             // A client that trickles gains no time.
-            answer += beginning.hasSuffix("\n") ? client.read() : client.send(" ")
+            answer += beginning.utf8.last == 0x0A ? client.read() : client.send(" ")
         }
         #expect(answer.statuses == [status] && !client.channel.isActive && client.isClean)
     }
@@ -184,7 +185,7 @@ struct GatewayTests {
             ("Host: a.example:1", 403), ("Host: a.example:1\r\nVia: 1.1 proxy", 200),
             ("Host: localhost:1\r\nOrigin: http://localhost:1", 200), ("Host: node1:1", 200),
             ("Sec-Fetch-Mode: cors", 200),
-        ])
+        ] as [(String, Int)])
     func webPages(fields: String, status: Int) throws {
         #expect(client.send(PlainConnection.post("lock/lock", lock, fields)).statuses == [status])
         #expect(try queue().isEmpty == (status == 403))

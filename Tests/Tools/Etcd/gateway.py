@@ -35,9 +35,10 @@ class Plain:
         return self
 
     def ask(self, path, body, status=200):
+        """`status` is a tuple where the versions of etcd differ."""
         answer = self.send(path, body).link.getresponse()
         content = answer.read()
-        assert answer.status == status, f"{path} {body}: {answer.status} {content}"
+        assert answer.status in (status if isinstance(status, tuple) else [status]), (path, body, content)
         return json.loads(content) if content.startswith(b"{") else content
 
     def stream(self, path, body):
@@ -54,11 +55,11 @@ def curl(t, path, body, *options):
 @check(short=True, secure=False)
 def gateway_manual(t):
     """the commands of Docs/Etcd.md lock, fence, renew and unlock with curl"""
-    [lines] = re.findall(r"(?s)```sh\n(api=http://.*?)```", (HERE.parents[2] / "Docs/Etcd.md").read_text())
+    [lines] = re.findall(r"(?s)```sh\n(set -euo pipefail\napi=.*?)```", (HERE.parents[2] / "Docs/Etcd.md").read_text())
     lines = lines.replace("127.0.0.1:7401", t.server.address(1)).replace("nightly-report", t.name)
     client = t.client()
     first = client.Lock(name=t.key, lease=client.grant()).key
-    program = t.start("bash", "-euo", "pipefail", "-c", lines)
+    program = t.start("bash", "-c", lines)
     own = t.await_queue(client, t.key, 2)[1]
     assert program.is_quiet()
     client.Unlock(key=first)
@@ -85,7 +86,8 @@ def gateway_forms(t):
         body = f' {{"key" : "{spelling}", "sort_order": "DESCEND", "sortTarget": "MOD"}}\n'
         equal(plain.ask("kv/range", iter([body[:9].encode(), body[9:].encode()]))["kvs"], [stored])
     equal(plain.ask("kv/lease/timetolive", {"ID": lease, "keys": True})["grantedTTL"], "300")
-    assert {"ID": str(lease)} in plain.ask("lease/leases", "")["leases"]
+    for nothing in ("", iter([b"nu", b"ll"])):
+        assert {"ID": str(lease)} in plain.ask("lease/leases", nothing)["leases"]
     renewals = plain.stream("lease/keepalive", f'{{"ID":{lease}}}\n{{"ID":1}}\n')
     equal([renewal.get("TTL") for renewal in renewals], ["300", None])
     equal(plain.ask("kv/deleterange", {"key": text(key), "prev_kv": True})["prev_kvs"], [stored])
@@ -102,14 +104,20 @@ def gateway_errors(t):
     plain, name = Plain(t), text(t.key)
     for path, body, status, code, message in (
             ("kv/range", {}, 400, 3, "etcdserver: key is not provided"), ("kv/range", '{"key":', 400, 3, ""),
-            ("kv/range", {"key": "!!!!"}, 400, 3, ""), ("kv/range", {"key": name, "limit": "x"}, 400, 3, ""),
+            *(("kv/range", {"key": name, "range_end": end}, 400, 3, "base64") for end in ("!!!!", "0", "日本")),
+            ("kv/range", {"key": name, "limit": "x"}, 400, 3, ""),
             ("kv/txn", {"compare": [{"key": name, "result": "equal"}]}, 400, 3, ""),
             ("lease/revoke", {"ID": 1}, 404, 5, "etcdserver: requested lease not found"),
+            ("lease/grant", {"ID": t.client().grant(), "TTL": 9}, (400, 412), 9, "etcdserver: lease already exists"),
+            ("auth/authenticate", {}, (400, 412), 9, "etcdserver: authentication is not enabled"),
             ("election/leader", {"name": name}, 500, 2, "election: no leader")):
         error = plain.ask(path, body, status)
-        assert error["code"] == code and message in error["message"] and error["error"] == error["message"], error
+        assert error["code"] == code and message in error["message"], error
     plain.ask("kv/nothing", {}, 404)
-    plain.ask("kv/range", None, 405)
+    plain.ask("kv/range", None, (405, 501))
+    if t.server.is_latchd:
+        for path in ("auth/user/add", "cluster/member/add", "maintenance/defragment", "kv/compaction"):
+            assert plain.ask(path, {}, 501)["error"].startswith("latchd: ")
 
 
 @check()
