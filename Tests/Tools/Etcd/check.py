@@ -5,6 +5,7 @@ Docs/Testing.md describes the parts. The last line is `N passed, N failed`.
 import argparse
 import importlib
 import itertools
+import multiprocessing
 import os
 import signal
 import sys
@@ -18,11 +19,14 @@ from functools import partial
 os.environ.update(GRPC_ENABLE_FORK_SUPPORT="0", GRPC_VERBOSITY="NONE")
 
 import differential
+import faults
+from samples import judge_samples
 from servers import Etcd, Latchd
 from trial import CHECKS, Trial
 
 # The checks that run alone keep this order.
 PARTS = ("clients", "gateway", "shapes", "semantics", "services", "refusals", "rights", "failover", "latches")
+FAULTS = {"faults", *faults.SCENARIOS}
 SYSTEMS = {"etcd": Etcd, "latchd": Latchd}
 # `make verify` sets it. Without it, the short form uses etcd only as the reference of the differential test.
 IS_LONG = "LATCH_LONG" in os.environ
@@ -32,15 +36,16 @@ SHORT_COUNT = 2 if IS_LONG else 1
 def parse_options():
     parser = argparse.ArgumentParser(description=__doc__)
     add = parser.add_argument
-    add("names", nargs="*", metavar="CHECK", help=f"checks, or parts: differential, {', '.join(PARTS)} (default: all)")
+    add("names", nargs="*", metavar="CHECK",
+        help=f"checks, or parts: differential, faults, {', '.join(PARTS)} (default: all)")
     add("--bin", required=True, help="the folder with latchd and latchctl")
     add("--short", action="store_true", help="only the part of `make test`")
     add("--system", choices=SYSTEMS, help="only this server; the differential test then compares it with itself")
     add("--certificates", choices=("yes", "no"), help="only with, or only without them")
-    add("--seed", type=int, default=1, help="the first seed of the differential test (default %(default)s)")
-    add("--seeds", type=int, help="the number of its seeds (default 20, and 1 or 2 with --short)")
+    add("--seed", type=int, default=1, help="the first seed of differential and faults (default %(default)s)")
+    add("--seeds", type=int, help="the number of seeds (differential: 20, and 1 or 2 with --short; faults: 1)")
     options = parser.parse_args()
-    known = {"differential", *PARTS, *(one.run.__name__ for one in CHECKS)}
+    known = {"differential", *PARTS, *(one.run.__name__ for one in CHECKS), *FAULTS}
     if unknown := set(options.names) - known:
         parser.error(f"no such check: {', '.join(sorted(unknown))}")
     return options
@@ -49,11 +54,11 @@ def parse_options():
 def attempt(title, work):
     began = time.monotonic()
     try:
-        work()
+        remark = work()
     except Exception:  # noqa: BLE001
         print(f"FAILED {title}\n{traceback.format_exc()}", end="", flush=True)
         return False
-    print(f"ok {time.monotonic() - began:4.0f} s  {title}\n", end="", flush=True)
+    print(f"ok {time.monotonic() - began:4.0f} s  {title}{remark or ''}\n", end="", flush=True)
     return True
 
 
@@ -91,12 +96,41 @@ def run_differential(first, second, options):
                   partial(differential.notice, first, second, flaw)) for flaw in flaws)]
 
 
+def run_scenario(options, seed, name, system):
+    def work():
+        broken = faults.run_scenario(SYSTEMS[system], options, one, seed)
+        return f"; it breaks {', '.join(sorted(broken)) or 'no rule'}"
+
+    one = faults.SCENARIOS[name]
+    return attempt(f"{system}: {name}, seed {seed}: {one.run.__doc__}", work)
+
+
+def run_faults(options):
+    names = set(options.names or ["faults"])
+    chosen = [name for name in faults.SCENARIOS if {"faults", name} & names and not options.short]
+    seeds = range(options.seed, options.seed + (options.seeds or 1))
+    runs = list(itertools.product([options], seeds, chosen, [options.system] if options.system else SYSTEMS))
+    results = [attempt("faults: the judge tells bad stories from good ones", judge_samples)] if FAULTS & names else []
+    if runs:
+        # Each has a cluster of its own, and mostly waits. In one interpreter their threads would hold each other up.
+        width = min(len(runs), 3 * len(os.sched_getaffinity(0)))
+        with multiprocessing.get_context("spawn").Pool(width, end_at_sigterm) as pool:
+            results += pool.starmap(run_scenario, runs, chunksize=1)
+    return results
+
+
+def end_at_sigterm():
+    """So that the servers end too."""
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+
+
 def main():
     for part in PARTS:
         importlib.import_module(part)
     options, results = parse_options(), []
     certificates = options.certificates or ("no" if options.short else "both")
-    for secure in {"yes": [True], "no": [False], "both": [False, True]}[certificates]:
+    needs_servers = not options.names or not FAULTS.issuperset(options.names)
+    for secure in {"yes": [True], "no": [False], "both": [False, True]}[certificates] if needs_servers else []:
         with ExitStack() as stack:
             servers = [stack.enter_context(kind(options.bin, secure))
                        for name, kind in SYSTEMS.items() if options.system in (None, name)]
@@ -105,11 +139,11 @@ def main():
                 results += run_differential(servers[0], servers[-1], options)
             for server in servers if IS_LONG or not options.short else servers[-1:]:
                 results += run_checks(server, options)
+    results += run_faults(options)
     print(f"{results.count(True)} passed, {results.count(False)} failed")
     return 0 if results and all(results) else 1
 
 
 if __name__ == "__main__":
-    # So that the servers end too.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    end_at_sigterm()
     sys.exit(main())

@@ -1,28 +1,40 @@
-"""The clusters of the benchmark, with what the checks need of both: certificates, restarts and clients."""
+"""The clusters of the benchmark, with what the checks need of both: certificates, faults and clients."""
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import grpc
-from wire import PATIENCE, Client
+from links import Links
+from wire import PATIENCE, Client, outcome
 
 HERE = Path(__file__).resolve().parent
 sys.path += [str(HERE.parent / "Bench"), str(HERE.parent / "Python")]
 import clusters
 from cluster import OPENER
 from clusters import NODES, Failure, wait_for
+from free_ports import free_ports
 
 NAMESPACE = "etcd.v3"
+SNAPSHOT_ENTRIES = 500
 
 
 class Server:
     """The part that is the same for etcd and latchd. With certificates, the checks are the client `app`."""
 
-    def __init__(self, programs, secure):
+    def __init__(self, programs, secure, has_links):
         self.programs, self.secure = Path(programs).resolve(), secure
+        # With links, a node does not listen at the port that its peers know.
+        self.true_peer = dict(zip(NODES, free_ports(3))) if has_links else self.peer
+        self.links = Links(self.peer, self.true_peer, self.processes) if has_links else None
         self.scheme = "https" if secure else "http"
         self.title = ("latchd" if self.is_latchd else "etcd") + (" with certificates" if secure else "")
+
+    def __exit__(self, *details):
+        super().__exit__(*details)
+        if self.links:
+            self.links.close()
 
     def address(self, node):
         return self.addresses[node]
@@ -50,9 +62,20 @@ class Server:
     def stop(self, node):
         super().stop(node, PATIENCE)
 
-    def resume(self, *nodes):
+    def kill_all(self):
+        # No node may see that another one has gone.
+        for node in NODES:
+            self.freeze(node)
+        for node in NODES:
+            self.kill(node)
+
+    def wipe(self, *nodes):
         for node in nodes:
-            self.start(node)
+            shutil.rmtree(f"{self.folder}/data{node}")
+
+    def resume(self, *nodes, flags=()):
+        for node in nodes:
+            self.start(node, *flags)
         # A debug build needs long to apply its log again.
         wait_for("ready nodes", 4 * PATIENCE, lambda: all(map(self.is_ready, self.processes)))
 
@@ -67,9 +90,9 @@ class Server:
 class Etcd(Server, clusters.Etcd):
     is_latchd = False
 
-    def __init__(self, programs, secure):
+    def __init__(self, programs, secure, has_links=False):
         clusters.Etcd.__init__(self)
-        Server.__init__(self, programs, secure)
+        Server.__init__(self, programs, secure, has_links)
 
     def start_all(self):
         if self.secure:
@@ -79,11 +102,26 @@ class Etcd(Server, clusters.Etcd):
             other.prepare()
         self.resume(*NODES)
 
-    def start(self, node):
+    def start(self, node, *more):
         own = f"{self.folder}/node-{node}"
         flags = ["--client-cert-auth", "--trusted-ca-file", f"{own}/ca.crt", "--cert-file", f"{own}/tls.crt",
                  "--key-file", f"{own}/tls.key"]
-        super().start(node, *(flags if self.secure else []))
+        peer = f"--listen-peer-urls=http://127.0.0.1:{self.true_peer[node]}"
+        super().start(node, peer, *(flags if self.secure else []), *more)
+
+    def begin_anew(self):
+        self.wipe(*NODES)
+        self.resume(*NODES)
+
+    def replace(self, node):
+        """Gives a dead node an empty disk, and brings it back."""
+        self.wipe(node)
+        with self.connect(self.leader()) as client:
+            [old] = [member for member in client.MemberList().members if member.name == f"n{node}"]
+            # etcd refuses changes until its members have been connected for some seconds.
+            wait_for("the removal", PATIENCE, lambda: outcome(client.MemberRemove, ID=old.ID)[0] == "OK")
+            wait_for("the addition", PATIENCE, lambda: outcome(client.MemberAdd, peerURLs=old.peerURLs)[0] == "OK")
+        self.resume(node, flags=["--initial-cluster-state=existing"])
 
     def is_ready(self, node):
         with self.connect(node) as client:
@@ -96,22 +134,41 @@ class Etcd(Server, clusters.Etcd):
 class Latchd(Server, clusters.Latchd):
     is_latchd = True
     # Nodes that start again then read their keys from a snapshot.
-    settings = clusters.Latchd.settings + "snapshot: {every_entries: 500, keep_entries: 100}\n"
+    settings = clusters.Latchd.settings + f"snapshot: {{every_entries: {SNAPSHOT_ENTRIES}, keep_entries: 100}}\n"
     has_sites = True
 
-    def __init__(self, programs, secure):
+    def __init__(self, programs, secure, has_links=False):
         clusters.Latchd.__init__(self, programs)
-        Server.__init__(self, programs, secure)
+        Server.__init__(self, programs, secure, has_links)
         self.is_secure = secure
         self.latchd, self.latchctl = (str(self.programs / name) for name in ("latchd", "latchctl"))
 
     def configuration(self, node):
         return self.file(node)
 
+    def prepare(self):
+        super().prepare()
+        for node in NODES if self.links else ():
+            with open(self.file(node), "a") as file:
+                file.write(f'listen: {{peer: "127.0.0.1:{self.true_peer[node]}", client: "{self.address(node)}"}}\n')
+
     def start_all(self):
         super().start_all()
+        self.allow_app()
+
+    def allow_app(self):
         if self.secure:
             self.ask("access", "allow", "app", "hold", "*", "--namespace", NAMESPACE)
+
+    def begin_anew(self):
+        self.wipe(*NODES)
+        self.resume(*NODES, flags=["--bootstrap"])
+        self.allow_app()
+
+    def replace(self, node):
+        """Gives a dead node an empty disk, and brings it back."""
+        self.wipe(node)
+        self.resume(node, flags=["--join"])
 
     def is_ready(self, node):
         return self.page(node, "readyz") is not None

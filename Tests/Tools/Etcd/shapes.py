@@ -206,3 +206,13 @@ def shedlock(t):
     equal([(kv.create_revision, kv.version, kv.lease) for kv in client.Range(key=t.key).kvs], [(created, 2, second)])
     assert client.Txn(compare=[{"key": t.key, "target": "LEASE", "lease": second}], success=[delete(t.key)]).succeeded
     assert acquire(second)
+
+
+@check(short=True)
+def spring_integration(t):
+    """Spring Integration: a deposed leader's heartbeat, which puts without a lease, hears that its compare fails"""
+    client = t.client()
+    client.Put(key=t.key, lease=client.grant(), value=b"successor")
+    is_mine = {"key": t.key, "target": "VALUE", "value": b"deposed"}
+    assert not client.Txn(compare=[is_mine], success=[put(t.key, 0, b"deposed")]).succeeded
+    equal(client.Range(key=t.key).kvs[0].value, b"successor")

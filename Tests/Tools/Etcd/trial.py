@@ -132,9 +132,9 @@ class Trial(ExitStack):
             "etcdctl", "--endpoints", ",".join(self.server.urls()), "--dial-timeout", f"{PATIENCE}s",
             "--command-timeout", f"{PATIENCE}s", *files, *words)
 
-    def go(self, mode, name):
+    def go(self, mode, name, urls=None):
         return self.start(
-            BUILD / "etcd/goclient", mode, name, ",".join(self.server.urls()), self.server.certificate() or "")
+            BUILD / "etcd/goclient", mode, name, ",".join(urls or self.server.urls()), self.server.certificate() or "")
 
     def await_queue(self, client, name, length):
         """Waits until a lock has so many keys, and returns them."""

@@ -1,6 +1,6 @@
 // Command goclient locks and elects with the concurrency package of etcd's own Go client.
 //
-//	goclient turns|election|vault|giveup NAME URL,URL,… CERTIFICATE-FOLDER
+//	goclient MODE NAME URL,URL,… CERTIFICATE-FOLDER
 //
 // An empty folder means no TLS. A broken promise ends the program with status 1.
 package main
@@ -27,9 +27,12 @@ func main() {
 	// A package of etcd redirects the log.
 	log.SetOutput(os.Stderr)
 	log.SetFlags(log.Lshortfile)
-	modes := map[string]func(name string){"turns": turns, "election": election, "vault": vault, "giveup": giveUp}
+	modes := map[string]func(name string){
+		"turns": turns, "election": election, "vault": vault, "giveup": giveUp,
+		"mutex": mutex, "campaign": campaign, "observe": observe,
+	}
 	if len(os.Args) != 5 || modes[os.Args[1]] == nil {
-		log.Fatal("usage: goclient turns|election|vault|giveup NAME URL,URL,… CERTIFICATE-FOLDER")
+		log.Fatal("usage: goclient turns|election|vault|giveup|mutex|campaign|observe NAME URL,URL,… CERTIFICATE-FOLDER")
 	}
 	modes[os.Args[1]](os.Args[2])
 }

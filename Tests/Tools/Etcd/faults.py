@@ -1,0 +1,230 @@
+"""Scenarios in which nodes fail under holders, waiters and observers. Each runs on etcd and on latchd.
+
+latchd may break only the rules that a scenario excuses, and etcd must break those too. What else etcd breaks is
+printed, and excuses nothing. So etcd's luck in a run decides nothing.
+"""
+import random
+import time
+import traceback
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+
+import grpc
+from scene import Scene
+from servers import NODES, SNAPSHOT_ENTRIES, Failure
+from wire import PATIENCE, put, under
+
+
+@dataclass
+class Scenario:
+    """The docstring of `run` names the fault."""
+
+    run: Callable
+    # The rules that no server can keep under this fault.
+    excuses: tuple[str, ...] = ()
+    # Of the victim. The seeds take them in turn.
+    roles: tuple[str, ...] = ("leader", "follower")
+    has_links: bool = False
+
+
+SCENARIOS = {}
+
+
+def scenario(**options):
+    return lambda function: SCENARIOS.setdefault(function.__name__, Scenario(function, **options))
+
+
+def at_once(count, work):
+    with ThreadPoolExecutor(20) as pool:
+        list(pool.map(lambda _: work(), range(count)))
+
+
+def make_history(s):
+    """Other keys change more often than latchd remembers. etcd forgets nothing unless it is told to."""
+    lease = s.ask("LeaseGrant", TTL=600).ID
+    # Large events fill the history with the least work.
+    puts = [put(b"other/%d" % number, lease, bytes(1024)) for number in range(100)]
+    first, *_ = [s.ask("Txn", success=puts).header.revision for _ in range(24)]
+    if s.server.is_latchd:
+        at_once(SNAPSHOT_ENTRIES, lambda: s.ask("Put", key=b"other/0", lease=lease))
+        watch = s.clients[s.others[0], ()].watch(**under(b"other/"), start_revision=first)
+        assert watch.next().compact_revision, "the history is longer than this scenario expects"
+
+
+def announce(s, *fault, patience=0):
+    """For `patience` seconds the victim must keep its waiting calls."""
+    s.staller.stall()
+    s.note("-", *fault)
+    s.note("-", "away", at=time.monotonic() + patience)
+
+
+def strike(s, fault):
+    announce(s, fault.__name__, s.victim)
+    fault(s.victim)
+    s.add_latecomers()
+
+
+@scenario(roles=("follower", "leader"))
+def stopped(s):
+    """a node is stopped, and then the others are restarted in turn"""
+    make_history(s)
+    strike(s, s.server.stop)
+    s.settle("during")
+    s.server.resume(s.victim)
+    for node in s.others:
+        s.note("-", "stop", node)
+        s.server.stop(node)
+        s.server.resume(node)
+
+
+@scenario(excuses=("key_of_failed_call",))
+def killed(s):
+    """a node is killed"""
+    make_history(s)
+    strike(s, s.server.kill)
+    s.settle("during")
+    s.server.resume(s.victim)
+
+
+@scenario(excuses=("key_of_failed_call",))
+def all_killed(s):
+    """all nodes are killed"""
+    make_history(s)
+    announce(s, "kill", *NODES)
+    s.server.kill_all()
+    s.server.resume(*NODES)
+
+
+@scenario()
+def left_alone(s):
+    """the two other nodes are dead for 12 s"""
+    announce(s, "kill", *s.others, patience=60)
+    for node in s.others:
+        s.server.kill(node)
+    time.sleep(12)
+    s.server.resume(*s.others)
+
+
+@scenario()
+def frozen(s):
+    """a node stands still for longer than a TTL"""
+    strike(s, s.server.freeze)
+    s.release("during")
+    s.settle("stalled")
+    s.server.thaw(s.victim)
+
+
+@scenario(has_links=True, roles=("follower", "leader"))
+def cut_off(s):
+    """a node is cut off from its peers, but not from its clients"""
+    make_history(s)
+    strike(s, s.server.links.cut)
+    s.settle("during")
+    s.server.links.mend()
+
+
+@scenario(has_links=True)
+def deaf(s):
+    """a node hears no peer, but they hear it"""
+    strike(s, s.server.links.deafen)
+    s.settle("during")
+    s.server.links.mend()
+
+
+@scenario(has_links=True, roles=("follower",))
+def delayed(s):
+    """a node hears its peers 4 s late, while it passes on a holder's last renewal"""
+    announce(s, "deafen", s.victim, patience=8)
+    s.server.links.deafen(s.victim)
+    renewal = s.clients[s.victim, ()].begin("LeaseKeepAlive", timeout=PATIENCE, ID=s.staller.lease)
+    s.in_thread(s.add_latecomers)
+    time.sleep(4)
+    # The node cannot answer before it hears again.
+    since = time.monotonic()
+    s.server.links.mend()
+    try:
+        s.staller.hear(renewal.result().TTL, since)
+    except grpc.RpcError as error:
+        s.staller.note("misses", error.details())
+
+
+@scenario(excuses=("key_of_failed_call",), roles=("follower", "leader"))
+def replaced(s):
+    """a node loses its disk, and joins again"""
+    strike(s, s.server.kill)
+    s.settle("during")
+    s.server.replace(s.victim)
+
+
+@scenario(excuses=("blind_watch", "fallen_fence"))
+def wiped(s):
+    """all nodes lose their disks, and the cluster is set up anew"""
+    s.note("-", "away")
+    s.gate.clear()
+    s.server.kill_all()
+    s.note("-", "wiped")
+    s.server.begin_anew()
+    # If a cluster counts its leases, these get the ids that the old clients renew.
+    at_once(200, lambda: s.ask("LeaseGrant", TTL=600))
+    s.gate.set()
+
+
+class NotSetUp(Exception):
+    """The machine was too slow to bring a scenario as far as its fault."""
+
+
+def play(kind, options, one, seed):
+    """Returns the violations and the story. The seed decides the victim, the order of the clients, and TLS."""
+    chance = random.Random(f"{one.run.__name__} {seed}")
+    secure = {"yes": True, "no": False, None: chance.random() < 0.5}[options.certificates]
+    server = kind(options.bin, secure, one.has_links)
+    if server.is_latchd:
+        # The times of etcd.
+        server.settings += "raft: {heartbeat: 100ms, election_timeout: 1000ms..2000ms}\n"
+    with server, Scene(server, one.run.__name__, chance) as s:
+        try:
+            try:
+                s.fill(one.roles[(seed - 1) % len(one.roles)])
+            except Failure as error:
+                raise (error if "two_holders" in names(s.story().violations()) else NotSetUp()) from error
+            one.run(s)
+            s.note("-", "mended")
+            s.settle("stalled")
+            s.settle("during", "after", "vacant", "quitter")
+            server.heal()
+            assert not s.crashes, s.crashes[0]
+        except Exception as error:
+            error.add_note(f"The story:\n{s.story()}")
+            raise
+        story = s.story()
+        return story.violations(), story
+
+
+def report(violations, story):
+    parts = [f"{rule.__name__}: {rule.__doc__}\n" + "\n".join(map(str, records)) for rule, records in violations]
+    return "\n\n".join([*parts, f"The story:\n{story}"])
+
+
+def names(violations):
+    return {rule.__name__ for rule, _ in violations}
+
+
+def run_scenario(kind, options, one, seed):
+    """Returns the names of the broken rules."""
+    again = f"again: make etcd ETCD='{one.run.__name__} --seed {seed}'"
+    # etcd gets several tries, so that an accident of its own fails no run. latchd meets the fault only once.
+    accidents = NotSetUp if kind.is_latchd else Exception
+    for _ in range(3):
+        try:
+            violations, story = play(kind, options, one, seed)
+        except accidents:
+            failure = traceback.format_exc()
+            continue
+        if kind.is_latchd:
+            worse = [pair for pair in violations if pair[0].__name__ not in one.excuses]
+            assert not worse, f"{', '.join(sorted(names(worse)))}; {again}\n\n{report(worse, story)}"
+        if kind.is_latchd or names(violations).issuperset(one.excuses):
+            return names(violations)
+        failure = f"etcd does not need all of the excuses {one.excuses}\n\n{report(violations, story)}"
+    raise AssertionError(f"{again}\n{failure}")
