@@ -96,7 +96,7 @@ package struct Limits: Hashable, Sendable {
     package var contendersPerLatch = 16_384
     /// The acquisitions of all leases, holding or waiting.
     package var acquisitions = 2_000_000
-    /// One entry ends them all, so this bounds the time of that entry.
+    /// Below level 3 one entry ends them all, so this bounds the time of that entry.
     package var acquisitionsPerLease = 200_000
     package var streamsPerSession = 64
     /// Commands that one session holds while earlier request ids are missing (AQ3).
@@ -111,6 +111,10 @@ package struct Limits: Hashable, Sendable {
     package var termsInAllLedgers = 1_000_000
     /// The most that one expiry entry ends of each: sessions, overdue acquisitions, unused latches.
     package var sessionsPerExpiry = 256
+    /// The size of a ``Portion``: the changes of latches that take a few milliseconds.
+    package var workPerEntry = 512
+    /// The participants that cost as much as one change if an entry only copies or passes them.
+    package var participantsPerWork = 32
     /// The log time without a session after which a latch is forgotten. Eight days let the operator
     /// of a weekly job still see its last run.
     package var forgetAfterMilliseconds: UInt64 = 8 * 86_400_000

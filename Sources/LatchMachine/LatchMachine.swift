@@ -96,6 +96,8 @@ package struct LatchMachine: Sendable {
         var caller = ""
         /// The slot whose token the command names.
         var slot = 0
+        /// Whether long work is left to later entries.
+        var isPortioned = false
         /// The waiters that have left their queue too soon, and are still in their leases.
         var skipped: [(key: ParticipantKey, reason: Departure)] = []
         /// The stream that this entry's own command opens. Its answer comes last and replays all
@@ -125,6 +127,11 @@ package struct LatchMachine: Sendable {
             if state.session(session, of: name) != nil { endSessions([session], .closed, &step) }
             return .closed
         case .delete(let names, let evenIfHeld):
+            if step.isPortioned,
+                let later = postponeDeletion(of: names, evenIfHeld: evenIfHeld, by: step.caller)
+            {
+                return .deleted(later)
+            }
             return .deleted(delete(names, evenIfHeld: evenIfHeld, &step))
         case .sequenced(let name, let session, let requestID, let command):
             return sequence(command, requestID, of: session, name, isBrief: false, &step)
@@ -141,6 +148,12 @@ package struct LatchMachine: Sendable {
         case .inSlot(let slot, let command):
             step.slot = slot
             return perform(command, &step)
+        case .inPortions(let command):
+            step.isPortioned = true
+            return perform(command, &step)
+        case .sweep:
+            sweep(&step)
+            return .done
         case .withdraw(let lease, let requestIDs):
             withdraw(requestIDs, of: lease, &step)
             return .done

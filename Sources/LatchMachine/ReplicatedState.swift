@@ -28,6 +28,12 @@ struct ReplicatedState: Sendable {
     var limited = SortedChunks<LimitedAcquisition>()
     var acquisitions = 0
     var renewalsPerKilosecond = 0
+    /// The leases that are over, and still have acquisitions for later entries to end. They are in
+    /// `leases`, and have no session.
+    var endedLeases = SortedTable<LeaseID, TermEnd>()
+    /// The latches that later entries delete, each with the author of the deletion. A name stays
+    /// until all of them are gone.
+    var doomedLatches = SortedTable<PrimitiveName, String>()
     /// The highest term of any forgotten latch. New latches count on from it, so that the terms of
     /// a forgotten name never go back.
     var highestForgottenTerm: UInt64 = 0
@@ -99,6 +105,11 @@ struct ReplicatedState: Sendable {
         func missing() -> Session { preconditionFailure("I15: only a live session changes") }
         return sessions.updateValue(forKey: id, default: missing(), with: body)
     }
+
+    /// Whether this is one of the ``endedLeases``.
+    func hasEnded(_ id: LeaseID) -> Bool { endedLeases[id] != nil }
+
+    func isLiveLease(_ id: LeaseID) -> Bool { leases[id] != nil && !hasEnded(id) }
 
     /// The session, if it is alive and belongs to this latch (AS13).
     func session(_ id: SessionID, of primitive: PrimitiveName) -> Session? {

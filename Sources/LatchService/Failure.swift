@@ -160,6 +160,8 @@ struct Subject {
         case .requestMismatch:
             Failure(.invalid, "the request id was used before for another request")
         case .limit(let text): Failure(.limit, "a limit of the cluster is reached: \(text)")
+        case .beingDeleted:
+            Failure(.overloaded, "the latch is being deleted; nothing was done, repeat the request")
         case .tooManyEarly:
             Failure(
                 .overloaded,

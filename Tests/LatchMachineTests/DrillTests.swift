@@ -8,7 +8,7 @@ struct DrillTests {
     @Test("the machine does what its model does, and the logs reach the rare states (I12-I22, I42)")
     func agreement() {
         var reached: Set<String> = []
-        for seed in 0..<effort(short: 24, long: 400) as Range<UInt64> {
+        for seed in 0..<effort(short: 32, long: 400) as Range<UInt64> {
             var drill = MachineDrill(seed: seed)
             var broken: [String] = []
             do {
@@ -32,13 +32,15 @@ struct DrillTests {
         "ended by restore", "spared", "missing", "removed by expire", "removed by openSession",
         "gap in time", "overlap", "joined", "resigned", "closed", "expired", "evicted",
         "handedOver", "queue of keys", "expired key", "evicted key", "timed out",
-        "withdrawal ended", "ended several latches",
+        "withdrawal ended", "ended several latches", "ended in portions", "passed ended waiter",
+        "deleted in portions", "refused during deletion",
     ]
 
     static func marks(of command: Command, _ outcomes: [Outcome], _ machine: LatchMachine)
         -> [String]
     {
         if case .by(_, let inner) = command { return marks(of: inner, outcomes, machine) }
+        let command = command.whole
         var found: [String] = []
         for outcome in outcomes {
             if case .answer(let answer) = outcome { found += Self.marks(of: answer, machine) }

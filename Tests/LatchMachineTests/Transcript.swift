@@ -48,6 +48,7 @@ enum Transcript {
         case .requestMismatch: "request mismatch"
         case .limit(let text): "limit (\(text))"
         case .tooManyEarly: "too many early"
+        case .beingDeleted: "being deleted"
         case .tokenMoved: "token moved"
         case .noSuchParticipant: "no such participant"
         case .noSuchPrimitive: "no such primitive"

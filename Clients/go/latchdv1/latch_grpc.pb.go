@@ -19,7 +19,7 @@ const _ = grpc.SupportPackageIsVersion7
 type LatchServiceClient interface {
 	// Grants a lease. It holds nothing yet. KeepAlive renews it. A repetition grants another lease.
 	GrantLease(ctx context.Context, in *GrantLeaseRequest, opts ...grpc.CallOption) (*GrantLeaseResponse, error)
-	// Ends a lease, and frees all its latches in one step. Succeeds if the lease is already over.
+	// Ends a lease, and answers when all its latches are free. Succeeds if the lease is already over.
 	RevokeLease(ctx context.Context, in *RevokeLeaseRequest, opts ...grpc.CallOption) (*RevokeLeaseResponse, error)
 	// Reports the losses of a lease at once, and its end. Optional: every renewal reports them too.
 	WatchLease(ctx context.Context, in *WatchLeaseRequest, opts ...grpc.CallOption) (LatchService_WatchLeaseClient, error)
@@ -348,7 +348,7 @@ func (c *latchServiceClient) CheckToken(ctx context.Context, in *CheckTokenReque
 type LatchServiceServer interface {
 	// Grants a lease. It holds nothing yet. KeepAlive renews it. A repetition grants another lease.
 	GrantLease(context.Context, *GrantLeaseRequest) (*GrantLeaseResponse, error)
-	// Ends a lease, and frees all its latches in one step. Succeeds if the lease is already over.
+	// Ends a lease, and answers when all its latches are free. Succeeds if the lease is already over.
 	RevokeLease(context.Context, *RevokeLeaseRequest) (*RevokeLeaseResponse, error)
 	// Reports the losses of a lease at once, and its end. Optional: every renewal reports them too.
 	WatchLease(*WatchLeaseRequest, LatchService_WatchLeaseServer) error

@@ -326,7 +326,7 @@ extension Latchd_V1_LatchService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Ends a lease, and frees all its latches in one step. Succeeds if the lease is already over.
+        /// > Ends a lease, and answers when all its latches are free. Succeeds if the lease is already over.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Latchd_V1_RevokeLeaseRequest` message.
@@ -778,7 +778,7 @@ extension Latchd_V1_LatchService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Ends a lease, and frees all its latches in one step. Succeeds if the lease is already over.
+        /// > Ends a lease, and answers when all its latches are free. Succeeds if the lease is already over.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Latchd_V1_RevokeLeaseRequest` message.
@@ -1360,7 +1360,7 @@ extension Latchd_V1_LatchService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Ends a lease, and frees all its latches in one step. Succeeds if the lease is already over.
+    /// > Ends a lease, and answers when all its latches are free. Succeeds if the lease is already over.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Latchd_V1_RevokeLeaseRequest` message.
@@ -1865,7 +1865,7 @@ extension Latchd_V1_LatchService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Ends a lease, and frees all its latches in one step. Succeeds if the lease is already over.
+    /// > Ends a lease, and answers when all its latches are free. Succeeds if the lease is already over.
     ///
     /// - Parameters:
     ///   - message: request message to send.

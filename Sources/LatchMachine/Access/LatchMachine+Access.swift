@@ -58,6 +58,8 @@ extension LatchMachine {
             return .release(key, exitStatus: exitStatus)
         case .inSlot(let slot, let command):
             return .inSlot(slot, hidingSessions(in: command, from: caller))
+        case .inPortions(let command):
+            return .inPortions(hidingSessions(in: command, from: caller))
         case .renew(let renewals):
             return .renew(
                 renewals.map {
@@ -65,7 +67,7 @@ extension LatchMachine {
                         primitive: $0.primitive, session: hidden($0.session),
                         acknowledgedRequestID: $0.acknowledgedRequestID, streams: $0.streams)
                 })
-        case .leaderElected, .restore, .openSession, .delete, .closeGap, .expire,
+        case .leaderElected, .restore, .openSession, .delete, .closeGap, .expire, .sweep,
             .handOverByOperator, .evict, .changeRules, .by, .grantLease, .withdraw, .keyed:
             return command
         }

@@ -9,11 +9,16 @@ extension LatchMachine {
         isBrief: Bool, _ step: inout Step
     ) -> Answer {
         // A node that is behind may not know of level 2 yet, and then sends the full form.
-        if requestID == 0, command.isOfHolder, state.leases[id] != nil {
+        if requestID == 0, command.isOfHolder, state.isLiveLease(id) {
             return change(name, command, of: id, isBrief: true, &step).answer
         }
         guard let session = state.session(id, of: name), !session.isLease else {
             return .refused(.unknownSession)
+        }
+        if case .join = command, isClosed(name),
+            requestID == 0 || requestID - 1 == session.lastRequestID
+        {
+            return .refused(.beingDeleted)
         }
         if requestID == 0 { return change(name, command, of: id, isBrief: isBrief, &step).answer }
         let numbered = EarlyCommand(requestID: requestID, command: command, isBrief: isBrief)

@@ -25,6 +25,8 @@ private enum CommandCode: UInt8 {
     case releaseWithStatus = 20
     case inSlot = 21
     case firstLeaderElected = 22
+    case inPortions = 23
+    case sweep = 24
 }
 
 /// Receives the fields of a command in their order: for its bytes, or for a digest.
@@ -143,6 +145,11 @@ extension Command {
             sink.write(CommandCode.inSlot.rawValue)
             sink.write(UInt16(clamping: slot))
             command.write(to: &sink)
+        case .inPortions(let command):
+            sink.write(CommandCode.inPortions.rawValue)
+            command.write(to: &sink)
+        case .sweep:
+            sink.write(CommandCode.sweep.rawValue)
         case .keyed(let command):
             command.write(to: &sink)
         case .withdraw(let lease, let requestIDs):
@@ -166,7 +173,7 @@ extension Command {
             return
         }
         guard let code = CommandCode(rawValue: raw), code != .by || outer == nil,
-            code != .inSlot || outer != .inSlot
+            code != .inSlot || outer != .inSlot, code != .inPortions || outer == nil || outer == .by
         else {
             throw .invalid(field: "command code", reason: "\(raw) is no command")
         }
@@ -245,6 +252,14 @@ extension Command {
                 throw .invalid(field: "slot", reason: "\(slot) does not fit its command")
             }
             self = .inSlot(slot, command)
+        case .inPortions:
+            let command = try Command(from: &reader, inside: .inPortions)
+            guard command.mayTakeLong else {
+                throw .invalid(field: "portions", reason: "their command has none")
+            }
+            self = .inPortions(command)
+        case .sweep:
+            self = .sweep
         case .withdraw:
             self = .withdraw(
                 try reader.read(UInt64.self, "lease"),

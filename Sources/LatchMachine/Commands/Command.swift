@@ -55,6 +55,13 @@ package enum Command: Hashable, Sendable {
     /// A command of etcd's API.
     case keyed(KeyCommand)
 
+    /// A command that ends leases or deletes latches, with a limit on its work. It has the same
+    /// effect if its work fits. Otherwise a lease ends and keeps its acquisitions, and a latch only
+    /// closes to newcomers, until ``sweep`` comes to them.
+    indirect case inPortions(Command)
+    /// Does the next portion of the work that ``inPortions(_:)`` has left.
+    case sweep
+
     /// The level that brought the command. A cluster below it must not get the command, because its
     /// older nodes could not apply it.
     package var level: UInt8 {
@@ -65,6 +72,7 @@ package enum Command: Hashable, Sendable {
             1
         case .sequenced(_, _, _, let command): command.level
         case .brief(_, _, _, let command): max(2, command.level)
+        case .inPortions, .sweep: 3
         case .grantLease, .acquire, .release, .withdraw, .inSlot: 2
         case .keyed(let command): command.level
         case .by(_, let command): command.level
@@ -78,6 +86,7 @@ package enum Command: Hashable, Sendable {
         case .openSession, .renew, .closeSession, .delete, .closeGap, .expire,
             .handOverByOperator, .evict, .restore, .changeRules, .sequenced:
             6
+        case .inPortions, .sweep: 9
         case .brief, .grantLease, .withdraw: 7
         case .acquire(let request): request.isPlain ? 7 : 8
         case .release(_, let exitStatus): exitStatus == nil ? 7 : 8
@@ -96,6 +105,27 @@ package enum Command: Hashable, Sendable {
             return self
         }
         return .brief(name, session, requestID: requestID, command)
+    }
+
+    /// The same command in portions, if its work can be long.
+    package var portioned: Command {
+        if case .by(let caller, let command) = self { return .by(caller, command.portioned) }
+        return mayTakeLong ? .inPortions(self) : self
+    }
+
+    /// The command inside ``inPortions(_:)``, or else the command itself.
+    package var whole: Command { if case .inPortions(let command) = self { command } else { self } }
+
+    var mayTakeLong: Bool {
+        switch self {
+        case .closeSession(let name, _): name == .lease
+        case .delete(let names, _): !names.isEmpty
+        case .expire, .evict, .keyed(.revoke): true
+        case .leaderElected, .openSession, .renew, .sequenced, .closeGap, .handOverByOperator,
+            .restore, .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw,
+            .inSlot, .keyed, .inPortions, .sweep:
+            false
+        }
     }
 
     package static func revokeLease(_ lease: LeaseID) -> Command { .closeSession(.lease, lease) }

@@ -31,7 +31,7 @@ package enum Outcome: Hashable, Sendable {
 /// The answer to one command.
 package enum Answer: Hashable, Sendable {
     /// For entries without a waiting call: leaderElected, closeGap, expire, restore,
-    /// withdraw.
+    /// withdraw, sweep.
     case done
     /// openSession: the id of the new session.
     case sessionOpened(SessionID)
@@ -93,6 +93,8 @@ package enum Rejection: Hashable, Sendable {
     case limit(String)
     /// The session already holds as many commands as it may. It remembers nothing of this one.
     case tooManyEarly
+    /// The latch takes no newcomer until its deletion is done. The request id stays unused.
+    case beingDeleted
     /// The fencing token is not the current one, or another session holds the latch.
     case tokenMoved
     /// No participant of that name waits and may hold now (hand over), or is in the latch with that

@@ -25,6 +25,11 @@ struct SortedChunks<Element: Comparable & Sendable>: Sendable, Sequence {
     /// Whether an equal element is here. Uses a binary search, unlike other sequences.
     func contains(_ element: Element) -> Bool { table[element] != nil }
 
+    /// The number of elements from `lower` on that are below `upper`.
+    func count(from lower: Element, below upper: Element) -> Int {
+        table.count(from: lower, below: upper)
+    }
+
     /// The greatest element below `element`.
     func last(below element: Element) -> Element? { table.last(below: element)?.key }
 

@@ -80,7 +80,7 @@ extension ReplicatedState {
         let space = keySpace.value
         var attached = 0
         for (id, attachment) in space.leases {
-            guard leases[attachment.lease] != nil, space.ids[attachment.lease] == id,
+            guard isLiveLease(attachment.lease), space.ids[attachment.lease] == id,
                 attachment.attached.count <= limits.keysPerLease,
                 attachment.attached.allSatisfy({ space.rows[$0]?.pair.lease == id })
             else { throw .invalid(field: "lease", reason: "\(id) is over, or has other keys") }

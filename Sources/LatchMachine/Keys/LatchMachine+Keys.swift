@@ -162,6 +162,7 @@ extension LatchMachine {
                 "the lock has \(limits.participantsPerLatch) keys, which is the limit; wait until "
                     + "one leaves, or use several locks")
         }
+        if isClosed(seat.latch) { throw .limit("the lock is being deleted; try again in a moment") }
         guard hasRoom(forLatches: changes.count + 1) else {
             throw .limit(
                 "\(limits.primitives) latches are in use, which is the limit; release those that "

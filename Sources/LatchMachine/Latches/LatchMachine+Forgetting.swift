@@ -17,6 +17,7 @@ extension LatchMachine {
         {
             return .onlyForKeys
         }
+        if isClosed(name) { return .beingDeleted }
         if let unusedSince = state.change(name, { $0.beginUse() }) {
             if let unusedSince {
                 state.unused.remove(UnusedLatch(sinceMilliseconds: unusedSince, name: name))
@@ -54,9 +55,14 @@ extension LatchMachine {
 
     /// Forgets latches that were unused for long enough, up to the limit for one entry.
     mutating func forgetUnused(_ step: inout Step) {
+        var portion = Portion(size: limits.workPerEntry)
         for _ in 0..<limits.sessionsPerExpiry {
             guard let next = nextForgettingMilliseconds, next < state.time.nowMilliseconds else {
                 return
+            }
+            if step.isPortioned, let name = state.unused.first?.name {
+                let ledgers = state.primitives[name]?.value.ledgerCount ?? 0
+                guard portion.admit(crowd: ledgers / limits.participantsPerWork) else { return }
             }
             forgetLongestUnused(&step)
         }
@@ -104,12 +110,13 @@ extension LatchMachine {
     }
 
     /// The log time after which an expiry entry may have work. It can be too early, never too late.
-    /// Nil if there is neither a session nor an unused latch. Always less than `UInt64.max`.
+    /// Nil if there is no session, time limit or unused latch. Always less than `UInt64.max`.
     package var nextExpiryMilliseconds: UInt64? {
         let next = min(
             deadlines.first?.deadlineMilliseconds ?? .max, nextForgettingMilliseconds ?? .max,
             state.limited.first?.milliseconds ?? .max)
-        return deadlines.isEmpty && state.unused.isEmpty ? nil : min(next, .max - 1)
+        let isIdle = deadlines.isEmpty && state.unused.isEmpty && state.limited.isEmpty
+        return isIdle ? nil : min(next, .max - 1)
     }
 }
 

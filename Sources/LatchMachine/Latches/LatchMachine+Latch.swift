@@ -18,6 +18,8 @@ extension LatchMachine {
             let joining = Participant(key: key, session: session, name: participant.text)
             // Each full answer keeps the whole queue, so it must stay short.
             let limit = isBrief ? limits.contendersPerLatch : limits.participantsPerLatch
+            // A join that has waited for its turn needs a final answer.
+            if isClosed(name) { return .refused(.limit("deletion: the latch is being deleted")) }
             effect = changeLatch(name, &step) { $0.join(joining, limit: limit, &$1) }
         case .leave(let participant):
             let end = TermEnd(cause: .resigned, idleSinceMilliseconds: state.time.nowMilliseconds)
@@ -112,7 +114,7 @@ extension LatchMachine {
         _ step: inout Step
     ) -> Primitive.Effect {
         let successor = state.primitives[name]?.value.queue.firstWaiter {
-            $0.name.hasSameBytes(as: participant)
+            $0.name.hasSameBytes(as: participant) && !state.hasEnded($0.key.owner)
         }
         guard let successor else { return .refused(.noSuchParticipant) }
         let ticket = Queue.Ticket(step.slot)

@@ -34,7 +34,8 @@ extension LatchMachine {
         for row in state.primitives {
             visit(
                 LatchView(
-                    name: row.key, index: index, logTimeMilliseconds: time, primitive: row.value))
+                    name: row.key, index: index, logTimeMilliseconds: time, primitive: row.value,
+                    endedLeases: state.endedLeases))
         }
     }
 

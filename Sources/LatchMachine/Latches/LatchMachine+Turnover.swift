@@ -16,7 +16,8 @@ struct Turnover {
     var departure: (key: ParticipantKey, reason: Departure)?
     /// The slots from 1 on whose term began or ended.
     var changedSlots = SortedChunks<Int>()
-    /// The waiters that have left, because a term began within their minimum interval.
+    /// The waiters that have left at their turn: a term began within their minimum interval, or
+    /// their lease is over.
     var skipped: [(key: ParticipantKey, reason: Departure)] = []
 
     fileprivate init(at moment: Moment) { self.moment = moment }
@@ -39,9 +40,10 @@ extension LatchMachine {
     ) -> Primitive.Effect {
         var turnover = Turnover(at: moment(of: step))
         var unusedSince: UInt64?
+        let ended = state.endedLeases
         let effect = state.change(name) { [limits] latch -> Primitive.Effect in
             let effect = command(&latch, &turnover)
-            latch.settle(&turnover)
+            latch.settle(&turnover, passing: ended)
             settled(&latch)
             if case .changed = effect {
                 step.latchChanged(name)

@@ -6,6 +6,7 @@ package struct LatchView: Sendable {
     /// The log time at that entry.
     package let logTimeMilliseconds: UInt64
     let primitive: Boxed<Primitive>
+    let endedLeases: SortedTable<LeaseID, TermEnd>
 
     /// The queue, with the grant of the lowest slot that is held. Takes linear time.
     package var state: LatchState {
@@ -68,6 +69,12 @@ package struct LatchView: Sendable {
     /// The owner of a slot's holder; nil if the slot is free.
     package func owner(of slot: Int) -> ParticipantKey? {
         primitive.value.queue.holder(of: slot)?.key
+    }
+
+    /// Whether a slot has a holder whose session or lease lives. The term of a large lease may stay
+    /// open for a moment after the end of the lease.
+    package func hasLiveHolder(in slot: Int) -> Bool {
+        owner(of: slot).map { endedLeases[$0.owner] == nil } ?? false
     }
 
     /// Whether participants wait, and the newest term began at this log time or later.

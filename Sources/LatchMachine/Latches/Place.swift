@@ -69,11 +69,13 @@ extension LatchMachine {
         joinedAt: UInt64 = 0
     ) -> Place {
         let primitive = state.primitives[name]?.value
-        let ticket = primitive?.queue.ticket(of: key, named: participant)
+        let end = state.endedLeases[key.owner]
+        let ticket = end == nil ? primitive?.queue.ticket(of: key, named: participant) : nil
         var place = primitive?.place(ticket) ?? Place(.out(.deleted))
         guard ticket == nil else { return place }
         place.isOwnerOver =
-            key.isOfLease ? state.leases[key.owner] == nil : !isOpen(session: key.owner, of: name)
+            key.isOfLease ? !state.isLiveLease(key.owner) : !isOpen(session: key.owner, of: name)
+        if let end { place.standing = .out(end.cause) }
         let last = primitive?.firstSlot.ledger.closed.last {
             $0.session == key.owner && $0.holder.hasSameBytes(as: participant)
         }

@@ -165,15 +165,18 @@ struct Primitive: Sendable {
     /// Gives the free slots away, the lowest first: to the successor, then to the waiters whose
     /// minimum interval has passed, then to the newcomers. No other function grants.
     ///
-    /// All removals of a command come before, so each slot passes on once (AS12).
-    mutating func settle(_ turnover: inout Turnover) {
+    /// All removals of a command come before, so each slot passes on once (AS12). A waiter whose
+    /// lease has `ended` leaves at its turn.
+    mutating func settle(_ turnover: inout Turnover, passing ended: SortedTable<LeaseID, TermEnd>) {
         if let (slot, ticket) = turnover.successor, let successor = queue.remove(ticket) {
             grant(slot, to: successor, turnover.cause, &turnover)
         }
         while queue.hasWaiters, let slot = queue.freeSlot(among: slotCount),
             let ticket = queue.next?.key, let waiter = queue.remove(ticket)
         {
-            if let since = tooSoon(for: waiter.intervalMilliseconds, at: turnover.moment) {
+            if waiter.key.isOfLease, let end = ended[waiter.key.owner] {
+                turnover.skipped.append((waiter.key, .out(end.cause)))
+            } else if let since = tooSoon(for: waiter.intervalMilliseconds, at: turnover.moment) {
                 keep(for: waiter.intervalMilliseconds)
                 turnover.skipped.append((waiter.key, .skipped(sinceMilliseconds: since)))
             } else {

@@ -152,6 +152,14 @@ struct Queue: Sendable {
         return nil
     }
 
+    /// The number of participants of a session.
+    func count(ofSession id: SessionID) -> Int {
+        let first = Listing(key: ParticipantKey(session: id), ticket: 0)
+        let end = Listing(key: first.key, ticket: .max)
+        return (holder?.key == first.key ? 1 : 0)
+            + (others?.value.byKey.count(from: first, below: end) ?? 0)
+    }
+
     /// The first participant that waits and satisfies `matches`. Takes linear time.
     func firstWaiter(where matches: (Participant) -> Bool) -> Ticket? {
         others?.value.byTicket.first { $0.key >= Self.firstWaiterTicket && matches($0.value) }?.key

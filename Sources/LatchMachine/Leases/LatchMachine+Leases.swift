@@ -19,7 +19,12 @@ extension LatchMachine {
     mutating func acquire(_ request: Acquisition, _ step: inout Step) -> Answer {
         let key = request.key
         guard request.isValid else { return .refused(.invalid) }
-        guard
+        if isClosed(request.latch), state.isLiveLease(key.owner),
+            state.leases[key.owner]?.hasUsed(key.requestID) == false
+        {
+            return .refused(.beingDeleted)
+        }
+        guard !state.hasEnded(key.owner),
             let (isNew, count) = state.leases.update(
                 key.owner, { ($0.use(key.requestID), $0.latches.count) })
         else { return .refused(.unknownSession) }
@@ -145,11 +150,13 @@ extension LatchMachine {
 
     /// Ends the acquisitions whose time is over, up to the limit for one entry.
     mutating func endOverdueAcquisitions(_ step: inout Step) {
+        var portion = Portion(size: limits.workPerEntry)
         for _ in 0..<limits.sessionsPerExpiry {
             guard let first = state.limited.first, first.milliseconds < state.time.nowMilliseconds,
                 let name = state.leases[first.key.owner]?.latches[first.key.requestID]
             else { return }
             let key = first.key
+            if step.isPortioned, !portion.admit(crowd: crowd(around: key, in: name)) { return }
             if state.leases[key.owner]?.timeLimits[key.requestID]?.isWithdrawn == true {
                 // This entry may have granted the latch already. Then the next one goes on.
                 guard dismiss(key, from: name, .expired, &step) else { return }
@@ -190,14 +197,17 @@ extension LatchMachine {
         _ key: ParticipantKey, from name: PrimitiveName, _ cause: Cause,
         as departure: Departure? = nil, exitStatus: UInt8? = nil, _ step: inout Step
     ) -> Bool {
-        let end = TermEnd(
-            cause: cause, idleSinceMilliseconds: logTimeMilliseconds, exitStatus: exitStatus)
+        // A lease that is over has no owner, so nobody may tell another end than the true one.
+        let end =
+            state.endedLeases[key.owner]
+            ?? TermEnd(
+                cause: cause, idleSinceMilliseconds: logTimeMilliseconds, exitStatus: exitStatus)
         let effect = changeLatch(name, &step) { latch, turnover in
             guard let ticket = latch.queue.ticket(of: key),
                 latch.objection(toRemoving: ticket, at: turnover.moment) == nil
             else { return .unchanged }
             latch.remove(ticket, end, &turnover)
-            turnover.departure = (key, departure ?? .out(cause))
+            turnover.departure = (key, departure ?? .out(end.cause))
             return .changed
         }
         return if case .changed = effect { true } else { false }
@@ -222,7 +232,7 @@ extension LatchMachine {
     mutating func noteLoss(
         of key: ParticipantKey, token: UInt64, _ cause: Cause, _ step: inout Step
     ) {
-        guard key.isOfLease else { return }
+        guard key.isOfLease, !state.hasEnded(key.owner) else { return }
         let loss = Loss(
             requestID: key.requestID, fencingToken: token, cause: cause, index: step.index)
         state.leases.update(key.owner) { $0.losses.append(loss) }
@@ -230,23 +240,20 @@ extension LatchMachine {
     }
 
     /// Removes the lease of a session that was removed. Leaves its latches as they are.
-    mutating func removeLease(
-        _ id: LeaseID, _ session: Session
-    ) -> SortedTable<UInt64, PrimitiveName> {
+    mutating func removeLease(_ id: LeaseID) -> SortedTable<UInt64, PrimitiveName> {
         guard let lease = state.leases.remove(id) else { return SortedTable() }
         for (requestID, limit) in lease.timeLimits {
             let key = ParticipantKey(lease: id, requestID: requestID)
             state.limited.remove(LimitedAcquisition(milliseconds: limit.milliseconds, key: key))
         }
         state.acquisitions -= lease.latches.count
-        state.renewalsPerKilosecond -= session.renewalsPerKilosecond
         return lease.latches
     }
 
     // MARK: Reads
 
     /// The number of leases.
-    package var leaseCount: Int { state.leases.count }
+    package var leaseCount: Int { state.leases.count - state.endedLeases.count }
 
     /// The number of acquisitions of all leases.
     package var acquisitionCount: Int { state.acquisitions }
@@ -257,7 +264,9 @@ extension LatchMachine {
     package var renewalsPerSecond: Int { state.renewalsPerKilosecond / 1_000 }
 
     /// The losses of a lease; nil if there is no such lease.
-    package func losses(of id: LeaseID) -> Losses? { state.leases[id]?.losses }
+    package func losses(of id: LeaseID) -> Losses? {
+        state.hasEnded(id) ? nil : state.leases[id]?.losses
+    }
 
     /// The latch of an acquisition; nil if it is in none.
     package func latch(of key: ParticipantKey) -> PrimitiveName? {
@@ -268,7 +277,7 @@ extension LatchMachine {
     package func acquisitions(
         of id: LeaseID, where matches: (PrimitiveName) -> Bool
     ) -> [(requestID: UInt64, latch: PrimitiveName)] {
-        guard let lease = state.leases[id] else { return [] }
+        guard let lease = state.leases[id], !state.hasEnded(id) else { return [] }
         return lease.latches.compactMap { requestID, name in
             matches(name) && lease.timeLimits[requestID]?.isWithdrawn != true
                 ? (requestID, name) : nil

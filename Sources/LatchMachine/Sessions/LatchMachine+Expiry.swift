@@ -11,7 +11,8 @@ extension LatchMachine {
     }
 
     /// The sessions whose deadline and grace have passed, ascending, at most
-    /// `limits.sessionsPerExpiry`. A lease counts with its acquisitions and keys.
+    /// `limits.sessionsPerExpiry`. Each counts with its ``size(of:)``, and few of their latches are
+    /// crowded.
     ///
     /// They stay in the queue until an entry ends them, because the leader's proposal may be lost.
     /// One call looks at a limited number of sessions. If more remain, ``nextExpiryMilliseconds``
@@ -20,6 +21,7 @@ extension LatchMachine {
         var expired: [Expiry] = []
         var due: [Expiry] = []
         var weight = 0
+        var portion = Portion(size: limits.sessionsPerExpiry)
         for _ in 0..<limits.sessionsPerExpiry * 8 {
             guard weight < limits.sessionsPerExpiry, let first = deadlines.first,
                 first.deadlineMilliseconds < logTimeMilliseconds
@@ -29,8 +31,8 @@ extension LatchMachine {
             let deadline = state.time.effectiveDeadline(of: session)
             if deadline < logTimeMilliseconds {
                 due.append(first)
-                let keys = state.keySpace.value.attached(to: first.session).count
-                weight += max(1, keys + (state.leases[first.session]?.latches.count ?? 0))
+                let fits = admit(endOf: first.session, to: &portion)
+                weight += fits ? size(of: first.session) : limits.sessionsPerExpiry
                 expired.append(
                     Expiry(
                         session: first.session,

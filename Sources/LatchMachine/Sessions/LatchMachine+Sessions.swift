@@ -61,16 +61,23 @@ extension LatchMachine {
     ///
     /// All sessions are removed first. Then each latch that lost participants passes on once
     /// (AS12). Order of outcomes (AS8): each session's CLOSE frames and its end, then CHANGED
-    /// on other streams.
+    /// on other streams. A lease that does not fit the entry's portion keeps its acquisitions.
     mutating func endSessions(_ ids: [SessionID], _ cause: Cause, _ step: inout Step) {
         var ended: [Ended] = []
         var leases: [(lease: LeaseID, session: Session)] = []
+        var portion = Portion(size: limits.workPerEntry)
         for id in ids {
             guard let session = remove(id, &step) else { continue }
             let idleSince = cause == .expired ? session.lastSignMilliseconds : logTimeMilliseconds
             guard !session.isLease else {
                 leases.append((id, session))
-                for (requestID, name) in removeLease(id, session) {
+                state.renewalsPerKilosecond -= session.renewalsPerKilosecond
+                if step.isPortioned, !admit(endOf: id, to: &portion) {
+                    let end = TermEnd(cause: cause, idleSinceMilliseconds: idleSince)
+                    state.endedLeases.insert(end, for: id)
+                    continue
+                }
+                for (requestID, name) in removeLease(id) {
                     let key = ParticipantKey(lease: id, requestID: requestID)
                     ended.append((name, key, idleSince))
                     step.outcomes.append(.departed(key, .out(cause)))
@@ -94,10 +101,10 @@ extension LatchMachine {
     }
 
     /// A session or an acquisition that was removed, with the log time from which a gap counts.
-    private typealias Ended = (name: PrimitiveName, key: ParticipantKey, idleSince: UInt64)
+    typealias Ended = (name: PrimitiveName, key: ParticipantKey, idleSince: UInt64)
 
     /// Takes the participants of ended sessions out of their latches. `ended` is sorted by latch.
-    private mutating func removeParticipants(
+    mutating func removeParticipants(
         of ended: [Ended], _ cause: Cause, _ step: inout Step
     ) {
         var rest = ended[...]
@@ -121,6 +128,7 @@ extension LatchMachine {
     mutating func restore(_ incarnation: UInt16, _ step: inout Step) {
         state.incarnation = max(state.incarnation, incarnation)
         endSessions(state.sessions.keys.sorted(), .restored, &step)
+        while needsSweep { sweep(&step) }
         dropKeyHistory(through: revision)
     }
 

@@ -5,8 +5,8 @@ import HashTreeCollections
 // the queues of the latches have them.
 extension ReplicatedState {
     func writeLeases(to writer: inout ByteWriter) {
-        writer.write(UInt32(leases.count))
-        for (id, lease) in leases {
+        writer.write(UInt32(leases.count - endedLeases.count))
+        for (id, lease) in leases where !hasEnded(id) {
             guard let session = sessions[id] else {
                 preconditionFailure("every lease has its session")
             }
@@ -14,20 +14,20 @@ extension ReplicatedState {
             writer.write(session.owner)
             writer.write(session.timeoutMilliseconds)
             writer.write(session.deadlineMilliseconds)
-            writer.write(lease.used)
-            writer.write(UInt32(lease.timeLimits.count))
-            for (requestID, limit) in lease.timeLimits {
-                writer.write(requestID)
-                writer.write(limit.milliseconds)
-                writer.write(limit.isWithdrawn)
-            }
-            writer.write(lease.losses.count)
-            for loss in lease.losses.newest {
-                writer.write(loss.requestID)
-                writer.write(loss.fencingToken)
-                writer.write(loss.cause.rawValue)
-                writer.write(loss.index)
-            }
+            lease.write(to: &writer)
+        }
+        guard layout >= 9 else { return }
+        writer.write(UInt32(endedLeases.count))
+        for (id, end) in endedLeases {
+            writer.write(id)
+            writer.write(end.cause.rawValue)
+            writer.write(end.idleSinceMilliseconds)
+            leases[id]?.write(to: &writer)
+        }
+        writer.write(UInt32(doomedLatches.count))
+        for (name, author) in doomedLatches {
+            writer.write(name)
+            writer.write(author)
         }
     }
 
@@ -51,16 +51,12 @@ extension ReplicatedState {
             else {
                 throw .invalid(field: "lease", reason: "\(id) is out of order or in the future")
             }
-            let lease = try Lease(from: &reader)
-            for (requestID, limit) in lease.timeLimits {
-                let key = ParticipantKey(lease: id, requestID: requestID)
-                limited.insert(LimitedAcquisition(milliseconds: limit.milliseconds, key: key))
-            }
-            leases.insert(lease, for: id)
+            try readLease(id, from: &reader)
             renewalsPerKilosecond += session.renewalsPerKilosecond
             deadlines.append(
                 Expiry(session: id, deadlineMilliseconds: session.deadlineMilliseconds))
         }
+        if layout >= 9 { try readUnfinished(from: &reader) }
         // In this order the tables of the leases are as dense as they can be.
         queued.sort { $0.key < $1.key }
         for (key, name) in queued {
@@ -69,6 +65,40 @@ extension ReplicatedState {
         acquisitions = queued.count
         try checkLeases(limits)
         return deadlines
+    }
+
+    private mutating func readLease(
+        _ id: LeaseID, from reader: inout ByteReader
+    ) throws(DecodingFailure) {
+        let lease = try Lease(from: &reader)
+        for (requestID, limit) in lease.timeLimits {
+            let key = ParticipantKey(lease: id, requestID: requestID)
+            limited.insert(LimitedAcquisition(milliseconds: limit.milliseconds, key: key))
+        }
+        leases.insert(lease, for: id)
+    }
+
+    /// Reads the work that later entries finish.
+    private mutating func readUnfinished(from reader: inout ByteReader) throws(DecodingFailure) {
+        for _ in 0..<(try reader.readCount("ended leases", minimumBytesEach: 33)) {
+            let id = try reader.read(UInt64.self, "lease")
+            let end = TermEnd(
+                cause: try reader.readCause(),
+                idleSinceMilliseconds: try reader.read(UInt64.self, "idle since"))
+            guard id > endedLeases.last?.key ?? 0, hasGivenOut(id), sessions[id] == nil,
+                [.closed, .expired, .evicted].contains(end.cause),
+                end.idleSinceMilliseconds <= time.nowMilliseconds
+            else { throw .invalid(field: "ended lease", reason: "\(id) cannot have ended so") }
+            endedLeases.insert(end, for: id)
+            try readLease(id, from: &reader)
+        }
+        for _ in 0..<(try reader.readCount("deletions under way", minimumBytesEach: 12)) {
+            let name = try PrimitiveName(from: &reader)
+            guard doomedLatches.last.map({ $0.key < name }) ?? true else {
+                throw .invalid(field: "deletion", reason: "\(name) is out of order")
+            }
+            doomedLatches.insert(try reader.readName("author"), for: name)
+        }
     }
 
     /// Checks that leases and queues have the same acquisitions, and everything that follows from
@@ -84,12 +114,12 @@ extension ReplicatedState {
             }
         }
         for (id, lease) in leases {
-            guard let session = sessions[id], session.isLease, isSound(lease, id, limits) else {
+            guard sessions[id]?.isLease ?? hasEnded(id), isSound(lease, id, limits) else {
                 throw .invalid(field: "lease", reason: "\(id) is not in order, or past a limit")
             }
             listed += lease.latches.count
             timed += lease.timeLimits.count
-            renewals += session.renewalsPerKilosecond
+            renewals += sessions[id]?.renewalsPerKilosecond ?? 0
         }
         guard queued == listed, listed == acquisitions, listed <= limits.acquisitions,
             timed == limited.count, renewals == renewalsPerKilosecond
@@ -111,6 +141,23 @@ extension ReplicatedState {
 }
 
 extension Lease {
+    fileprivate func write(to writer: inout ByteWriter) {
+        writer.write(used)
+        writer.write(UInt32(timeLimits.count))
+        for (requestID, limit) in timeLimits {
+            writer.write(requestID)
+            writer.write(limit.milliseconds)
+            writer.write(limit.isWithdrawn)
+        }
+        writer.write(losses.count)
+        for loss in losses.newest {
+            writer.write(loss.requestID)
+            writer.write(loss.fencingToken)
+            writer.write(loss.cause.rawValue)
+            writer.write(loss.index)
+        }
+    }
+
     fileprivate init(from reader: inout ByteReader) throws(DecodingFailure) {
         used = try reader.readRanges("used request ids")
         var last: UInt64 = 0

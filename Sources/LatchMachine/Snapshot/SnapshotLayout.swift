@@ -7,7 +7,7 @@
 /// In layout 6, integers are big-endian. Layout 7 writes them compactly (``ByteWriter/isCompact``),
 /// and adds leases, the owners and values of participants, and brief commands and answers.
 /// Layout 8 adds slots, minimum intervals, exit statuses, and the keys of etcd's API. Layout 9 adds
-/// the prefix of session ids, and leases with a long TTL.
+/// the prefix of session ids, long TTLs, and the leases and latches whose end goes on in portions.
 enum SnapshotLayout {
     static let magic: [UInt8] = Array("LATCHSNP".utf8)
 
@@ -31,6 +31,7 @@ extension Rejection {
         case .requestMismatch: (3, "")
         case .limit(let text): (4, text)
         case .tooManyEarly: (5, "")
+        case .beingDeleted: (16, "")
         case .tokenMoved: (6, "")
         case .noSuchParticipant: (7, "")
         case .noSuchPrimitive: (8, "")

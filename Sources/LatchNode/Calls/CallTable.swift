@@ -72,6 +72,7 @@ struct CallTable {
     private var nextNumber: UInt64
     /// The calls whose command is applied but waits for earlier ones.
     var early = EarlyCalls()
+    var unfinished = UnfinishedCalls()
     /// The keep-alives that wait for others.
     var renewals: RenewalBuffer
     private let window: Int
@@ -91,7 +92,7 @@ struct CallTable {
 
     /// The number of calls whose command is not applied yet.
     var count: Int { calls.count }
-    var isEmpty: Bool { calls.isEmpty && early.isEmpty }
+    var isEmpty: Bool { calls.isEmpty && early.isEmpty && unfinished.isEmpty }
 
     var hasOwnCommands: Bool {
         calls.values.contains { call in
@@ -215,7 +216,9 @@ struct CallTable {
     }
 
     /// The earliest moment at which a call has waited too long.
-    var nextDeadline: Instant { min(deadlines.first?.deadline ?? .never, early.nextDeadline) }
+    var nextDeadline: Instant {
+        min(deadlines.first?.deadline ?? .never, early.nextDeadline, unfinished.nextDeadline)
+    }
 
     /// Removes and returns the calls whose deadline has passed.
     mutating func removeExpired(at now: Instant) -> [PendingCall] {
@@ -267,7 +270,7 @@ extension Command {
         case .by(_, let command): command.isUrgent
         case .leaderElected, .openSession, .closeSession, .delete, .sequenced, .closeGap, .expire,
             .handOverByOperator, .evict, .restore, .changeRules, .brief, .grantLease, .acquire,
-            .release, .inSlot, .keyed:
+            .release, .inSlot, .keyed, .inPortions, .sweep:
             false
         }
     }

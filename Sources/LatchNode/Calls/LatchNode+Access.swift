@@ -246,7 +246,8 @@ extension LatchNode {
         case .keyed(let command): judge(command, of: who)
         case .changeRules: refusal(who, .admin, nil) ?? .sign
         // Only nodes make these.
-        case .renew, .leaderElected, .restore, .closeGap, .expire, .by, .withdraw:
+        case .renew, .leaderElected, .restore, .closeGap, .expire, .by, .withdraw, .inPortions,
+            .sweep:
             refusal(who, .admin, nil) ?? .pass
         }
     }

@@ -16,7 +16,7 @@ extension LatchNode {
     /// The limit that keeps a command out; nil if there is none.
     private func overload(for command: Command, of waiter: Waiter, at now: Instant) -> NodeFailure?
     {
-        let waiting = calls.count + calls.early.count
+        let waiting = calls.count + calls.early.count + calls.unfinished.count
         if waiting >= tuning.maximumPendingCalls {
             return .overloaded("this node has \(counted(waiting, "call", "calls")) waiting")
         }
@@ -40,8 +40,10 @@ extension LatchNode {
             "calls wait for more than \(settings.longestQueueMilliseconds) ms on this node")
     }
 
-    /// A brief command needs level 2. Below it, the full form does the same.
-    private func atClusterLevel(_ command: Command) -> Command {
+    /// A brief command needs level 2. Below it, the full form does the same. From level 3 on, long
+    /// work goes in portions.
+    func atClusterLevel(_ command: Command) -> Command {
+        if raft.log.configuration(at: raft.commitIndex).level >= 3 { return command.portioned }
         if case .by(let caller, let inner) = command, case .brief = inner {
             return .by(caller, atClusterLevel(inner))
         }
@@ -124,7 +126,7 @@ extension Command {
         case .by(_, let command): command.work
         case .sequenced, .brief, .release, .withdraw, .leaderElected, .renew, .closeSession,
             .delete, .inSlot, .keyed, .closeGap, .expire, .handOverByOperator, .evict, .restore,
-            .changeRules:
+            .changeRules, .inPortions, .sweep:
             .other
         }
     }

@@ -25,8 +25,9 @@ extension LatchNode {
             case let (first?, requestIDs) = forbidden(in: renewal.session, for: who),
             deny(who, .hold, first) != nil
         else { return [] }
-        return stride(from: 0, to: requestIDs.count, by: callsPerTurn).map { start in
-            let some = requestIDs[start...].prefix(callsPerTurn)
+        let most = min(callsPerTurn, Limits.standard.workPerEntry)
+        return stride(from: 0, to: requestIDs.count, by: most).map { start in
+            let some = requestIDs[start...].prefix(most)
             return .withdraw(renewal.session, requestIDs: Array(some))
         }
     }

@@ -33,7 +33,7 @@ extension LatchNode {
             in: raft.currentTerm, at: now, logTimeMilliseconds: logTime, for: &machine,
             mayExpire: !route.isPaused(at: now) && !rivalWatch.rivalry.standsBack)
         for (duty, plain) in due {
-            let command: Command = withIDPrefix(plain)
+            let command: Command = atClusterLevel(withIDPrefix(plain))
             let number = calls.takeNumber()
             duties.proposed(duty, number: number)
             // The first command of a term comes before this turn's client commands: see
@@ -86,10 +86,15 @@ extension LatchNode {
 
     /// The moment at which a serving leader may next have a command of its own.
     func nextDuty(at now: Instant) -> Instant? {
-        guard leadership.isServing, !raft.isTransferring, !rivalWatch.rivalry.standsBack,
-            let next = machine.nextExpiryMilliseconds,
-            let moment = duties.moment(ofExpiryAfter: next, in: raft.currentTerm)
-        else { return nil }
+        guard leadership.isServing, !raft.isTransferring, !rivalWatch.rivalry.standsBack else {
+            return nil
+        }
+        let term = raft.currentTerm
+        let expiry = machine.nextExpiryMilliseconds.flatMap {
+            duties.moment(ofExpiryAfter: $0, in: term)
+        }
+        let isSweepDue = ask { $0.needsSweep } && duties.maySweep(in: term)
+        guard let moment = isSweepDue ? now : expiry else { return nil }
         // After a refusal the log is full, so there is no hurry.
         return max(moment, route.pausedUntil ?? now, now.advanced(byMilliseconds: 1))
     }

@@ -7,7 +7,7 @@ import RaftCore
 /// and proposes them again if they are still needed.
 struct LeaderDuties {
     enum Duty {
-        case leaderElected, expiry, logTime
+        case leaderElected, expiry, sweep, logTime
     }
 
     /// The longest time between two stamps of log time while the machine needs them. A failover
@@ -32,8 +32,8 @@ struct LeaderDuties {
     func isProposed(_ duty: Duty) -> Bool { underWay.values.contains(duty) }
 
     /// The commands that the leader of `term` must propose now. One of them expires sessions and
-    /// forgets unused latches. No session expires before the grace of this term's election is in
-    /// the log.
+    /// forgets unused latches, and one does a portion of long work. No session expires before the
+    /// grace of this term's election is in the log.
     ///
     /// - Parameter mayExpire: False shortly after a refusal, because the log is full.
     func commandsDue(
@@ -52,6 +52,7 @@ struct LeaderDuties {
                 due.append((.expiry, .expire(expired)))
             }
         }
+        if machine.needsSweep, maySweep(in: term), mayExpire { due.append((.sweep, .sweep)) }
         if machine.needsLogTime, !isProposed(.logTime),
             now.milliseconds(since: lastStamp) >= Self.stampIntervalMilliseconds
         {
@@ -65,6 +66,9 @@ struct LeaderDuties {
     func moment(ofExpiryAfter logTime: UInt64, in term: Term) -> Instant? {
         graceTerm == term && !isProposed(.expiry) ? clock.instant(of: logTime + 1) : nil
     }
+
+    /// One portion is in the log at a time, so that the commands of clients come in between.
+    func maySweep(in term: Term) -> Bool { graceTerm == term && !isProposed(.sweep) }
 
     mutating func stamped(at now: Instant) {
         if clock.isRunning { lastStamp = now }

@@ -140,7 +140,7 @@ extension NodeMeters {
         if case .by(_, .renew(let some)) = command { renewals &+= UInt64(some.count) }
         if case .keyed(.renew) = command { renewals &+= 1 }
         if case .by(_, .keyed(.renew)) = command { renewals &+= 1 }
-        let isExpiry = if case .expire = command { true } else { false }
+        let isExpiry = if case .expire = command.whole { true } else { false }
         for outcome in outcomes {
             if case .sessionEnded = outcome {
                 sessionsEnded &+= 1

@@ -37,6 +37,7 @@ extension LatchNode {
         if gate.earlyCount > 0, isCurrent(at: now) { queueTurn() }
         for grant in effects.reads { resolve(grant) }
         answerReads()
+        answerUnfinishedCalls(at: now)
         serveLargeRequests(at: now)
         paceWatches()
         ask { watchers.show(from: $0, confirmed: reads.confirmedObservers, at: now, into: &outbox) }
@@ -79,6 +80,10 @@ extension LatchNode {
         let isOwn = record.origin == settings.server.number
         if let session = record.command.sequence?.session { reads.sessionAdvanced(session) }
         meters.count(record.command, outcomes)
+        if case .sweep = record.command {
+            calls.unfinished.notePortion(
+                waitingUntil: now.advanced(byMilliseconds: settings.requestTimeoutMilliseconds))
+        }
         for outcome in outcomes {
             ask { watchers.note(outcome, of: $0, into: &outbox) }
             switch outcome {
@@ -92,7 +97,7 @@ extension LatchNode {
                 if !duties.applied(record.number, in: raft.currentTerm),
                     let call = calls.remove(record.number)
                 {
-                    complete(call, with: answer, at: index)
+                    complete(call, record.command, with: answer, at: index)
                 } else if let sink = lateAnswers.take(record.number) {
                     outbox.complete(sink, with: .answer(answer, index: index))
                 }
@@ -129,7 +134,9 @@ extension LatchNode {
         watchers.subscribers.abandon(key, isTaken: isOpen, at: index, into: &outbox)
     }
 
-    private func complete(_ call: PendingCall, with answer: Answer, at index: UInt64) {
+    private func complete(
+        _ call: PendingCall, _ command: Command, with answer: Answer, at index: UInt64
+    ) {
         if case .early = answer, let request = call.request {
             calls.early.add(
                 call.waiter, session: request.session, requestID: request.id,
@@ -137,8 +144,24 @@ extension LatchNode {
         } else if case .probe = call.waiter {
             calls.requeueLost(before: call.number)
             if calls.hasWaiting { queueTurn() }
+        } else if ask({ $0.isUnfinished(command) }) {
+            calls.unfinished.add(
+                UnfinishedCalls.Call(
+                    command: command, waiter: call.waiter, answer: answer, index: index,
+                    deadline: call.deadline))
         } else {
             self.answer(call.waiter, with: answer, at: index)
+        }
+    }
+
+    private func answerUnfinishedCalls(at now: Instant) {
+        guard !calls.unfinished.isEmpty else { return }
+        for call in calls.unfinished.removeDue(at: now, by: machine) {
+            if machine.isUnfinished(call.command) {
+                fail(call.waiter, .outcomeUnknown)
+            } else {
+                answer(call.waiter, with: call.answer, at: call.index)
+            }
         }
     }
 
@@ -208,6 +231,7 @@ extension LatchNode {
             outbox.complete(sink, with: .failed(.shuttingDown))
         }
         for waiter in calls.early.removeAll() { fail(waiter, .outcomeUnknown) }
+        for call in calls.unfinished.removeAll() { fail(call.waiter, .outcomeUnknown) }
         for read in reads.removeAll() { outbox.complete(read.sink, with: .failed(.shuttingDown)) }
         while let request = largeRequests.removeOldest() {
             outbox.complete(request.sink, with: .failed(.shuttingDown))

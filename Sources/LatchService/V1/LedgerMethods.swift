@@ -60,7 +60,7 @@ extension LatchView {
         guard let newest = ledger.last, token != 0, token <= newest.fencingToken else {
             return .unknown
         }
-        if token == newest.fencingToken { return newest.ended == nil ? .current : .outdated }
+        if token == newest.fencingToken { return hasLiveHolder(in: slot) ? .current : .outdated }
         if ledger.contains(where: { $0.fencingToken == token }) { return .outdated }
         // The token is older than the ledger. Whether it was granted or not, it is not current.
         let isOlder = ledger.first.map { token < $0.fencingToken && $0.term > 1 } ?? true

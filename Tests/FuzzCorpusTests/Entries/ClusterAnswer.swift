@@ -114,7 +114,7 @@ enum ClusterAnswer {
         case .sequenced, .handOverByOperator, .evict:
             .answer(.latched(Self.view.state, index: 5), index: index)
         case .leaderElected, .restore, .renew, .closeGap, .expire, .changeRules, .by, .withdraw,
-            .keyed:
+            .keyed, .inPortions, .sweep:
             .answer(.done, index: index)
         }
     }

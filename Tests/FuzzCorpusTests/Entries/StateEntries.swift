@@ -24,7 +24,7 @@ func fuzzSnapshot(_ input: [UInt8]) throws(FuzzFinding) {
             machine.apply(record, at: machine.lastApplied + 1, raftTerm: 1, into: &outcomes)
         }
     }
-    for command in keyStory + [.delete([lock])] {
+    for command in keyStory + [.sweep, .delete([lock]), .sweep, .sweep] {
         let record = LogRecord(
             origin: 1, number: 1, logTimeMilliseconds: machine.logTimeMilliseconds, command: command
         )
@@ -61,7 +61,7 @@ func fuzzBackup(_ input: [UInt8]) throws(FuzzFinding) {
 /// bytes again. After all of them the state must be sound and equal to its restored snapshot.
 func fuzzLogRecords(_ input: [UInt8]) throws(FuzzFinding) {
     var reader = InputReader(input)
-    var machine = LatchMachine(incarnation: 1)
+    var machine = LatchMachine(incarnation: 1, limits: smallPortions)
     var outcomes: [Outcome] = []
     while !reader.isEmpty, machine.lastApplied < 64 {
         let bytes = reader.bytes(Int(reader.number(UInt16.self)))
@@ -246,6 +246,24 @@ private let keyStory: [Command] = {
     ]
 }()
 
+/// Two latches are too many for one entry.
+private let smallPortions: Limits = {
+    var limits = Limits()
+    limits.workPerEntry = 1
+    return limits
+}()
+
+/// A lease that ends and a latch that is deleted, both over several entries.
+private let portionStory: [Command] = {
+    let lease = number(1)
+    return [
+        .grantLease(timeoutMilliseconds: 9_000), .openSession(name, timeoutMilliseconds: 9_000),
+        .openSession(name, timeoutMilliseconds: 9_000), acquire(pool, lease, 1, "alpha"),
+        acquire(pool, lease, 2, "beta", wait: 500), Command.revokeLease(lease).portioned,
+        Command.by("team", .delete([name])).portioned, .sweep, .sweep, .sweep, .sweep,
+    ]
+}()
+
 private func record(_ command: Command, at time: UInt64) -> [UInt8] {
     LogRecord(origin: 1, number: 1, logTimeMilliseconds: time, command: command).encoded()
 }
@@ -264,7 +282,7 @@ let logRecordSeeds: [[UInt8]] = {
     ]
     let stories: [[Command]] =
         ends.map { story + [$0] } + endsOfLeases.map { leaseStory + [$0] }
-        + endsOfSlots.map { slotStory + [$0] } + [keyStory]
+        + endsOfSlots.map { slotStory + [$0] } + [keyStory, portionStory]
     return stories.map { commands in
         commands.enumerated().flatMap { number, command in
             let bytes = record(command, at: UInt64(number) * 1_000)
@@ -273,13 +291,14 @@ let logRecordSeeds: [[UInt8]] = {
     }
 }()
 
-/// The state after each step of four short histories, with the layouts 6, 7 and 8.
+/// The state after each step of five short histories, with the layouts 6 to 9.
 let snapshotSeeds: [[UInt8]] =
     states(of: story) + Array(states(of: leaseStory).dropFirst(2))
     + Array(states(of: slotStory).dropFirst(4)) + Array(states(of: keyStory).suffix(5))
+    + Array(states(of: portionStory).suffix(6))
 
 private func states(of story: [Command]) -> [[UInt8]] {
-    var machine = LatchMachine(incarnation: 1)
+    var machine = LatchMachine(incarnation: 1, limits: smallPortions)
     var outcomes: [Outcome] = []
     return ([nil] + story.map(Optional.some)).map { command in
         if let command {

@@ -39,6 +39,38 @@ extension MachineDrill {
     }
 
     mutating func nextCommand(at time: UInt64) -> Command {
+        guard usesPortions, entriesAtLevelOne <= 0 else { return wholeCommand(at: time) }
+        if generator.happens(permille: model.needsSweep ? 150 : 5) { return .sweep }
+        if !model.remains.isEmpty, generator.happens(permille: 200) {
+            // The client of a lease that is over goes on.
+            let id = generator.pick(model.remains.keys.sorted())
+            var lease = MachineModel.Session(latch: .lease, owner: "", timeout: 0, deadline: 0)
+            lease.stays = model.remains[id]?.stays ?? [:]
+            return command(ofLease: id, lease).portioned
+        }
+        if model.limits.workPerEntry < 4, generator.happens(permille: 150) { return enlargeLease() }
+        let large = model.sessions.filter { $1.stays.count > model.limits.workPerEntry }.keys.min()
+        if let large, generator.happens(permille: 60) {
+            return Command.revokeLease(large).portioned
+        }
+        let command = wholeCommand(at: time)
+        return seldom() ? command : command.portioned
+    }
+
+    /// Lets one of two leases grow beyond a portion.
+    private mutating func enlargeLease() -> Command {
+        let ids = model.sessions.filter { $1.isLease }.keys.sorted().suffix(2)
+        guard ids.count == 2 else { return .grantLease(timeoutMilliseconds: timeout()) }
+        let (id, name) = (generator.pick(Array(ids)), name())
+        let newest = model.sessions[id]?.usedRequestIDs.max() ?? 0
+        let wait: UInt64 = generator.pick([40, .max, .max])
+        return .acquire(
+            Acquisition(
+                name, lease: id, requestID: newest + 1, participant: "q", waitMilliseconds: wait,
+                slots: slotCount(for: name)))
+    }
+
+    private mutating func wholeCommand(at time: UInt64) -> Command {
         if !recent.isEmpty, generator.happens(permille: 100) { return generator.pick(recent) }
         if model.nextExpiry <= time, generator.happens(permille: 400) { return expiry(at: time) }
         let ids = model.sessions.keys.sorted()
@@ -235,9 +267,9 @@ extension Command {
     /// Nodes make some commands themselves, which name no caller.
     fileprivate var mayBeSigned: Bool {
         switch self {
-        case .leaderElected, .restore, .closeGap, .expire, .withdraw, .by: false
+        case .leaderElected, .restore, .closeGap, .expire, .withdraw, .by, .sweep: false
         case .openSession, .renew, .closeSession, .delete, .sequenced, .handOverByOperator, .evict,
-            .changeRules, .brief, .grantLease, .acquire, .release, .inSlot, .keyed:
+            .changeRules, .brief, .grantLease, .acquire, .release, .inSlot, .keyed, .inPortions:
             true
         }
     }

@@ -22,6 +22,8 @@ package struct MachineDrill {
     private(set) var usesKeys = false
     /// Whether nearly all keys stand in the queue of one lock.
     private(set) var queuesKeys = false
+    /// Whether most commands that can take long go in portions.
+    private(set) var usesPortions = false
     /// The wall clock in milliseconds since 1970, some time after 1 January 2026.
     private var wallTime = MachineDrill.epoch
     /// A machine with the same digest, and another state.
@@ -37,6 +39,7 @@ package struct MachineDrill {
         generator = SeededGenerator(seed: seed)
         (self.machine, self.model) = (machine, model)
         usesKeys = !model.etcd.leases.isEmpty
+        usesPortions = model.layout == 9
         wallTime += generator.draw(upTo: 3_000 * Self.day)
     }
 
@@ -63,10 +66,14 @@ package struct MachineDrill {
         let usesKeys = own.happens(permille: 250)
         limits.keysPerLease = own.pick([1, 2, 3, limits.keysPerLease, limits.keysPerLease])
         limits.keyEvents = own.pick([1, 4, 12, limits.keyEvents])
+        var other = SeededGenerator(seed: seed &* 31)
+        limits.workPerEntry = other.pick([1, 1, 2, 3, limits.workPerEntry])
+        limits.participantsPerWork = other.pick([1, 2, limits.participantsPerWork])
         self.init(LatchMachine(limits: limits), MachineModel(limits: limits), seed: ~seed)
         entriesAtLevelOne = generator.pick([0, 0, 40, 1_000])
         isSharing = generator.happens(permille: 600)
         self.usesKeys = usesKeys
+        usesPortions = other.happens(permille: 500)
         queuesKeys = usesKeys && own.happens(permille: 500)
         if usesKeys { entriesAtLevelOne = min(entriesAtLevelOne, 40) }
     }

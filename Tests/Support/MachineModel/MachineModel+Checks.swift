@@ -27,6 +27,7 @@ extension MachineModel {
             true, "the changes right before the answer to \(command)")
         // With leases and keys, one entry may come back to a latch.
         if layout == 6 { try expect(told.count, Set(told).count, "the number of changes") }
+        try expect(machine.needsSweep, needsSweep, "the need for a sweep after \(command)")
         try expect(changes, keyChanges, "the events of \(command)")
         if actual != outcomes {
             try expect(actual.filter(\.isAnswer), outcomes.filter(\.isAnswer), "\(command)")
@@ -62,6 +63,8 @@ extension MachineModel {
             let slot = latch.slots[holder.slot]
             try expect([holder.fencingToken, holder.term], [slot.token, slot.term], "\(holder)")
             try expect(holder.value, slot.holder?.value, "\(holder)")
+            let isLive = slot.holder.map { remains[$0.key.owner] == nil }
+            try expect(view.hasLiveHolder(in: holder.slot), isLive, "the life of \(holder)")
         }
     }
 
@@ -75,6 +78,7 @@ extension MachineModel {
                 machine.sessionCount, machine.leaseCount, machine.acquisitionCount,
                 machine.primitiveCount, machine.renewalsPerSecond, machine.holderCount,
             ], counts, "the counts")
+        for id in remains.keys.sorted() { try expect(machine.losses(of: id), nil, "lease \(id)") }
         try expect(rules.matches(machine.access), true, "the rules \(machine.access.rules)")
         for (name, latch) in latches.sorted(by: { $0.key < $1.key }) {
             try compare(machine.view(name), of: name)
@@ -112,8 +116,13 @@ extension MachineModel {
         let first = [latch.slots[0].holder?.key, latch.waiters.first?.key].compactMap { $0 }
         try expect(machine.owners(in: name, all: false), first, "the holder and the next one")
         for (position, one) in latch.queue.enumerated() {
+            var place = latch.place(at: position)
+            if let cause = remains[one.key.owner]?.cause {
+                place = latch.place(at: nil)
+                (place.standing, place.isOwnerOver) = (.out(cause), true)
+            }
             try expect(
-                machine.place(of: one.key, named: one.name, in: name), latch.place(at: position),
+                machine.place(of: one.key, named: one.name, in: name), place,
                 "the place of \(one)")
         }
     }
@@ -158,7 +167,8 @@ extension MachineModel {
     /// Compares the work that a leader finds at a log time. The search changes only a cache.
     func compareExpiry(at time: UInt64, with machine: inout LatchMachine) throws(Violation) {
         let (found, due) = (machine.expiredSessions(at: time), dueSessions(at: time))
-        if limits.sessionsPerExpiry >= sessions.count + acquisitionCount + etcd.keys.count {
+        let crowd = latches.values.reduce(0) { $0 + $1.queue.count }
+        if limits.sessionsPerExpiry >= sessions.keys.reduce(crowd, { $0 + 2 * size(of: $1) }) {
             try expect(found, due, "the sessions that are over by \(time)")
         }
         try expect(

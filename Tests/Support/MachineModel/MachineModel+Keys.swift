@@ -284,6 +284,7 @@ extension MachineModel {
             ?? Key(new: pair)
         if old == nil {
             let queued = etcd.keys.values.count { $0.latch == new.latch }
+            guard !isClosed(new.latch) else { throw .limit("") }
             guard queued < limits.participantsPerLatch, hasRoom(for: keyChanges.count + 1) else {
                 throw .limit("")
             }

@@ -34,6 +34,11 @@ extension MachineModel {
     private mutating func fill(_ slot: Int, of name: PrimitiveName, _ cause: Cause) {
         while let next = latches[name]?.waiters.first {
             latches[name]?.waiters.removeFirst()
+            if let cause = remains[next.key.owner]?.cause {
+                marks.append(.passedEndedWaiter)
+                depart(next.key, .out(cause))
+                continue
+            }
             guard let since = latches[name]?.tooSoon(for: next.interval, at: logTime) else {
                 if next.key.isOfLease { marks.append(.acquiredAfterWait) }
                 return grant(slot, of: name, to: next, cause)
@@ -100,9 +105,14 @@ extension MachineModel {
         exitStatus: UInt8? = nil
     ) -> Bool {
         guard let latch = latches[name] else { return false }
+        // Only an operator changes the end of a lease that is over.
+        let over = cause == .evicted ? nil : remains[latch.queue[position].key.owner]
+        let (cause, exitStatus) = (over?.cause ?? cause, over == nil ? exitStatus : nil)
         if let slot = latch.slot(at: position) {
             guard latch.waiters.isEmpty || latch.slots[slot].token != number else { return false }
-            vacate(slot, of: name, cause, byOperator: cause == .evicted, exitStatus: exitStatus)
+            vacate(
+                slot, of: name, cause, byOperator: cause == .evicted && over == nil,
+                idleSince: over?.idleSince, exitStatus: exitStatus)
             fill(slot, of: name, cause)
         } else {
             latches[name]?.waiters.remove(at: position - latch.heldSlots.count)
@@ -112,9 +122,10 @@ extension MachineModel {
         return true
     }
 
-    private mutating func depart(_ key: ParticipantKey, _ departure: Departure) {
+    mutating func depart(_ key: ParticipantKey, _ departure: Departure) {
         outcomes.append(.departed(key, departure))
         sessions[key.owner]?.stays[key.requestID] = nil
+        remains[key.owner]?.stays[key.requestID] = nil
     }
 
     // MARK: Commands of sessions
@@ -139,6 +150,7 @@ extension MachineModel {
         switch command {
         case .join(let participant):
             guard let latch, !participant.text.isEmpty else { return .invalid }
+            guard !isClosed(name) else { return .limit("deletion") }
             if latch.position(of: key, named: participant.text) != nil { return nil }
             if let mismatch = latch.mismatch(with: 1) {
                 marks.append(.joinedSemaphore)
@@ -175,7 +187,9 @@ extension MachineModel {
     ) -> Rejection? {
         let slot = namedSlot
         guard let latch = latches[name], var former = latch.slots[slot].holder,
-            let position = latch.waiters.firstIndex(where: { $0.name == target })
+            let position = latch.waiters.firstIndex(where: {
+                $0.name == target && remains[$0.key.owner] == nil
+            })
         else { return .noSuchParticipant }
         let next = latch.waiters[position]
         guard latch.slots[slot].token != number else { return .limit("grants") }
@@ -190,22 +204,23 @@ extension MachineModel {
         grant(slot, of: name, to: next, .handedOver)
         announce(name)
         outcomes.append(.departed(former.key, .handedOver))
-        if stay(former.key)?.isWithdrawn == false {
-            sessions[former.key.owner]?.stays[former.key.requestID]?.limit = nil
-        }
+        if stay(former.key)?.isWithdrawn == false { setLimit(nil, of: former.key) }
         return nil
     }
 
     /// Ends sessions and leases together. Each of their slots passes on once, the lowest first.
     mutating func end(_ ids: [SessionID], _ cause: Cause) {
-        var lastSigns: [SessionID: UInt64] = [:]
+        var idleSince: [SessionID: UInt64] = [:]
+        var tally = Tally()
         var ended: [SessionID: Session] = [:]
         defer { deleteKeys(of: ended, cause) }
-        for id in ids {
+        for id in ids.sorted() {
             guard let session = remove(session: id) else { continue }
-            lastSigns[id] = session.deadline - session.timeout
-            for requestID in session.stays.keys {
-                depart(ParticipantKey(lease: id, requestID: requestID), .out(cause))
+            if !keepsStays(of: id, session, cause, &tally) {
+                idleSince[id] = cause == .expired ? session.deadline - session.timeout : logTime
+                for requestID in session.stays.keys {
+                    depart(ParticipantKey(lease: id, requestID: requestID), .out(cause))
+                }
             }
             guard session.isLease else { continue }
             ended[id] = session
@@ -215,15 +230,17 @@ extension MachineModel {
                 marks.append(.endedSeveralLatches)
             }
         }
-        guard !lastSigns.isEmpty else { return }
-        for (name, latch) in latches
-        where latch.queue.contains(where: { lastSigns[$0.key.owner] != nil }) {
-            latches[name]?.waiters.removeAll { lastSigns[$0.key.owner] != nil }
+        if !idleSince.isEmpty { takeOut(cause) { idleSince[$0.owner] } }
+    }
+
+    /// Takes out all participants for which `idleSince` knows the beginning of the gap.
+    mutating func takeOut(_ cause: Cause, idleSince: (ParticipantKey) -> UInt64?) {
+        for (name, latch) in latches where latch.queue.contains(where: { idleSince($0.key) != nil })
+        {
+            latches[name]?.waiters.removeAll { idleSince($0.key) != nil }
             for (number, slot) in latch.slots.enumerated() {
-                guard let holder = slot.holder, let lastSign = lastSigns[holder.key.owner] else {
-                    continue
-                }
-                vacate(number, of: name, cause, idleSince: cause == .expired ? lastSign : nil)
+                guard let holder = slot.holder, let since = idleSince(holder.key) else { continue }
+                vacate(number, of: name, cause, idleSince: since)
                 fill(number, of: name, cause)
             }
             announce(name)
@@ -352,8 +369,13 @@ extension MachineModel {
     }
 
     mutating func forgetUnused() {
+        var tally = Tally()
         for (since, name) in unused.prefix(limits.sessionsPerExpiry)
-        where since + limits.forgetAfterMilliseconds < logTime { forget(name) }
+        where since + limits.forgetAfterMilliseconds < logTime {
+            let crowd = (latches[name]?.slots.count ?? 0) / limits.participantsPerWork
+            guard tally.add(crowd, upTo: isPortioned ? limits.workPerEntry : .max) else { return }
+            forget(name)
+        }
     }
 
     /// The longest unused latch comes first.

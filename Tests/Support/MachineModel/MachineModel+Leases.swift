@@ -2,7 +2,12 @@ package import LatchMachine
 
 // The model's leases: their acquisitions (I39) and their losses (I40).
 extension MachineModel {
-    var acquisitionCount: Int { sessions.values.reduce(0) { $0 + $1.stays.count } }
+    var acquisitionCount: Int { allStays.reduce(0) { $0 + $1.stays.count } }
+
+    /// The acquisitions of each lease, also of one that is over.
+    var allStays: [(lease: LeaseID, stays: [UInt64: Stay])] {
+        sessions.map { ($0, $1.stays) } + remains.map { ($0, $1.stays) }
+    }
 
     /// Each lease needs three renewals for each TTL. Shorter TTLs than 100 ms count as that.
     package var renewalsPerSecond: Int {
@@ -10,7 +15,9 @@ extension MachineModel {
         return leases.reduce(0) { $0 + Int(3_000_000 / max($1.timeout, 100)) } / 1_000
     }
 
-    package func stay(_ key: ParticipantKey) -> Stay? { sessions[key.owner]?.stays[key.requestID] }
+    package func stay(_ key: ParticipantKey) -> Stay? {
+        (sessions[key.owner]?.stays ?? remains[key.owner]?.stays)?[key.requestID]
+    }
 
     /// The latch of an acquisition, and its position there.
     private func find(_ key: ParticipantKey) -> (name: PrimitiveName, latch: Latch, position: Int)?
@@ -26,6 +33,9 @@ extension MachineModel {
         else { return .refused(.invalid) }
         guard let lease = session(key.owner), lease.isLease else {
             return .refused(.unknownSession)
+        }
+        if !lease.usedRequestIDs.contains(key.requestID), isClosed(name) {
+            return .refused(.beingDeleted)
         }
         guard sessions[key.owner]?.usedRequestIDs.insert(key.requestID).inserted == true else {
             return repeated(request)
@@ -92,7 +102,9 @@ extension MachineModel {
 
     mutating func release(_ key: ParticipantKey, exitStatus: UInt8?) -> Answer {
         guard key.requestID > 0 else { return .refused(.invalid) }
-        guard session(key.owner)?.isLease == true else { return .closed }
+        guard session(key.owner)?.isLease == true || remains[key.owner] != nil else {
+            return .closed
+        }
         if sessions[key.owner]?.usedRequestIDs.insert(key.requestID).inserted == true {
             marks.append(.releasedBeforeAcquire)
         }
@@ -116,16 +128,17 @@ extension MachineModel {
     }
 
     /// Sets the end of a withdrawn grant, or takes any time limit away.
-    private mutating func setLimit(_ limit: UInt64?, of key: ParticipantKey) {
+    mutating func setLimit(_ limit: UInt64?, of key: ParticipantKey) {
         sessions[key.owner]?.stays[key.requestID]?.limit = limit
         sessions[key.owner]?.stays[key.requestID]?.isWithdrawn = limit != nil
+        remains[key.owner]?.stays[key.requestID]?.limit = limit
     }
 
     /// The acquisition whose time has been over for longest.
     private var mostOverdue: ParticipantKey? {
         var overdue: [(UInt64, ParticipantKey)] = []
-        for (id, session) in sessions {
-            for (requestID, stay) in session.stays {
+        for (id, stays) in allStays {
+            for (requestID, stay) in stays {
                 guard let limit = stay.limit, limit < logTime else { continue }
                 overdue.append((limit, ParticipantKey(lease: id, requestID: requestID)))
             }
@@ -134,8 +147,11 @@ extension MachineModel {
     }
 
     mutating func endOverdueStays() {
+        var tally = Tally()
         for _ in 0..<limits.sessionsPerExpiry {
             guard let key = mostOverdue, let (name, latch, position) = find(key) else { return }
+            let most = isPortioned ? limits.workPerEntry : .max
+            guard tally.add(crowd(around: key, in: name), upTo: most) else { return }
             if stay(key)?.isWithdrawn == true {
                 guard remove(at: position, from: name, .expired) else { return }
                 marks.append(.withdrawalEnded)
@@ -150,7 +166,7 @@ extension MachineModel {
 
     /// Notes that a holder loses its grant without its consent.
     mutating func noteLoss(of key: ParticipantKey, token: UInt64, _ cause: Cause) {
-        guard key.isOfLease else { return }
+        guard key.isOfLease, remains[key.owner] == nil else { return }
         sessions[key.owner]?.losses.append(
             KnownLoss(requestID: key.requestID, token: token, cause: cause, index: index))
         outcomes.append(.leaseChanged(key.owner))

@@ -134,6 +134,7 @@ extension Command {
         switch self {
         case .keyed(.grant(_, _, isLong: true)), .leaderElected(_, idPrefix: 1...): 3
         case .brief, .grantLease, .acquire, .release, .withdraw, .inSlot, .keyed: 2
+        case .inPortions, .sweep: 3
         case .by(_, let command): command.documentedLevel
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
             .closeGap, .expire, .handOverByOperator, .evict, .changeRules:
@@ -150,6 +151,8 @@ extension Command {
             return 8
         }
         if case .release(_, .some) = self { return 8 }
+        if case .inPortions = self { return 9 }
+        if case .sweep = self { return 9 }
         if case .inSlot = self { return 8 }
         if case .keyed = self { return 8 }
         return 5 + documentedLevel

@@ -47,6 +47,9 @@ package struct MachineModel: Sendable {
     /// The layout that a snapshot of this state needs.
     private(set) var layout: UInt8 = 6
     package var deleters: [PrimitiveName: String] = [:]
+    package var remains: [LeaseID: Remains] = [:]
+    /// The latches whose deletion is under way, with its author.
+    package var doomed: [PrimitiveName: String] = [:]
     var highestForgottenTerm: UInt64 = 0
     private(set) var incarnation: UInt16 = 0
     private var idPrefix: UInt16 = 0
@@ -58,9 +61,11 @@ package struct MachineModel: Sendable {
     package private(set) var logTime: UInt64 = 0
     private(set) var wallTime: UInt64 = 0
     /// The name that the entry gives its caller; empty for none.
-    package private(set) var caller = ""
+    package internal(set) var caller = ""
     /// The slot whose grant its command names.
     private(set) var namedSlot = 0
+    /// Whether it leaves long work to later entries.
+    var isPortioned = false
     /// Its outcomes, with the answer last. The text of a limit is only its first word.
     package var outcomes: [Outcome] = []
     package var endedGrants: [(key: ParticipantKey, token: UInt64, isByOperator: Bool)] = []
@@ -79,6 +84,7 @@ package struct MachineModel: Sendable {
     package mutating func apply(_ record: LogRecord?, at index: UInt64, in term: UInt64) {
         (self.index, raftTerm, caller, outcomes, opening) = (index, term, "", [], nil)
         (namedSlot, endedGrants, marks, keyChanges) = (0, [], [], [])
+        isPortioned = false
         guard let record else { return }
         logTime = max(logTime, record.logTimeMilliseconds)
         wallTime = record.wallTimeMilliseconds
@@ -107,12 +113,17 @@ package struct MachineModel: Sendable {
         case .by(let name, let command):
             caller = name
             return perform(command)
+        case .inPortions(let command):
+            isPortioned = true
+            return perform(command)
+        case .sweep: sweep()
         case .leaderElected(let length, let prefix):
             idPrefix = max(idPrefix, prefix)
             grace = (logTime, max(logTime + length, grace.start + grace.length) - logTime)
         case .restore(let number):
             incarnation = max(incarnation, number)
             end(Array(sessions.keys), .restored)
+            while needsSweep { sweep() }
             if layout >= 8 { (etcd.history, etcd.droppedThrough) = ([], index) }
         case .openSession(let name, let timeout): return open(on: name, timeout: timeout)
         case .grantLease(let timeout): return open(on: .lease, timeout: timeout)
@@ -121,6 +132,9 @@ package struct MachineModel: Sendable {
             if session(id)?.latch == name { end([id], .closed) }
             return .closed
         case .delete(let names, let evenIfHeld):
+            if let later = postponeDeletion(of: names, evenIfHeld: evenIfHeld) {
+                return .deleted(later)
+            }
             if evenIfHeld { revokeLeases { names.contains($0.latch) } }
             return .deleted(names.map { delete($0, evenIfHeld: evenIfHeld) })
         case .sequenced(let name, let id, let requestID, let command):
@@ -173,8 +187,8 @@ package struct MachineModel: Sendable {
         var next =
             latches.values.lazy.compactMap(\.unusedSince).min()
             .map { $0 + limits.forgetAfterMilliseconds } ?? .max
-        for session in sessions.values {
-            for stay in session.stays.values { next = min(next, stay.limit ?? .max) }
+        for (_, stays) in allStays {
+            for stay in stays.values { next = min(next, stay.limit ?? .max) }
         }
         return next
     }
@@ -192,6 +206,7 @@ package struct MachineModel: Sendable {
     private mutating func open(on name: PrimitiveName, timeout: UInt64) -> Answer {
         guard sessions.count < limits.sessions else { return .refused(.limit("sessions")) }
         guard !isForKeys(name) else { return .refused(.onlyForKeys) }
+        guard !isClosed(name) else { return .refused(.beingDeleted) }
         guard name == .lease || use(name) else { return .refused(.limit("latches")) }
         let timeout = min(max(timeout, 10), 86_400_000)
         sessions[sessionID] = Session(
@@ -243,6 +258,9 @@ package struct MachineModel: Sendable {
             return change(name, by: command, of: id, isBrief: true)
         }
         guard session.latch == name, !session.isLease else { return .refused(.unknownSession) }
+        if case .join = command, [0, session.decided + 1].contains(requestID), isClosed(name) {
+            return .refused(.beingDeleted)
+        }
         if requestID == 0 { return change(name, by: command, of: id, isBrief: isBrief) }
         let key = StreamKey(session: id, stream: requestID)
         if requestID <= session.decided { return repeated(command, key, in: session) }

@@ -80,6 +80,8 @@ package enum Mark: Int, CaseIterable, Sendable {
     case withdrawnWaiter, withdrawalEnded, withdrawalTakenBack
     case renewalReportedLoss, watchedLoss, watchedEnd
     case leaseAtLevelOne, leaseAfterUpgrade, snapshotAfterUpgrade, levelThreeAfterUpgrade
+    case endedInPortions, passedEndedWaiter, deletedInPortions, refusedDuringDeletion
+    case answeredAfterPortions
     // Slots and intervals
     case grantedFurtherSlot, filledSeveralSlots, changedSlotCount, slotsMismatch, joinedSemaphore
     case skippedAtOnce, skippedAtTurn, ranAfterInterval, ranAfterOutage

@@ -38,7 +38,7 @@ struct CommandCopies: Sendable {
     /// Notes an entry that was applied for the first time. Nodes put several keep-alives into one.
     mutating func noteApplied(_ record: LogRecord) throws(Violation) {
         switch record.command {
-        case .leaderElected, .restore, .closeGap, .expire, .withdraw, .inSlot:
+        case .leaderElected, .restore, .closeGap, .expire, .withdraw, .inSlot, .inPortions, .sweep:
             return
         case .renew(let renewals):
             for renewal in renewals { try noteApplied(.renew([renewal]), record.origin) }
@@ -76,14 +76,15 @@ extension NodeFailure {
 }
 
 extension Command {
-    /// The command without its caller, its slot and a lease id that a node has drawn, in the full
-    /// form. A node may choose either form.
+    /// The command without its caller, its slot, its portions and a lease id that a node has drawn,
+    /// in the full form. A node may choose either form.
     var plain: Command {
         if case .by(_, let command) = self { return command.plain }
         if case .inSlot(_, let command) = self { return command.plain }
         if case .keyed(.grant(let id, let seconds, let isLong)) = self, id >= 1 << 62 {
             return .keyed(.grant(0, seconds: seconds, isLong: isLong))
         }
+        if case .inPortions(let command) = self { return command }
         guard case .brief(let name, let session, let requestID, let command) = self else {
             return self
         }

@@ -135,6 +135,7 @@ final class GivenCall: @unchecked Sendable {
             expect(
                 !command.plain.hasAuthor || log[index].caller == caller ?? "", "I43 rights",
                 "writes entry \(index) in the name of \"\(log[index].caller)\"")
+            judgeCompletion(of: command.plain, at: index)
             guard command.opensLease, canAskElsewhere else { return }
             expect(
                 window.contains { log[$0].renewalsPerSecond < options.maximumRenewalsPerSecond },
@@ -144,6 +145,15 @@ final class GivenCall: @unchecked Sendable {
         // default: open set (all other pairs)
         default: break
         }
+    }
+
+    /// I39: the answer to a revocation or a deletion comes after its last portion.
+    private func judgeCompletion(of command: Command, at index: UInt64) {
+        guard log[index].isUnfinished(command) else { return }
+        simulation.mark(.answeredAfterPortions)
+        expect(
+            (index...max(index, record.applied)).contains { !log[$0].isUnfinished(command) },
+            "I39 leases", "answers before the last portion")
     }
 
     /// Checks that the node may serve the call.
@@ -342,7 +352,7 @@ extension Command {
         case .delete(let names, _): names.map { (.operate, $0) }
         case .handOverByOperator(let name, _, _), .evict(let name, _, _, _): [(.operate, name)]
         case .changeRules, .renew, .leaderElected, .restore, .closeGap, .expire, .by, .withdraw,
-            .inSlot:
+            .inSlot, .inPortions, .sweep:
             [(.admin, nil)]
         }
     }
@@ -359,7 +369,7 @@ extension Command {
         case .openSession, .grantLease, .delete, .handOverByOperator, .evict, .changeRules, .keyed:
             true
         case .closeSession, .sequenced, .brief, .acquire, .release, .renew, .leaderElected,
-            .restore, .closeGap, .expire, .by, .withdraw, .inSlot:
+            .restore, .closeGap, .expire, .by, .withdraw, .inSlot, .inPortions, .sweep:
             false
         }
     }

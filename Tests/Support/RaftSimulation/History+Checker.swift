@@ -22,7 +22,8 @@ extension History {
     ///   - tolerance: the milliseconds by which a fast clock may end a session early.
     ///   - ends: the time up to which a latch's history counts. It is set for latches that were
     ///     forgotten, or were created again after others were forgotten. Clients cannot know that.
-    ///   - withdrawnAt: the time of the first withdrawal of a right. The checker has no such event.
+    ///   - withdrawnAt: the time of the first withdrawal of a right, or of the first work in
+    ///     portions. The checker has no such events.
     func checkLinearizability(
         tolerance: UInt64, until ends: [PrimitiveName: UInt64], withdrawnAt: UInt64?,
         _ marks: inout Marks
@@ -172,7 +173,8 @@ extension History.Operation {
                 latch: "\(name)", participant: participant,
                 session: session > 0 ? session : nil, token: token > 0 ? token : nil)
         case .leaderElected, .restore, .renew, .sequenced(_, _, _, .openStream), .closeGap, .expire,
-            .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw, .inSlot, .keyed:
+            .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw, .inSlot, .keyed,
+            .inPortions, .sweep:
             // Clients send none of these as a command.
             .read(latch: "none", session: nil)
         }
@@ -224,6 +226,7 @@ extension History.Operation {
         case .refused(.invalid): .refused(reason: "invalid")
         case .refused(.limit(let text)): .refused(reason: text)
         case .refused(.tooManyEarly): .refused(reason: "too many early")
+        case .refused(.beingDeleted): .refused(reason: "being deleted")
         case .done, .renewed, .early, .streamOpened, .refused(.rulesMoved),
             .placed, .refused(.onlyForKeys), .keyed:
             nil

@@ -108,6 +108,12 @@ final class JoinSink: PlaceSink, @unchecked Sendable {
     }
 
     private func check(_ place: Place, at index: UInt64) {
+        if let cause = simulation.truth.models[index].remains[interest.key.owner]?.cause {
+            // It may have left its latch for another reason before.
+            let isOut = [.out(cause), simulation.truth.leases.ends[interest.key]].contains(
+                place.standing)
+            return expect(isOut && place.isOwnerOver, "is shown \(place) after its lease")
+        }
         if let truth = truePlace(at: index) {
             return expect(place == truth, "is shown \(place) at \(index), not \(truth)")
         }
@@ -130,6 +136,8 @@ final class JoinSink: PlaceSink, @unchecked Sendable {
         guard let last = shown, last.index < applied, last.place.standing != standing else {
             return
         }
+        // The waiter of a lease that is over may wait for its portion.
+        guard simulation.truth.models[applied].remains[interest.key.owner] == nil else { return }
         var delay = Simulation.deliveryDelay
         if case .queued(let position) = standing {
             guard interest.reportsPosition else { return }

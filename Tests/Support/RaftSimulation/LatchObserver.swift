@@ -27,7 +27,7 @@ struct LatchObserver: Sendable {
                 case .tokenMoved, .noSuchParticipant, .limit, .invalid, .slotsMismatch:
                     self = .denied(rejection)
                 case .unknownSession, .alreadyAcknowledged, .gap, .requestMismatch,
-                    .tooManyEarly, .noSuchPrimitive, .rulesMoved, .onlyForKeys:
+                    .tooManyEarly, .noSuchPrimitive, .rulesMoved, .onlyForKeys, .beingDeleted:
                     return nil
                 }
             case .done, .sessionOpened, .renewed, .closed, .deleted, .streamOpened, .early,
@@ -99,7 +99,7 @@ struct LatchObserver: Sendable {
             decidedUpTo[session] = max(decidedUpTo[session] ?? 0, requestID)
         case .sequenced(_, _, _, .openStream), .leaderElected, .openSession, .renew, .closeGap,
             .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw, .inSlot,
-            .keyed:
+            .keyed, .inPortions, .sweep:
             break
         case .sequenced(let name, _, _, _), .closeSession(let name, _),
             .handOverByOperator(let name, _, _), .evict(let name, _, _, _):
@@ -187,7 +187,7 @@ struct LatchObserver: Sendable {
         case (.leaderElected, _), (.restore, _), (.openSession, _), (.closeSession, _),
             (.delete, _), (.closeGap, _), (.expire, _), (.renew, _), (.handOverByOperator, _),
             (.evict, _), (.changeRules, _), (.by, _), (.brief, _), (.grantLease, _), (.acquire, _),
-            (.release, _), (.withdraw, _), (.inSlot, _), (.keyed, _):
+            (.release, _), (.withdraw, _), (.inSlot, _), (.keyed, _), (.inPortions, _), (.sweep, _):
             break
         }
     }
@@ -282,7 +282,8 @@ struct LatchObserver: Sendable {
         for participant in state.participants where !name.isOfEtcd {
             let sessionsOfName = joined[name]?[participant] ?? []
             try require(
-                sessionsOfName.contains { sessions[$0]?.isOpen == true }, "I13 one holder",
+                sessionsOfName.contains { isOpen($0) || machine.isUnfinished(.revokeLease($0)) },
+                "I13 one holder",
                 "\(participant) takes part in \(name) at \(index), its session is gone")
         }
         let highest = highestToken[name] ?? 0
@@ -301,7 +302,8 @@ extension Answer {
     /// Whether the request id of a command with this answer is used up.
     fileprivate var isDecision: Bool {
         switch self {
-        case .refused(.unknownSession), .refused(.requestMismatch), .refused(.tooManyEarly), .early:
+        case .refused(.unknownSession), .refused(.requestMismatch), .refused(.tooManyEarly), .early,
+            .refused(.beingDeleted):
             false
         case .refused, .latched, .streamOpened, .done, .sessionOpened, .renewed, .closed, .deleted,
             .applied, .leaseGranted, .placed, .keyed:

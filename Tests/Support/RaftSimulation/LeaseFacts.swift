@@ -11,6 +11,7 @@ struct LeaseFacts {
     private(set) var refused: Set<ParticipantKey> = []
     /// The time since which a time limit is over and no expiry entry came.
     private(set) var overdueSince: UInt64?
+    /// The time of the first withdrawal, or of the first work in portions.
     private(set) var firstWithdrawal: UInt64?
 
     /// Takes the model directly after a command.
@@ -31,6 +32,7 @@ struct LeaseFacts {
             refused.insert(request.key)
         }
         if case .withdraw = command { firstWithdrawal = firstWithdrawal ?? now }
+        if model.needsSweep { firstWithdrawal = firstWithdrawal ?? now }
         if case .expire = command { overdueSince = nil }
         if case .leaderElected = command { overdueSince = nil }
         overdueSince = model.nextTimeLimit < model.logTime ? overdueSince ?? now : nil

@@ -433,6 +433,7 @@ final class SimulatedClient {
             simulation.mark(.unknownSession)
             forgetSession()
         case .done, .early, .renewed, .streamOpened, .refused(.tooManyEarly),
+            .refused(.beingDeleted),
             .leaseGranted, .placed, .keyed:
             break
         }
@@ -449,7 +450,7 @@ extension Rejection {
         switch self {
         case .tokenMoved, .noSuchParticipant, .noSuchPrimitive: true
         case .unknownSession, .alreadyAcknowledged, .gap, .requestMismatch, .limit, .tooManyEarly,
-            .invalid, .rulesMoved, .slotsMismatch, .onlyForKeys:
+            .invalid, .rulesMoved, .slotsMismatch, .onlyForKeys, .beingDeleted:
             false
         }
     }

@@ -154,7 +154,7 @@ extension Simulation {
         case .sequenced, .handOverByOperator, .evict: noteMove(record.command, outcomes.last)
         case .changeRules: if case .answer(.done)? = outcomes.last { mark(.changedRules) }
         case .renew, .expire, .openSession, .closeSession, .restore, .by, .brief, .grantLease,
-            .acquire, .release, .withdraw, .inSlot, .keyed:
+            .acquire, .release, .withdraw, .inSlot, .keyed, .inPortions, .sweep:
             break
         }
         if truth.ledgers.isFull { mark(.ledgerFull) }
@@ -170,7 +170,7 @@ extension Simulation {
         case .evict: mark(.evicted)
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
             .closeGap, .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release,
-            .withdraw, .inSlot, .keyed:
+            .withdraw, .inSlot, .keyed, .inPortions, .sweep:
             break
         }
     }
@@ -216,6 +216,7 @@ extension Simulation {
         case .done, .sessionOpened, .renewed, .closed, .deleted, .streamOpened,
             .refused(.unknownSession), .refused(.requestMismatch), .refused(.invalid),
             .refused(.rulesMoved), .refused(.slotsMismatch), .refused(.onlyForKeys), .applied,
+            .refused(.beingDeleted),
             .leaseGranted, .placed, .keyed:
             break
         }

@@ -137,6 +137,10 @@ extension Simulation {
                 quiet < expiryBound, "I16 expires at last",
                 "\(truth.latches.openCount) sessions live \(quiet) ms after the last one ended")
         }
+        guard !truth.models.newest.needsSweep else {
+            return try require(
+                quiet < expiryBound, "I39 leases", "portions are left after \(quiet) ms")
+        }
         let patience = options.limits.forgetAfterMilliseconds
         guard truth.uses.count == 0 || patience > SwarmOptions.longestForgetting else {
             return try require(

@@ -330,6 +330,9 @@ package struct SwarmOptions: Sendable {
         clients.leases = generator.pick([1, 2, 2, 3])
         limits.acquisitionsPerLease = generator.pick([2, 200_000, 200_000])
         limits.contendersPerLatch = max(limits.participantsPerLatch, generator.pick([3, 16_384]))
+        var own = generator
+        limits.workPerEntry = own.pick([1, 1, 2, limits.workPerEntry, limits.workPerEntry])
+        limits.participantsPerWork = own.pick([1, limits.participantsPerWork])
         guard generator.happens(permille: 400) else { return }
         // Under many faults, few leases live as long as a wait, a loss or a withdrawal takes.
         requestTimeoutMilliseconds = 1_500

@@ -95,6 +95,9 @@ struct Truth {
             now: now, level: level)
         try ledgers.note(applied) { latches.safeUntil($0) }
         models.apply(whole, in: entry.term.rawValue)
+        for lease in models.newest.remains.values {
+            ledgers.semaphores.formUnion(lease.stays.values.map(\.latch))
+        }
         try leases.note(record.command, models.newest, at: now)
         try uses.note(applied)
         if case .sequenced(_, let session, let stream, .openStream(let seen)) = record.command {
@@ -149,7 +152,8 @@ struct Truth {
         case .acquire(let request): session = request.key.owner
         case .release(let key, _): session = key.owner
         case .leaderElected, .restore, .openSession, .delete, .closeGap, .expire,
-            .handOverByOperator, .evict, .changeRules, .by, .grantLease, .withdraw, .inSlot, .keyed:
+            .handOverByOperator, .evict, .changeRules, .by, .grantLease, .withdraw, .inSlot, .keyed,
+            .inPortions, .sweep:
             return
         }
         guard let owner = owners[session], owner != caller else { return }
@@ -244,6 +248,7 @@ struct Truth {
         -> Bool
     {
         first < last && copies.isSingle(command, at: id)
+            && !models[last].isUnfinished(command.plain)
             && log[Int(first)..<Int(last)].contains {
                 $0.origin == id.number && $0.command == command.plain
                     && $0.outcomes.last != .answer(.early)

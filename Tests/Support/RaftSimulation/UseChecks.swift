@@ -38,6 +38,7 @@ struct UseChecks: Sendable {
     private mutating func noteEnd(of name: PrimitiveName, _ applied: Applied) {
         existing.remove(name)
         if case .delete = applied.record.command { return highestTerms[name] = nil }
+        if case .sweep = applied.record.command { return highestTerms[name] = nil }
         if case .expire = applied.record.command {
             marks.append(.forgotLatch)
         } else {

@@ -144,7 +144,7 @@ class LatchServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def RevokeLease(self, request, context):
-        """Ends a lease, and frees all its latches in one step. Succeeds if the lease is already over.
+        """Ends a lease, and answers when all its latches are free. Succeeds if the lease is already over.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

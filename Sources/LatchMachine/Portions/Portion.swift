@@ -1,0 +1,64 @@
+import HashTreeCollections
+
+/// The work that one entry may still do. It counts, so it is the same on every node.
+///
+/// A change of a latch costs one. A crowded latch costs more, and that is counted apart, so that
+/// the first change always fits.
+struct Portion {
+    /// The number of changes that still fit.
+    private(set) var room: Int
+    private var roomForCrowds: Int
+    /// The latches whose crowd is counted.
+    private var counted = SortedChunks<PrimitiveName>()
+
+    init(size: Int) { (room, roomForCrowds) = (size, size) }
+
+    /// Counts one change. Returns false if it does not fit.
+    ///
+    /// - Parameter name: The latch, if all its changes in this entry reach its crowd together.
+    mutating func admit(crowd: Int, once name: PrimitiveName? = nil) -> Bool {
+        guard room > 0 else { return false }
+        if crowd > 0, name.map(counted.contains) != true {
+            guard roomForCrowds > 0 else { return false }
+            roomForCrowds -= crowd
+            if let name { counted.insert(name) }
+        }
+        room -= 1
+        return true
+    }
+}
+
+extension LatchMachine {
+    /// The further work of taking a participant out of its latch. Each stream gets a frame with the
+    /// whole queue, and the search for the next holder may pass every waiter.
+    func crowd(around key: ParticipantKey, in name: PrimitiveName) -> Int {
+        guard let latch = state.primitives[name]?.value else { return 0 }
+        let (streams, queue) = (latch.cursors.count, latch.queue.count / limits.participantsPerWork)
+        guard streams == 0, queue > 0 else { return streams + queue }
+        return latch.queue.ticket(of: key).flatMap(Queue.slot(of:)) == nil ? 0 : queue
+    }
+
+    /// Counts the changes of latches that the end of a session or lease causes. Returns false if
+    /// they do not all fit.
+    func admit(endOf id: SessionID, to portion: inout Portion) -> Bool {
+        guard let lease = state.leases[id] else {
+            guard let name = state.sessions[id]?.primitive else { return true }
+            return portion.admit(
+                crowd: crowd(around: ParticipantKey(session: id), in: name), once: name)
+        }
+        return lease.latches.count <= portion.room
+            && lease.latches.allSatisfy { requestID, name in
+                let key = ParticipantKey(lease: id, requestID: requestID)
+                return portion.admit(crowd: crowd(around: key, in: name), once: name)
+            }
+    }
+
+    /// The number of things that end with a session or lease; at least 1.
+    func size(of id: SessionID) -> Int {
+        guard let session = state.sessions[id], !session.isLease else {
+            return max(1, state.keySpace.value.attached(to: id).count + acquisitionCount(of: id))
+        }
+        let participants = state.primitives[session.primitive]?.value.queue.count(ofSession: id)
+        return max(1, (participants ?? 0) + session.streams.count)
+    }
+}
