@@ -16,10 +16,24 @@ struct Main {
     }
 
     private func run() async -> Int32 {
+        if wishes.areStepsWanted { return measureSteps() }
         TrapReport.install()
         if let seed = wishes.shrink { return shrink(seed) }
         if let seed = wishes.seed { return tell(seed) }
         return await runMany()
+    }
+
+    /// Prints the CPU time of each kind of step with its largest input.
+    private func measureSteps() -> Int32 {
+        print("| Step, with its largest input | steps | CPU ms of the longest |\n|---|---:|---:|")
+        for step in LongStep.portioned + LongStep.limited + LongStep.whole {
+            var meter = StepMeter(.full) { UInt64(clock()) * 1_000 }
+            step.run(&meter)
+            let milliseconds = String(format: "%.1f", Double(meter.nanoseconds) / 1e6)
+            print("| \(step) | \(meter.steps) | \(milliseconds) |")
+            fflush(nil)
+        }
+        return 0
     }
 
     // MARK: One seed

@@ -6,6 +6,7 @@ struct Wishes {
         usage: latchsim [--seeds N] [--first S] [--threads T] [--marks] [--quiet] [--keep-going]
                latchsim --seed S [--without PARTS]     one seed with its whole story
                latchsim --shrink S [--without PARTS]   the smallest world in which it fails
+               latchsim --steps                        the longest steps of the state machine
         PARTS: a list such as crash,loss,clients=1,ms=400 of what to leave out:
           \(SwarmMask.Part.allCases.map(\.rawValue).joined(separator: " "))
         Exit status: 0 no violation; 1 a violation, or 10,000 seeds with a leak, too many undecided
@@ -19,6 +20,7 @@ struct Wishes {
     var shrink: UInt64?
     var mask = SwarmMask()
     var areMarksWanted = false
+    var areStepsWanted = false
     /// Whether to print only the result, without progress and without shrinking.
     var isQuiet = false
     /// Whether to run all seeds and list every failure.
@@ -29,6 +31,7 @@ struct Wishes {
         while let word = rest.popFirst() {
             switch word {
             case "--marks": areMarksWanted = true
+            case "--steps": areStepsWanted = true
             case "--quiet": isQuiet = true
             case "--keep-going": keepsGoing = true
             case "--without":
