@@ -20,6 +20,7 @@ package final class LatchNode: @unchecked Sendable {
     let transport: any PeerLinks
     package let runInBackground: BackgroundRunner
     let inbox: Inbox
+    let room: RequestRoom
     let publication: StatusPublication
     package let beacon: Beacon = Beacon()
     /// The moment from which the next refusal for a limit may get a log line.
@@ -124,6 +125,7 @@ package final class LatchNode: @unchecked Sendable {
         self.loop = loop
         self.logger = logger
         inbox = Inbox(capacity: settings.tuning.maximumPendingCalls)
+        room = RequestRoom(settings.thresholds)
         raft = try Raft(
             id: settings.server, configuration: cluster, settings: settings.raft, seed: seed,
             restoring: recovered,
@@ -172,6 +174,10 @@ package final class LatchNode: @unchecked Sendable {
 
     /// Takes one call. The node completes its sink exactly once, on the sink's own loop.
     package func submit(_ request: NodeRequest, from caller: Caller) {
+        guard let request = room.admit(request) else {
+            let text = "this node has \(room.capacity) bytes of large requests waiting"
+            return refuse(request, .overloaded(text))
+        }
         switch inbox.offer(Submission(request: request, caller: caller)) {
         case .wake: wake()
         case .taken: break

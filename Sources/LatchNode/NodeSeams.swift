@@ -85,6 +85,9 @@ extension LatchNode {
     /// Whether commands of the node itself take room among the calls.
     package var hasOwnCommands: Bool { calls.hasOwnCommands }
 
+    /// Whether the node counts no bytes for any call.
+    package var countsNoBytes: Bool { room.isEmpty && calls.bytesInFlight + calls.urgentBytes == 0 }
+
     /// Drops all calls without an answer, as the end of the process would. Some refer to the node.
     package func forgetCalls() { (calls, outbox) = (CallTable(firstNumber: 0), Outbox()) }
 }

@@ -79,6 +79,15 @@ package struct Thresholds: Sendable {
     /// The number of calls in flight at which only urgent ones follow. A renewal cannot pass an
     /// entry in the log, so this bounds its wait there.
     package var callsInFlight: Int = 1_024
+    /// The same for the bytes of their commands.
+    package var bytesInFlight: Int = 8 << 20
+    /// The bytes up to which a request needs no place in the ``RequestRoom``. The calls for one
+    /// latch need less, even with the longest names.
+    package var smallRequestBytes: Int = 4 << 10
+    /// The bytes of the unanswered larger requests, and likewise those of the keep-alives.
+    package var pendingBytes: Int = 128 << 20
+    /// The bytes of committed entries that wait for the machine, at which a node takes no more.
+    package var unappliedBytes: Int = 64 << 20
     /// The number of stale places beyond which the table of calls deletes them.
     package var stalePlaces: Int = 64
     /// The largest number of keep-alives in one entry. Fewer than the calls that a connection may
@@ -119,8 +128,9 @@ package struct NodeTuning: Sendable {
     package var maximumPendingCalls = 50_000
     /// The largest number of Events streams on this node.
     package var maximumSubscribers = 50_000
-    /// The least number of applied entries between two snapshots.
+    /// The number of applied entries after which a snapshot is due, and likewise their bytes.
     package var snapshotEveryEntries: UInt64 = 20_000
+    package var snapshotEveryBytes: Int = 20 << 20
     /// Whether each change of a holder and each deletion gets a log line.
     package var logsHolders: Bool = false
 }

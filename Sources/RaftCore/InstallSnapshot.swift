@@ -152,9 +152,9 @@ extension Raft {
     /// Plans the deletion of old entries, in the snapshot's transaction (B33). Some remain for
     /// followers that are a little behind.
     private mutating func schedulePurge(behind index: LogIndex, into effects: inout Effects) {
-        let kept = UInt64(max(0, settings.entriesKeptBehindSnapshot))
-        guard index.rawValue > kept else { return }
-        let purge = LogIndex(index.rawValue - kept)
+        let purge = log.indexBeforeTail(
+            endingAt: index, maximumEntries: settings.entriesKeptBehindSnapshot,
+            maximumBytes: settings.bytesKeptBehindSnapshot)
         guard purge > log.baseIndex else { return }
         effects.persist?.purgeThrough = purge
         persistence.updateNewest { $0.compactThrough = purge }
@@ -174,6 +174,7 @@ extension Raft {
             preconditionFailure("a log that was compacted has a snapshot of what is gone (§7)")
         }
         followers[position].enter(.snapshot, nextIndex: snapshot.lastIncludedIndex.next())
+        followers[position].lagsAfterSnapshot = true
         followers[position].transfer = SnapshotTransfer(
             snapshot: snapshot, offset: 0, sentAt: now)
         sendSnapshotChunk(to: position, into: &effects)

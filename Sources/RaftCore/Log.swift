@@ -161,6 +161,21 @@ package struct Log: Sendable {
         return (Array(entries[start..<end]), bytes)
     }
 
+    /// The index before the longest run of entries that ends at `last` and fits both limits.
+    func indexBeforeTail(endingAt last: LogIndex, maximumEntries: Int, maximumBytes: Int)
+        -> LogIndex
+    {
+        var (index, bytes) = (last, 0)
+        for entry in slice(from: firstIndex, through: last).suffix(max(0, maximumEntries))
+            .reversed()
+        {
+            bytes += entry.payload.count
+            guard bytes <= maximumBytes else { break }
+            index = index.previous()
+        }
+        return index
+    }
+
     /// The payload bytes of the entries after `index`.
     func payloadBytes(after index: LogIndex) -> Int {
         guard index < lastIndex else { return 0 }

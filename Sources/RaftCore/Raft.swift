@@ -83,6 +83,7 @@ package struct Raft: Sendable {
     package mutating func reload(_ new: RaftSettings) {
         settings.maximumUncommittedBytes = new.maximumUncommittedBytes
         settings.entriesKeptBehindSnapshot = new.entriesKeptBehindSnapshot
+        settings.bytesKeptBehindSnapshot = new.bytesKeptBehindSnapshot
     }
 
     /// Handles `input`, and adds the work for the host to `effects`.

@@ -24,6 +24,8 @@ package struct RaftSettings: Sendable, Equatable {
     /// The number of entries kept before the snapshot's index, for followers that are a little
     /// behind.
     package var entriesKeptBehindSnapshot = 10_000
+    /// The limit for the payload bytes of those entries.
+    package var bytesKeptBehindSnapshot: Int = 10 << 20
     /// The largest number of waiting reads. A leader that reaches it is cut off.
     package var maximumWaitingReads: Int = 100_000
     /// The number of waiting batches from which on a message gets no batch of its own.

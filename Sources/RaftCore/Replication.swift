@@ -32,6 +32,8 @@ struct Follower: Sendable {
     private(set) var inFlight: [InFlight] = []
     private(set) var inFlightBytes = 0
     var transfer: SnapshotTransfer?
+    /// Whether it has got a snapshot, and the later entries are not all on their way yet.
+    var lagsAfterSnapshot: Bool = false
 
     mutating func noteSent(through lastIndex: LogIndex, bytes: Int) {
         inFlight.append(InFlight(lastIndex: lastIndex, bytes: bytes))
@@ -286,6 +288,11 @@ extension Raft {
         if isProgress { advanceCommitIndex(into: &effects) }
         guard role == .leader else { return }
         sendEntries(to: position, into: &effects)
+        if followers[position].mode == .replicate,
+            followers[position].nextIndex > lastIndex(for: position)
+        {
+            followers[position].lagsAfterSnapshot = false
+        }
         sendCommitNotice(to: position, into: &effects)
         if isProgress { continueTransfer(into: &effects) }
     }

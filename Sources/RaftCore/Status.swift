@@ -61,9 +61,10 @@ extension Raft {
             })
     }
 
-    /// Whether a follower that this leader can reach receives a snapshot.
+    /// Whether a follower that this leader can reach receives a snapshot, or the entries that
+    /// came meanwhile. A new snapshot would delete them.
     package var isSendingSnapshot: Bool {
-        followers.contains { $0.transfer != nil && !election.unreachable.contains($0.id) }
+        followers.contains { $0.lagsAfterSnapshot && !election.unreachable.contains($0.id) }
     }
 
     /// The last index up to which the durable log of `server` equals this leader's. Zero if this

@@ -278,6 +278,11 @@ struct Server: Service {
         settings.tuning.maximumPendingCalls = tuning.limits.requestsInFlight
         settings.tuning.maximumSubscribers = tuning.limits.eventStreams
         settings.tuning.snapshotEveryEntries = UInt64(tuning.snapshot.everyEntries)
+        // An operator who asks for more entries than the default gets 1 KiB for each.
+        settings.tuning.snapshotEveryBytes = max(
+            settings.tuning.snapshotEveryBytes, tuning.snapshot.everyEntries << 10)
+        settings.raft.bytesKeptBehindSnapshot = max(
+            settings.raft.bytesKeptBehindSnapshot, tuning.snapshot.keepEntries << 10)
         return settings
     }
 

@@ -66,6 +66,9 @@ struct CallTable {
     /// The same for calls that pass those.
     private var urgent: Deque<UInt64> = []
     private var inFlight = 0
+    private(set) var bytesInFlight: Int = 0
+    /// The bytes of the urgent commands, sent or not.
+    private(set) var urgentBytes: Int = 0
     private let level: @Sendable (Command) -> UInt8
     /// In order of deadline. Some may already be answered.
     private var deadlines: Deque<(deadline: Instant, number: UInt64)> = []
@@ -76,6 +79,7 @@ struct CallTable {
     /// The keep-alives that wait for others.
     var renewals: RenewalBuffer
     private let window: Int
+    private let windowBytes: Int
     private let stalePlaces: Int
 
     /// - Parameter firstNumber: A random number for each process. So an entry from an earlier
@@ -85,6 +89,7 @@ struct CallTable {
         level: @escaping @Sendable (Command) -> UInt8 = { $0.level }
     ) {
         (window, stalePlaces) = (thresholds.callsInFlight, thresholds.stalePlaces)
+        windowBytes = thresholds.bytesInFlight
         renewals = RenewalBuffer(thresholds)
         self.level = level
         nextNumber = firstNumber
@@ -102,11 +107,11 @@ struct CallTable {
     }
     /// Whether a call can be sent now.
     var hasWaiting: Bool { !urgent.isEmpty || !waiting.isEmpty && !isWindowFull }
-    var isWindowFull: Bool { inFlight >= window }
+    var isWindowFull: Bool { inFlight >= window || bytesInFlight >= windowBytes }
 
     /// The deadline of the oldest call that waits for others in flight; nil if there is none.
     func deadlineOfOldestBlocked() -> Instant? {
-        guard inFlight >= window / 2 else { return nil }
+        guard inFlight >= window / 2 || bytesInFlight > windowBytes / 2 else { return nil }
         return waiting.first.flatMap { calls[$0]?.deadline }
     }
 
@@ -125,6 +130,7 @@ struct CallTable {
             isUrgent: command.isUrgent, waiter: waiter,
             request: command.sequence.flatMap { $0.id > 0 ? $0 : nil }, deadline: deadline)
         enqueue(call)
+        if call.isUrgent { urgentBytes += call.encodedCommand.count }
         // Nearly always the newest call is the last one. Only calls that had to wait for the rules
         // have less time left.
         var place = deadlines.count
@@ -149,6 +155,7 @@ struct CallTable {
         {
             guard let call = calls[number]?.takeOff(in: term) else { continue }
             inFlight += 1
+            bytesInFlight += call.encodedCommand.count
             body(call)
             taken += 1
             size += call.encodedCommand.count
@@ -158,9 +165,15 @@ struct CallTable {
     func contains(_ number: UInt64) -> Bool { calls[number] != nil }
 
     mutating func remove(_ number: UInt64) -> PendingCall? {
-        let call = calls.removeValue(forKey: number)
-        if case .inFlight = call?.state { inFlight -= 1 }
+        guard let call = calls.removeValue(forKey: number) else { return nil }
+        if call.state != .waiting { land(call) }
+        if call.isUrgent { urgentBytes -= call.encodedCommand.count }
         return call
+    }
+
+    private mutating func land(_ call: PendingCall) {
+        inFlight -= 1
+        bytesInFlight -= call.encodedCommand.count
     }
 
     /// Removes the call if it was sent to the leader of `term`.
@@ -173,7 +186,7 @@ struct CallTable {
     mutating func requeue(_ number: UInt64, handedIn term: Term) {
         guard var call = calls[number], call.state == .inFlight(term) else { return }
         call.state = .waiting
-        inFlight -= 1
+        land(call)
         enqueue(call)
     }
 
@@ -255,7 +268,7 @@ struct CallTable {
     mutating func removeAll() -> [PendingCall] {
         let all = calls.values.sorted { $0.number < $1.number }
         calls = [:]
-        (waiting, urgent, inFlight) = ([], [], 0)
+        (waiting, urgent, inFlight, bytesInFlight, urgentBytes) = ([], [], 0, 0, 0)
         deadlines = []
         return all
     }

@@ -80,13 +80,18 @@ extension LatchNode {
     }
 
     /// Renewals have a limit of their own, so that other calls cannot take their room.
-    private var hasRoomForRenewals: Bool { calls.count < 2 * tuning.maximumPendingCalls }
+    private var hasRoomForRenewals: Bool {
+        guard calls.urgentBytes < settings.thresholds.pendingBytes else { return false }
+        return calls.count < 2 * tuning.maximumPendingCalls
+    }
 
     private func admit(_ command: Command, _ batch: RenewalBuffer.Batch, _ deadline: Instant) {
         guard hasRoomForRenewals else {
-            return fail(
-                .renewals(batch),
-                .overloaded("this node has \(counted(calls.count, "call", "calls")) waiting"))
+            let waiting: String =
+                calls.urgentBytes < settings.thresholds.pendingBytes
+                ? counted(calls.count, "call", "calls")
+                : "\(calls.urgentBytes) bytes of keep-alives"
+            return fail(.renewals(batch), .overloaded("this node has \(waiting) waiting"))
         }
         calls.add(command, waiter: .renewals(batch), deadline: deadline)
     }

@@ -100,7 +100,7 @@ extension LatchNode {
     func dispatch(at now: Instant) {
         flushRenewals(at: now)
         if raft.role == .leader {
-            if acceptsCommands, leadership.isServing || !lacksIDPrefix {
+            if acceptsCommands, !isBacklogFull, leadership.isServing || !lacksIDPrefix {
                 if !raft.isTransferring { proposeWaiting() }
                 let isHeldBack: Bool = proposals.holdsBack(
                     committed: raft.commitIndex, patience: settings.releasePatienceMilliseconds,

@@ -75,7 +75,8 @@ extension LatchNode {
         case .raft(let message):
             // This node would lead before it can serve. The leader stays, or asks again.
             if case .timeoutNow = message.body, !committed.isApplied { return }
-            raft.step(.received(message), at: now, into: &effects)
+            let heard: Message = isBacklogFull ? message.withoutLog : message
+            raft.step(.received(heard), at: now, into: &effects)
             updateFreshness(from: message, at: now)
         case .proposals(let forwarded):
             acceptForwarded(forwarded, from: server)
@@ -90,5 +91,17 @@ extension LatchNode {
         case .stateDigest(let index, let digest):
             judge(digests.compare(digest, of: server, at: index, among: raft.configuration))
         }
+    }
+}
+
+extension Message {
+    /// Turns AppendEntries into a heartbeat that says nothing about the log, as during a snapshot.
+    /// The leader's window then fills. A later mismatch makes it send the entries again.
+    fileprivate var withoutLog: Message {
+        guard case .appendEntries(let append) = body else { return self }
+        let heartbeat = AppendEntries(
+            prevLogIndex: .zero, prevLogTerm: .zero, entries: [], leaderCommit: append.leaderCommit,
+            readRound: append.readRound, expectsReply: append.expectsReply)
+        return Message(from: from, term: term, body: .appendEntries(heartbeat))
     }
 }

@@ -9,7 +9,11 @@ struct CommittedLog {
     /// The index of the snapshot that will replace the machine; nil if there is none.
     var restoring: LogIndex?
     /// The entries that wait, also for that snapshot.
-    var entries: Deque<Entry> = []
+    private(set) var entries: Deque<Entry> = []
+    /// Their payload bytes.
+    private(set) var waitingBytes: Int = 0
+    /// The payload bytes of the applied entries after the newest snapshot.
+    var bytesSinceSnapshot: Int = 0
     var lastAppliedTerm: Term
     var freshness = Freshness()
     /// The last index of the newest snapshot.
@@ -25,8 +29,26 @@ struct CommittedLog {
 
     var isApplied: Bool { restoring == nil && entries.isEmpty }
 
+    mutating func append(_ new: [Entry]) {
+        entries.append(contentsOf: new)
+        for entry in new { waitingBytes += entry.payload.count }
+    }
+
+    /// Removes and returns the next entry to apply.
+    mutating func takeNext() -> Entry? {
+        guard let entry = entries.popFirst() else { return nil }
+        waitingBytes -= entry.payload.count
+        bytesSinceSnapshot += entry.payload.count
+        return entry
+    }
+
+    /// Notes that the snapshot at `index` replaces the entries that wait.
+    mutating func awaitSnapshot(at index: LogIndex) {
+        (restoring, entries, waitingBytes, bytesSinceSnapshot) = (index, [], 0, 0)
+    }
+
     /// Whether a snapshot must wait, although `count` entries were applied since the last one, and
-    /// `least` are enough.
+    /// `least` are enough. Both may be bytes instead.
     ///
     /// A snapshot of 1 MiB or more waits until the log has a third, a half or two thirds of its
     /// bytes, by the node's `rank` among the members. So it costs little beside the entries, and
@@ -70,6 +92,10 @@ extension LatchNode {
     /// then known. This does not say that the node is up to date: ``Freshness`` does.
     var hasAppliedInTerm: Bool { committed.lastAppliedTerm == raft.currentTerm }
 
+    /// Whether so many entries wait for the machine that this node takes no more. A leader then
+    /// holds its proposals back, and a follower hears only heartbeats.
+    var isBacklogFull: Bool { committed.waitingBytes >= settings.thresholds.unappliedBytes }
+
     /// Tells the Raft server whether this node needs to know of each commit at once. An idle
     /// follower does not, which saves two wake-ups for each write.
     func updateAwaitsCommit() {
@@ -84,15 +110,16 @@ extension LatchNode {
             schedule.isSliceDue(at: loop.now)
         else { return true }
         let end = loop.now + Self.slice
+        let wasFull: Bool = isBacklogFull
         var count = 0
         var outcomes: [Outcome] = []
-        while count < settings.maximumEntriesPerTurn, let entry = committed.entries.popFirst() {
+        while count < settings.maximumEntriesPerTurn, let entry = committed.takeNext() {
             guard apply(entry, &outcomes) else { return false }
             count += 1
             if loop.now >= end { break }
         }
         meters.applied &+= UInt64(count)
-        if !committed.entries.isEmpty { schedule.leaveWork() }
+        if wasFull || !committed.entries.isEmpty { schedule.leaveWork() }
         return true
     }
 
@@ -101,8 +128,7 @@ extension LatchNode {
     /// Starts to replace the machine with the leader's snapshot, which is decoded in the
     /// background. Entries that wait are dropped, and none is applied until the decoding ends.
     func beginRestoring(_ snapshot: Snapshot) {
-        committed.restoring = snapshot.lastIncludedIndex
-        committed.entries = []
+        committed.awaitSnapshot(at: snapshot.lastIncludedIndex)
         // The snapshot replaced the entries that would answer these calls.
         for call in calls.removeInFlight() { fail(call.waiter, .outcomeUnknown) }
         for waiter in calls.early.removeAll() { fail(waiter, .outcomeUnknown) }
@@ -150,16 +176,20 @@ extension LatchNode {
     func takeSnapshotIfDue() {
         let (index, term) = (LogIndex(machine.lastApplied), committed.lastAppliedTerm)
         let count = index.rawValue - committed.snapshotIndex.rawValue
+        func isDue(after amount: UInt64, least: UInt64) -> Bool {
+            amount >= least
+                && !CommittedLog.delaysSnapshot(
+                    after: amount, least: least, snapshotBytes: raft.snapshot?.data.count ?? 0,
+                    logBytes: raft.log.payloadBytes, rank: committed.rank,
+                    isSending: raft.isSendingSnapshot, thresholds: settings.thresholds)
+        }
+        let bytes = UInt64(committed.bytesSinceSnapshot)
         guard !committed.isSnapshotInProgress, committed.restoring == nil,
-            count >= tuning.snapshotEveryEntries,
-            !CommittedLog.delaysSnapshot(
-                after: count, least: tuning.snapshotEveryEntries,
-                snapshotBytes: raft.snapshot?.data.count ?? 0, logBytes: raft.log.payloadBytes,
-                rank: committed.rank, isSending: raft.isSendingSnapshot,
-                thresholds: settings.thresholds)
+            isDue(after: count, least: tuning.snapshotEveryEntries)
+                || isDue(after: bytes, least: UInt64(tuning.snapshotEveryBytes))
         else { return }
         committed.isSnapshotInProgress = true
-        committed.snapshotIndex = index
+        (committed.snapshotIndex, committed.bytesSinceSnapshot) = (index, 0)
         meters.snapshotBegan = loop.now.uptimeNanoseconds
         let image = machine.snapshotImage()
         runInBackground { [weak self] in

@@ -28,7 +28,7 @@ extension LatchNode {
             storage.persist(persist)
         }
         if let snapshot = effects.restore { beginRestoring(snapshot) }
-        committed.entries.append(contentsOf: effects.apply)
+        committed.append(effects.apply)
         let wasFull = calls.isWindowFull
         guard applyCommitted() else { return }
         if wasFull, calls.hasWaiting { schedule.leaveWork() }

@@ -56,6 +56,7 @@ package enum Mark: Int, CaseIterable, Sendable {
     // Thresholds
     case callsOverSeveralTurns, waitedForWindow, refusedForQueue, fullRenewalEntry, refusedNames
     case refusedLargeRequest, refusedKeyWatch, refusedProgress, renewedLargeLease, delayedSnapshot
+    case refusedForBytes
     case refusedReadOfLeader, fullDiskQueue, refusedForDisk, handedOverForDisk
     case manyLosses, manyAcquisitions, manyUsedRanges, manyDeletions, manyRulesAndGaps
 

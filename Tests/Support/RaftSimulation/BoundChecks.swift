@@ -63,6 +63,14 @@ extension Simulation {
                 && image.entries.count - after <= options.settings.entriesKeptBehindSnapshot,
             "I19 bounds",
             "\(process.id) keeps \(image.entries.count) entries, \(after) after its snapshot")
+        let all: Int = image.entries.reduce(0) { $0 + $1.payload.count }
+        let kept: Int = image.entries.prefix { $0.index <= snapshot }
+            .reduce(0) { $0 + $1.payload.count }
+        try require(
+            (isDelayed || all - kept < Int(patience) * options.snapshotEveryBytes)
+                && kept <= options.settings.bytesKeptBehindSnapshot,
+            "I19 bounds", "\(process.id) keeps \(all) bytes of entries, \(kept) before its snapshot"
+        )
     }
 
     /// Withdrawals share the room of keep-alives. The check counts only those that cannot have

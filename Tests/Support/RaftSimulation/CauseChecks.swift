@@ -38,7 +38,7 @@ extension Simulation {
 
     /// Only a small limit can be reached by the node's own commands.
     private func hasOwnCommands(_ process: SimulatedProcess, _ node: LatchNode) -> Bool {
-        min(process.maximumPendingCalls, options.thresholds.callsInFlight) < 100
+        (min(process.maximumPendingCalls, options.leastWindow) < 100 || options.hasSmallRoom)
             && node.hasOwnCommands
     }
 

@@ -69,6 +69,7 @@ extension GivenCall {
             return isNodeFull || purpose.command != nil && had(\.fullLog)
                 || room != .participant && isRoomFull || isTooLarge
                 || reaches(.refusedForQueue, if: hasLongQueue)
+                || reaches(.refusedForBytes, if: mayLackBytes)
         }
     }
 
@@ -136,6 +137,11 @@ extension GivenCall {
             || purpose.command != nil && commands >= limit
     }
 
+    /// Whether other requests can have used up the bytes. A participant or a stream needs none.
+    private var mayLackBytes: Bool {
+        options.hasSmallRoom && room == .call && (!others.isEmpty || had(\.ownCommands))
+    }
+
     private var isRoomFull: Bool {
         let others = record.begun[room.rawValue] - 1 - before.ended
         switch room {
@@ -169,7 +175,7 @@ extension GivenCall {
     /// Whether enough other commands were there to hold this one back. Keep-alives pass them.
     private var mayWaitForWindow: Bool {
         if case .request(.renew) = purpose { return false }
-        let window = options.thresholds.callsInFlight
+        let window = options.leastWindow
         return others.count(where: \.isCommand) >= window || window < 100 && had(\.ownCommands)
     }
 
@@ -189,7 +195,7 @@ extension GivenCall {
         let isLong = commands.contains {
             process.clock - $0.givenAt > options.longestQueueMilliseconds
         }
-        let most = options.thresholds.callsInFlight
+        let most = options.leastWindow
         return isLong && commands.count > most / 2 || most < 100 && had(\.ownCommands)
     }
 

@@ -208,6 +208,10 @@ extension Simulation {
                 "\(process.id) serves streams, and no session lives")
             try checkLogLength(of: process)
             try require(
+                process.node?.countsNoBytes == true || !process.record.unanswered.isEmpty
+                    || process.node?.hasOwnCommands == true,
+                "I19 bounds", "\(process.id) counts bytes, and no call waits")
+            try require(
                 process.record.wishes.isEmpty, "I46 wishes", "\(process.id) leaves a wish open")
             try require(
                 process.node?.machine.encodeSnapshot() == bytes, "I8 state machine safety",
@@ -227,7 +231,8 @@ extension Simulation {
     /// Reordered or dropped messages and snapshots take longer, so some seeds leave this out.
     private func examine(_ process: SimulatedProcess) {
         guard options.network.isStream, options.network.bufferedFrames > 3,
-            options.settings.entriesKeptBehindSnapshot > 0
+            options.settings.entriesKeptBehindSnapshot > 0,
+            options.settings.bytesKeptBehindSnapshot > 300
         else { return judgement.isDone = true }
         func ask(_ request: SimulatedClient.Request, then next: @escaping () -> Void) {
             let askedAt = now

@@ -283,6 +283,7 @@ package final class Simulation: @unchecked Sendable {
         settings.tuning.maximumPendingCalls = process.maximumPendingCalls
         settings.tuning.maximumSubscribers = options.maximumSubscribers
         settings.tuning.snapshotEveryEntries = options.snapshotEveryEntries
+        settings.tuning.snapshotEveryBytes = options.snapshotEveryBytes
         settings.digestEveryEntries = options.digestEveryEntries
         settings.maximumContenders = options.maximumContenders
         settings.maximumObservers = SwarmOptions.maximumObservers

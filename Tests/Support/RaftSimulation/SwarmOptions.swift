@@ -127,6 +127,7 @@ package struct SwarmOptions: Sendable {
     package var diskMilliseconds: ClosedRange<UInt64> = 0...2
     package var turnDelayMilliseconds: ClosedRange<UInt64> = 0...1
     package var snapshotEveryEntries: UInt64 = 20
+    var snapshotEveryBytes: Int = 20 << 20
     package var digestEveryEntries: UInt64 = 8
     package var graceMilliseconds: UInt64 = 100
     package var requestTimeoutMilliseconds: UInt64 = 1_000
@@ -247,6 +248,7 @@ package struct SwarmOptions: Sendable {
                 (clients.leases, clients.keyClients) = (1, 2)
             }
         }
+        shrinkSizes(for: seed)
         let hasKeys = clients.keyClients > 0
         guard clients.leases > 0, generator.happens(permille: hasKeys ? 350 : 150) else { return }
         // A right can be lost only by a client that has come as far as using it.
@@ -285,6 +287,27 @@ package struct SwarmOptions: Sendable {
         (thresholds.stuckMilliseconds, thresholds.handOverMilliseconds) = (0, 300)
         nemesis.slowDisk = 3
     }
+
+    /// Makes the limits in bytes of some seeds small.
+    private mutating func shrinkSizes(for seed: UInt64) {
+        var generator = SeededGenerator(seed: ~seed &* 3)
+        guard generator.happens(permille: 200) else { return }
+        let small: [(WritableKeyPath<Self, Int>, ClosedRange<UInt64>)] = [
+            (\.snapshotEveryBytes, 200...1_000), (\.settings.bytesKeptBehindSnapshot, 0...300),
+            (\.thresholds.bytesInFlight, 60...200), (\.thresholds.pendingBytes, 60...300),
+            (\.thresholds.unappliedBytes, 1...200),
+        ]
+        for (limit, range) in small where generator.happens(permille: 500) {
+            self[keyPath: limit] = Int(generator.draw(from: range))
+        }
+        if hasSmallRoom { thresholds.smallRequestBytes = 0 }
+    }
+
+    /// Whether a few requests may use up the bytes that a node has for them.
+    var hasSmallRoom: Bool { thresholds.pendingBytes < 1 << 20 }
+
+    /// The least number of calls in flight that may hold others back.
+    var leastWindow: Int { thresholds.bytesInFlight < 1 << 20 ? 1 : thresholds.callsInFlight }
 
     /// The wait after which a node may say that its disk is stuck.
     var stuckMilliseconds: UInt64 {
