@@ -87,6 +87,59 @@ struct FloodTests {
         #expect(stage.acquire(.demo, lease, number + 1).standings.count == 1)
     }
 
+    @Test("under lasting overload repeated calls and releases pass, and only new ones are refused")
+    func repetitions() throws {
+        let stage = try NodeStage.atNewestLevel { $0.thresholds.callsInFlight = 2 }
+        let (session, lease) = (stage.open(), stage.grantLease())
+        func join(_ requestID: UInt64, _ participant: String) -> Command {
+            .join(.demo, session, requestID: requestID, participant: participant)
+        }
+        func attempt(_ requestID: UInt64) -> Command {
+            .acquire(
+                Acquisition(
+                    .demo, lease: lease, requestID: requestID, participant: "p", waitMilliseconds: 0
+                ))
+        }
+        stage.apply(join(1, "holder"))
+        stage.apply(join(2, "gone"))
+        stage.apply(.leave(.demo, session, requestID: 3, participant: "gone"))
+        stage.apply(attempt(1))
+        stage.disk.isBusy = true
+        func isRefused(_ command: Command) -> Bool {
+            let sink = ResultSink(loop: stage.loop, canAskElsewhere: true)
+            stage.node.submit(.command(command, sink))
+            stage.loop.run()
+            return !sink.isWaiting
+        }
+        for _ in 0..<5 { #expect(!isRefused(.delete([]))) }
+        stage.loop.advanceTime(by: .milliseconds(600))
+        for command in [join(4, "new"), join(0, "gone"), join(4, "new").briefly, attempt(2)] {
+            #expect(isRefused(command), "\(command)")
+        }
+        let passing: [Command] = [
+            join(1, "holder"), join(1, "holder").briefly, join(0, "holder"), join(4, "holder"),
+            join(2, "gone"), attempt(1), .release(ParticipantKey(lease: lease, requestID: 1)),
+            .leave(.demo, session, requestID: 5, participant: "holder"), .revokeLease(lease),
+            .closeSession(.demo, session),
+        ]
+        for command in passing { #expect(!isRefused(command), "\(command)") }
+    }
+
+    @Test("at the limit of streams, a stream can still be opened again")
+    func repeatedStream() throws {
+        let stage = try NodeStage { $0.tuning.maximumSubscribers = 1 }
+        stage.node.startOnLoop()
+        let session = stage.open()
+        let isOpened: [Bool] = [1, 1, 2].map { (requestID: UInt64) in
+            let sink = ConnectionSink(loop: stage.loop)
+            stage.node.submit(
+                .subscribe(.openStream(.demo, session, requestID: requestID, index: 0), sink))
+            stage.wait { sink.result != nil }
+            return if case .answer(.streamOpened, _)? = sink.result { true } else { false }
+        }
+        #expect(isOpened == [true, true, false])
+    }
+
     @Test("a lease is refused while the others need all renewals that the cluster can serve")
     func tooManyLeases() throws {
         let stage = try NodeStage.atNewestLevel { $0.maximumRenewalsPerSecond = 30 }

@@ -33,9 +33,7 @@ extension LatchNode {
             .milliseconds(since: oldest)
         guard waited > settings.longestQueueMilliseconds else { return nil }
         // A waiter that repeats its call may hold the latch by now, and must be able to learn it.
-        if case .participant(let sink) = waiter, machine.latch(of: sink.interest.key) != nil {
-            return nil
-        }
+        if ask({ $0.isRepetition(command) }) { return nil }
         return .overloaded(
             "calls wait for more than \(settings.longestQueueMilliseconds) ms on this node")
     }

@@ -60,7 +60,9 @@ extension LatchNode {
             watchers.cancel(watcher)
         case .subscribe(let command, let sink):
             let streams: Int = watchers.subscribers.count
-            if streams >= tuning.maximumSubscribers {
+            // A stream that is opened again takes the place of its old connection.
+            let key = command.sequence.map { StreamKey(session: $0.session, stream: $0.id) }
+            if streams >= tuning.maximumSubscribers, key.map(watchers.subscribers.serves) != true {
                 let text = "this node serves \(counted(streams, "stream", "streams"))"
                 outbox.complete(sink, with: .failed(.overloaded(text)))
             } else {

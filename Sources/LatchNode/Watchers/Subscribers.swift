@@ -11,6 +11,8 @@ struct Subscribers {
 
     var count: Int { streams.count }
 
+    func serves(_ key: StreamKey) -> Bool { streams[key] != nil }
+
     /// Sends all later frames of the stream to `sink`, instead of its previous subscriber.
     mutating func add(
         _ key: StreamKey, _ sink: any SubscriberSink, after last: UInt64, into outbox: inout Outbox

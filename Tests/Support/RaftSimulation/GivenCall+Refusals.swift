@@ -180,14 +180,17 @@ extension GivenCall {
     }
 
     /// Whether the call is new work, and another command has waited too long. An acquisition that
-    /// has its place is not new.
+    /// has its place is not new, and neither is a join that is decided.
     private var hasLongQueue: Bool {
         guard canAskElsewhere, let command = purpose.command?.plain else { return false }
         switch command {
         case .acquire(let request):
             guard window.contains(where: { log[$0].stay(request.key) == nil }) || room == .call
             else { return false }
-        case .grantLease, .keyed(.grant), .openSession, .sequenced(_, _, _, .join): break
+        case .sequenced(_, let id, let requestID, .join):
+            guard requestID == 0 || log[applied].sessions[id]?.decided ?? 0 < requestID
+            else { return false }
+        case .grantLease, .keyed(.grant), .openSession: break
         // default: open set (all other commands free something, or serve a holder)
         default: return false
         }
