@@ -297,7 +297,7 @@ let package = Package(
             name: "LatchNodeTests",
             dependencies: [
                 "LatchNode", "LatchMachine", "BinaryCoding", "PeerTransport", "RaftCore",
-                "RaftStorage", "SeededRandom", "CMalloc", "Sockets", nioCore, logging,
+                "RaftStorage", "SeededRandom", "CMalloc", "Sockets", "Meters", nioCore, logging,
                 product("NIOEmbedded", "swift-nio"),
             ],
             swiftSettings: strict),

@@ -33,6 +33,7 @@ extension LatchNode {
                 links = transport
                 return transport
             })
+        slowTurns.threadClock = SlowTurns.processorTimeOfThread
         links?.standing = { [weak self] server, disk in
             self?.raft.standing(of: server, disk: disk) ?? .accepted
         }

@@ -62,6 +62,7 @@ package final class LatchNode: @unchecked Sendable {
     var life: Life
     var schedule = TurnSchedule()
     var meters = NodeMeters()
+    var slowTurns: SlowTurns = SlowTurns()
     var elections: Elections
     /// The last entry that the node had at its start.
     package let lastOldIndex: UInt64
@@ -222,7 +223,7 @@ package final class LatchNode: @unchecked Sendable {
     /// Runs one turn: takes all input, and executes the one resulting `Effects`.
     func turn() {
         guard life.isRunning else { return }
-        let began = loop.now
+        slowTurns.beginTurn(at: loop.now)
         let contents = inbox.drain(limit: callsPerTurn)
         if contents.isPartial { schedule.leaveWork() }
         // The clock is read after the input is taken. So a keep-alive counts from its arrival or
@@ -235,8 +236,11 @@ package final class LatchNode: @unchecked Sendable {
         for restored in contents.restored {
             guard finishRestoring(restored) else { return }
         }
+        lap(.disk)
         receiveFrames(at: now)
+        lap(.peers)
         accept(contents.requests, at: now)
+        lap(.calls)
         if let timerDeadline, now >= timerDeadline {
             raft.step(.timerFired, at: now, into: &effects)
         }
@@ -247,9 +251,11 @@ package final class LatchNode: @unchecked Sendable {
         remindOfRivals(at: now)
         endOverdueCalls(at: now)
         takeSnapshotIfDue()
+        lap(.timers)
         // A peer's digest may have halted the node. It then forwards no call and begins no read.
         guard life.isRunning else { return }
         dispatch(at: now)
+        lap(.proposals)
         guard life.isRunning else { return }
         turnObserver?.willExecute(effects, of: self)
         execute(at: now)
@@ -259,6 +265,7 @@ package final class LatchNode: @unchecked Sendable {
         connectToMembers()
         updateAwaitsCommit()
         transport.flush()
+        lap(.sending)
         beacon.update(
             term: raft.currentTerm, revision: machine.revision, hasLeader: raft.leader != nil,
             isLeftBehind: judgeAbsence(at: now), dropped: machine.droppedKeyRevision, at: now)
@@ -275,7 +282,7 @@ package final class LatchNode: @unchecked Sendable {
             raft.role != .leader || !envelopesAfterPersist.isEmpty || raft.awaitsOwnDisk
         if inbox.awaitDisk(awaitsDisk) { wake() }
         continueRetirement()
-        reportSlowTurns(meters.turnEnded(since: began, at: loop.now))
+        countTurn()
         turnObserver?.didTurn(self)
         if let slice = schedule.takeNextSlice(after: loop.now) {
             loop.scheduleTask(deadline: slice) { [self] in turn() }

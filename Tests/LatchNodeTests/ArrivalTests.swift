@@ -15,9 +15,13 @@ final class InterruptedLoop: EventLoop, @unchecked Sendable {
     /// The event that happens once during this interruption, and its length.
     var interruption: (length: TimeAmount, body: () -> Void)?
 
+    /// The time that each look at the clock takes. So work takes time, and a test can count it.
+    var pace: TimeAmount = .zero
+
     init(_ base: EmbeddedEventLoop) { self.base = base }
 
     var now: NIODeadline {
+        skipped = skipped + pace
         let read = base.now + skipped
         if let (length, body) = interruption {
             interruption = nil

@@ -1,5 +1,6 @@
 import LatchMachine
 import Logging
+import Meters
 import NIOCore
 import NIOEmbedded
 import RaftCore
@@ -149,6 +150,41 @@ struct TroubleTests {
             return
         }
         #expect(failure == .stuckDisk)
+    }
+
+    /// Takes 30 ms for each new term of a latch.
+    private final class SlowObserver: TermObserver {
+        let loop: InterruptedLoop
+
+        init(_ loop: InterruptedLoop) { self.loop = loop }
+        func termBegan(_ record: TermRecord, of name: PrimitiveName) {
+            loop.skipped = loop.skipped + .milliseconds(30)
+        }
+    }
+
+    @Test("slow turns are counted, and logged with their cause at most once a second")
+    func slowTurns() throws {
+        let stage = try NodeStage(
+            logger: Logger(label: "test") { [log] _ in log }, running: { InterruptedLoop($0) })
+        let loop = try #require(stage.node.loop as? InterruptedLoop)
+        stage.node.termObserver = SlowObserver(loop)
+        stage.node.startOnLoop()
+        let session = stage.open()
+        stage.loop.advanceTime(by: .seconds(1))
+        _ = log.takeMessages()
+        var indexes: [UInt64] = []
+        for _ in 0..<3 {
+            let answer = stage.apply(.join(.demo, session, requestID: 0, participant: "p"))
+            indexes.append(answer?.appliedAt ?? 0)
+            stage.apply(.leave(.demo, session, requestID: 0, participant: "p"))
+        }
+        let first = try #require(log.events.first?.metadata)
+        #expect(log.takeMessages() == ["notice: slow turns"])
+        #expect(first["cause"] == "entries, the slowest: sequenced at \(indexes[0])")
+        #expect(first["count"] == "1" && first["longest_ms"] == "30" && first["cpu_ms"] == "0")
+        stage.loop.advanceTime(by: .seconds(2))
+        #expect(log.events.map { $0.metadata?["count"] } == ["2"])
+        #expect(stage.node.meters.turns.sum == 90_000_000)
     }
 
     @Test("refused clients are a problem for a while")

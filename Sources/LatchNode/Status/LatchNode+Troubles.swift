@@ -1,4 +1,5 @@
 import Logging
+import Meters
 import NIOCore
 import PeerTransport
 import RaftCore
@@ -16,13 +17,22 @@ extension LatchNode {
             ])
     }
 
-    /// Logs turns that made peers and clients wait. They also happen if the machine is short of
-    /// processors or memory.
-    func reportSlowTurns(_ turns: (count: Int, longest: TimeAmount)?) {
-        guard let turns else { return }
-        let longest = turns.longest.nanoseconds / 1_000_000
+    /// Notes the end of a part of this turn.
+    func lap(_ part: SlowTurns.Part) { slowTurns.end(part, at: loop.now) }
+
+    /// Counts a turn, and logs those that made peers and clients wait. They also happen if the
+    /// machine is short of processors or memory.
+    func countTurn() {
+        let end: NIODeadline = loop.now
+        meters.turns.record((end - slowTurns.began).nanoseconds.magnitude)
+        guard let report = slowTurns.endTurn(at: end) else { return }
         logger.notice(
-            "slow turns", metadata: ["count": "\(turns.count)", "longest_ms": "\(longest)"])
+            "slow turns",
+            metadata: [
+                "count": "\(report.count)", "cause": "\(report.cause)",
+                "longest_ms": "\(report.duration.nanoseconds / 1_000_000)",
+                "cpu_ms": "\(report.work.nanoseconds / 1_000_000)",
+            ])
     }
 
     func warnIfLeaderless(at now: Instant) {

@@ -1,6 +1,5 @@
 import LatchMachine
 package import Meters
-import NIOCore
 import PeerTransport
 package import RaftCore
 import Sockets
@@ -60,9 +59,6 @@ package struct NodeMeters: Sendable {
     var persistsUnderWay: [(id: PersistID, began: UInt64)] = []
     var snapshotBegan: UInt64 = 0
     var lastLeader: ServerID?
-    /// The slow turns since the last report, which came at `reportedAt`.
-    private var slowTurns = (count: 0, longest: TimeAmount.zero)
-    private var reportedAt = NIODeadline.uptimeNanoseconds(0)
     /// Decides when to warn that there is no leader.
     var leaderless = Reminder()
 
@@ -99,20 +95,6 @@ extension NodeMeters {
             count += 1
         }
         persistsUnderWay.removeFirst(count)
-    }
-
-    /// Counts a turn. Returns the slow turns to report, at most once a second.
-    mutating func turnEnded(
-        since began: NIODeadline, at now: NIODeadline
-    ) -> (count: Int, longest: TimeAmount)? {
-        let duration = now - began
-        turns.record(duration.nanoseconds.magnitude)
-        if duration >= .milliseconds(20) {
-            slowTurns = (slowTurns.count + 1, max(slowTurns.longest, duration))
-        }
-        guard slowTurns.count > 0, now - reportedAt >= .seconds(1) else { return nil }
-        defer { (slowTurns, reportedAt) = ((0, .zero), now) }
-        return slowTurns
     }
 
     mutating func snapshotEnded(bytes: Int, at nanoseconds: UInt64) {

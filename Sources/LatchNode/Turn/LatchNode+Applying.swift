@@ -109,14 +109,18 @@ extension LatchNode {
         guard committed.restoring == nil, !committed.entries.isEmpty,
             schedule.isSliceDue(at: loop.now)
         else { return true }
-        let end = loop.now + Self.slice
+        var moment: NIODeadline = loop.now
+        let end = moment + Self.slice
         let wasFull: Bool = isBacklogFull
         var count = 0
         var outcomes: [Outcome] = []
         while count < settings.maximumEntriesPerTurn, let entry = committed.takeNext() {
             guard apply(entry, &outcomes) else { return false }
             count += 1
-            if loop.now >= end { break }
+            let began: NIODeadline = moment
+            moment = loop.now
+            slowTurns.applied(entry, in: moment - began)
+            if moment >= end { break }
         }
         meters.applied &+= UInt64(count)
         if wasFull || !committed.entries.isEmpty { schedule.leaveWork() }

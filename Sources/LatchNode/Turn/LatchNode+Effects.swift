@@ -27,10 +27,12 @@ extension LatchNode {
             meters.persistBegan(persist, at: loop.now.uptimeNanoseconds)
             storage.persist(persist)
         }
+        lap(.sending)
         if let snapshot = effects.restore { beginRestoring(snapshot) }
         committed.append(effects.apply)
         let wasFull = calls.isWindowFull
         guard applyCommitted() else { return }
+        lap(.entries)
         if wasFull, calls.hasWaiting { schedule.leaveWork() }
         if hasAppliedInTerm { committed.freshness.settle(lastApplied: machine.lastApplied) }
         followRules()
@@ -39,8 +41,10 @@ extension LatchNode {
         answerReads()
         answerUnfinishedCalls(at: now)
         serveLargeRequests(at: now)
+        lap(.reads)
         paceWatches()
         ask { watchers.show(from: $0, confirmed: reads.confirmedObservers, at: now, into: &outbox) }
+        lap(.watchers)
     }
 
     func send(_ envelope: Envelope) {

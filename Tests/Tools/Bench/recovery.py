@@ -25,7 +25,7 @@ def timed(cluster: Latchd, title: str, step: Callable[[], object]) -> list[str]:
     for node in NODES:
         with open(cluster.log(node), "rb") as log:
             log.seek(known[node])
-            turns += map(int, re.findall(rb"slow turns count=\d+ longest_ms=(\d+)", log.read()))
+            turns += map(int, re.findall(rb"slow turns .* longest_ms=(\d+)", log.read()))
     return [title, figure(seconds, 2), figure(max(turns)) if turns else "under 20"]
 
 
