@@ -21,6 +21,8 @@ package final class LatchNode: @unchecked Sendable {
     package let runInBackground: BackgroundRunner
     let inbox: Inbox
     let room: RequestRoom
+    let viewBacklog: Backlog
+    let listBacklog: Backlog
     let publication: StatusPublication
     package let beacon: Beacon = Beacon()
     /// The moment from which the next refusal for a limit may get a log line.
@@ -127,6 +129,8 @@ package final class LatchNode: @unchecked Sendable {
         self.logger = logger
         inbox = Inbox(capacity: settings.tuning.maximumPendingCalls)
         room = RequestRoom(settings.thresholds)
+        viewBacklog = Backlog(room: settings.thresholds.deliveriesUnderWay)
+        listBacklog = Backlog(room: settings.thresholds.deliveriesUnderWay)
         raft = try Raft(
             id: settings.server, configuration: cluster, settings: settings.raft, seed: seed,
             restoring: recovered,
@@ -239,7 +243,7 @@ package final class LatchNode: @unchecked Sendable {
         lap(.disk)
         receiveFrames(at: now)
         lap(.peers)
-        accept(contents.requests, at: now)
+        acceptSome(contents.requests, at: now)
         lap(.calls)
         if let timerDeadline, now >= timerDeadline {
             raft.step(.timerFired, at: now, into: &effects)

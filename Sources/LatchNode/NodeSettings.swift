@@ -74,6 +74,11 @@ package struct Thresholds: Sendable {
     /// The largest number of calls in one turn. The rest goes in the next turn, so that many calls
     /// never delay a heartbeat.
     package var callsPerTurn: Int = 4_096
+    /// The number of watchers of each kind that get their news in one turn.
+    package var newsPerTurn: Int = 1_024
+    /// The views for observers that may be on their way to the clients' loop, and likewise the rows
+    /// of lists.
+    package var deliveriesUnderWay: Int = 2_048
     /// The largest number of command bytes in one frame to the leader, well under a frame's limit.
     package var bytesPerFrame: Int = 512 << 10
     /// The number of calls in flight at which only urgent ones follow. A renewal cannot pass an

@@ -27,6 +27,10 @@ package struct Effects: Sendable, Equatable {
     package var proposals: [ProposalFate] = []
     /// The reasons behind these effects, for traces and logs.
     package var decisions: [Decision] = []
+    /// The memory of replaced logs and snapshots. To free it takes time in proportion to its size,
+    /// so the host may do that on another thread.
+    package var oldLogs: [[Entry]] = []
+    package var oldSnapshots: [Snapshot] = []
 
     package init() {}
 

@@ -112,6 +112,8 @@ struct IncomingSnapshot: Sendable {
     }
 
     mutating func append(_ chunk: [UInt8]) {
+        // A growing array would copy all earlier chunks in one step.
+        if data.isEmpty { data.reserveCapacity(Int(totalBytes)) }
         data.append(contentsOf: chunk)
         checksumSoFar.update(chunk)
     }
@@ -137,9 +139,14 @@ extension Raft {
         openPersist(into: &effects)
         effects.persist?.snapshot = taken
         log.noteSnapshot(index: index, term: taken.lastIncludedTerm)
-        snapshot = taken
+        replaceSnapshot(with: taken, into: &effects)
         schedulePurge(behind: index, into: &effects)
         effects.decisions.append(.tookSnapshot(lastIncludedIndex: index))
+    }
+
+    private mutating func replaceSnapshot(with new: Snapshot, into effects: inout Effects) {
+        if let snapshot { effects.oldSnapshots.append(snapshot) }
+        snapshot = new
     }
 
     private func reasonNotToUse(_ image: MachineImage) -> SnapshotRefusal? {
@@ -162,7 +169,7 @@ extension Raft {
 
     mutating func compactLog(through index: LogIndex, into effects: inout Effects) {
         guard index > log.baseIndex else { return }
-        log.compact(through: index)
+        effects.oldLogs.append(log.compact(through: index))
         effects.decisions.append(.compactedLog(through: index))
     }
 
@@ -343,14 +350,14 @@ extension Raft {
             // Step 7: the snapshot replaces the log. Until it is durable, the disk matches the new
             // log only up to `commitIndex`.
             persistence.lower(to: commitIndex)
-            log.reset(to: snapshot)
+            effects.oldLogs.append(log.reset(to: snapshot))
             effects.persist?.resetsLog = true
             effects.persist?.truncateFrom = nil
             effects.persist?.append = []
             effects.persist?.purgeThrough = nil
             persistence.updateNewest { $0.lastIndex = index }
         }
-        self.snapshot = snapshot
+        replaceSnapshot(with: snapshot, into: &effects)
         commitIndex = index
         // The restored state already includes the entries that this batch was going to apply.
         effects.apply.removeAll()

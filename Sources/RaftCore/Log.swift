@@ -234,26 +234,32 @@ package struct Log: Sendable {
     }
 
     /// Deletes the entries through `index`, which the snapshot covers (§7). Takes time in
-    /// proportion to the entries that remain.
-    mutating func compact(through index: LogIndex) {
+    /// proportion to the entries that remain. Returns the old entries, for the host to free.
+    mutating func compact(through index: LogIndex) -> [Entry] {
         precondition(index <= snapshotIndex, "only entries that a snapshot covers are deleted")
-        guard index > baseIndex, let term = term(at: index) else { return }
-        let count = offset(of: index) + 1
-        for entry in entries[..<count] { payloadBytes -= entry.payload.count }
-        entries.removeSubrange(..<count)
+        guard index > baseIndex, let term = term(at: index) else { return [] }
+        let old: [Entry] = entries
+        entries = []
+        // The log grows as long again, and would be moved several times on the way.
+        entries.reserveCapacity(old.count)
+        entries.append(contentsOf: old[(offset(of: index) + 1)...])
+        payloadBytes = entries.reduce(0) { $0 + $1.payload.count }
         baseIndex = index
         baseTerm = term
+        return old
     }
 
-    /// Replaces the whole log with a snapshot (Figure 13, step 7).
-    mutating func reset(to snapshot: Snapshot) {
-        entries.removeAll()
+    /// Replaces the whole log with a snapshot (Figure 13, step 7). Returns the old entries.
+    mutating func reset(to snapshot: Snapshot) -> [Entry] {
+        let old: [Entry] = entries
+        entries = []
         payloadBytes = 0
         baseIndex = snapshot.lastIncludedIndex
         baseTerm = snapshot.lastIncludedTerm
         snapshotIndex = snapshot.lastIncludedIndex
         snapshotTerm = snapshot.lastIncludedTerm
         configurations = [(snapshot.lastIncludedIndex, snapshot.configuration)]
+        return old
     }
 
     private func offset(of index: LogIndex) -> Int {

@@ -44,6 +44,8 @@ final class Background: @unchecked Sendable {
         didSet { finishWaiting() }
     }
 
+    var count: Int { waiting.count }
+
     func run(_ work: @escaping () -> Void) {
         waiting.append(work)
         finishWaiting()

@@ -45,9 +45,8 @@ struct EarlyCalls {
 
     /// Removes and returns the callers whose deadline has passed.
     mutating func removeExpired(at now: Instant) -> [Waiter] {
-        guard isAnyone({ $0.waiters.contains { $0.deadline <= now } }) else { return [] }
         var expired: [Waiter] = []
-        for session in sessions.keys.sorted() {
+        for session in owners(of: { $0.waiters.contains { $0.deadline <= now } }) {
             for id in (sessions[session] ?? [:]).keys.sorted() {
                 guard let waiters = sessions[session]?[id]?.waiters,
                     waiters.contains(where: { $0.deadline <= now })
@@ -72,9 +71,8 @@ struct EarlyCalls {
     mutating func overdue(
         at now: Instant, retryAfterMilliseconds retry: UInt64
     ) -> [(session: SessionID, requestID: UInt64)] {
-        guard isAnyone({ $0.closeGapAt <= now }) else { return [] }
         var found: [(session: SessionID, requestID: UInt64)] = []
-        for session in sessions.keys.sorted() {
+        for session in owners(of: { $0.closeGapAt <= now }) {
             guard let calls = sessions[session] else { continue }
             let late = calls.filter { $0.value.closeGapAt <= now }.keys
             guard let highest = late.max() else { continue }
@@ -92,8 +90,9 @@ struct EarlyCalls {
         return all.map { min($0.closeGapAt, $0.waiters.first?.deadline ?? .never) }.min() ?? .never
     }
 
-    private func isAnyone(_ matches: (Call) -> Bool) -> Bool {
-        sessions.values.contains { $0.values.contains(where: matches) }
+    /// The sessions with such a call, ascending. Every turn asks, so only these are sorted.
+    private func owners(of matches: (Call) -> Bool) -> [SessionID] {
+        sessions.compactMap { $0.value.values.contains(where: matches) ? $0.key : nil }.sorted()
     }
 
     mutating func removeAll() -> [Waiter] {

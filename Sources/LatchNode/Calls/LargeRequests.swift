@@ -75,7 +75,7 @@ extension LatchNode {
             }
         }
         guard largeRequests.oldest != nil, schedule.isSliceDue(at: loop.now) else { return }
-        let end: NIODeadline = loop.now + Self.slice
+        let end: NIODeadline = endOfSlice
         // A write needs a whole timeout. Otherwise it would make room before it is committed.
         let deadline = now.advanced(byMilliseconds: settings.requestTimeoutMilliseconds)
         while largeRequests.effortUnderWay < settings.keyEffortAtOnce,

@@ -1,3 +1,4 @@
+import DequeModule
 import LatchMachine
 import Logging
 import NIOCore
@@ -9,13 +10,38 @@ import Sockets
 extension LatchNode {
     // MARK: Accepting
 
-    func accept(_ submissions: some Sequence<Submission>, at now: Instant) {
+    /// Accepts keep-alives for a part of a slice, and other requests for another part. So neither
+    /// kind keeps the other out. The rest waits for the next turn.
+    func acceptSome(_ submissions: Deque<Submission>, at now: Instant) {
+        let border: Int = submissions.firstIndex { !$0.request.isRenewal } ?? submissions.count
+        if border > 0 { acceptOrPutBack(submissions[..<border], at: now) }
+        acceptOrPutBack(submissions[border...], at: now)
+    }
+
+    private func acceptOrPutBack(_ submissions: Deque<Submission>.SubSequence, at now: Instant) {
+        let taken: Int = accept(submissions, at: now, within: Self.sliceForCalls)
+        guard taken < submissions.count else { return }
+        inbox.putBack(submissions.dropFirst(taken))
+        schedule.leaveWork()
+    }
+
+    /// Returns the number of requests that it has taken: at least one, and no more after `time`.
+    @discardableResult
+    func accept(
+        _ submissions: some Sequence<Submission>, at now: Instant,
+        within time: TimeAmount = .hours(1)
+    ) -> Int {
+        var end: NIODeadline = loop.now + time
+        var taken: Int = 0
         let isCurrent = isCurrent(at: now)
         if gate.earlyCount > 0, isCurrent {
-            for early in gate.takeEarly(limit: callsPerTurn) {
+            for _ in 0..<callsPerTurn {
+                guard let early = gate.takeEarly(limit: 1).first else { break }
                 accept(early.submission, at: now, early.deadline)
+                if loop.now >= end { break }
             }
             if gate.earlyCount > 0 { schedule.leaveWork() }
+            end = loop.now + time
         }
         let deadline = now.advanced(byMilliseconds: settings.requestTimeoutMilliseconds)
         for submission in submissions {
@@ -28,7 +54,10 @@ extension LatchNode {
                     "this node has \(counted(gate.earlyCount, "call", "calls")) waiting for the rules"
                 refuse(submission.request, .overloaded(text))
             }
+            taken += 1
+            if loop.now >= end { break }
         }
+        return taken
     }
 
     func accept(_ submission: Submission, at now: Instant, _ deadline: Instant) {

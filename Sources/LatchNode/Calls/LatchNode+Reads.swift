@@ -1,4 +1,6 @@
+import DequeModule
 import LatchMachine
+import NIOCore
 import PeerTransport
 import RaftCore
 import Sockets
@@ -19,14 +21,39 @@ extension LatchNode {
         }
     }
 
-    /// Answers every read whose index is applied and whose session's earlier commands are decided.
-    func answerReads() {
+    /// Answers reads whose index is applied and whose session's earlier commands are decided, up to
+    /// one slice.
+    func answerReads(at now: Instant) {
         for read in reads.takeAnswerable(lastApplied: LogIndex(machine.lastApplied)) {
+            if read.query.isList { reads.lists.append(read) } else { reads.ready.append(read) }
+        }
+        guard !reads.ready.isEmpty || !reads.lists.isEmpty, schedule.isSliceDue(at: loop.now)
+        else { return }
+        let end: NIODeadline = endOfSlice
+        while let read = reads.ready.popFirst() {
             if let result = answer(read) {
                 outbox.complete(read.sink, with: result)
             } else if case .get(_, let session, _) = read.query {
                 reads.park(read, for: session, closeGapAt: endOfGap)
             }
+            if loop.now >= end { break }
+        }
+        answerLists(at: now, until: end)
+        if !reads.ready.isEmpty { schedule.leaveWork() }
+    }
+
+    private func answerLists(at now: Instant, until end: NIODeadline) {
+        while let read = reads.lists.first, read.deadline < now {
+            reads.lists.removeFirst()
+            let text = "lists wait for more than \(settings.requestTimeoutMilliseconds) ms"
+            outbox.complete(read.sink, with: .failed(.overloaded(text + " on this node")))
+        }
+        while listBacklog.hasRoom, let read = reads.lists.popFirst(), let result = answer(read) {
+            outbox.complete(read.sink, with: result)
+            charge(result.rowCount, to: listBacklog, on: read.sink.loop)
+            // The loop reads its sockets before the next lists, even if those wake it at once.
+            schedule.leaveWork()
+            if loop.now >= end { break }
         }
     }
 
@@ -71,5 +98,19 @@ extension LatchNode {
                     "there are more than \(most) latches, too many for one answer; ask for one namespace, or "
                         + "page by page with ListLatches of latchd.v1.Cluster"))
         }
+    }
+}
+
+extension ReadQuery {
+    fileprivate var isList: Bool {
+        if case .list = self { return true }
+        return if case .primitives = self { true } else { false }
+    }
+}
+
+extension NodeResult {
+    fileprivate var rowCount: Int {
+        if case .latches(let rows, _) = self { return rows.count }
+        return if case .primitives(let names) = self { names.count } else { 0 }
     }
 }

@@ -1,3 +1,4 @@
+import DequeModule
 import LatchMachine
 import RaftCore
 import Sockets
@@ -15,8 +16,8 @@ struct PendingRead {
 /// Linearizable reads in rounds. All reads that wait when a round begins share its read index
 /// (thesis §6.4).
 ///
-/// Each read is in exactly one place: `waiting`, an unconfirmed round, a confirmed round, or
-/// `parked`.
+/// Each read is in exactly one place: `waiting`, an unconfirmed round, a confirmed round,
+/// `parked`, `ready` or `lists`.
 struct ReadTable {
     private struct Round {
         let number: UInt64
@@ -38,6 +39,10 @@ struct ReadTable {
     private var rounds: [Round] = []
     /// Gets that came before earlier commands of their session.
     private var parked: [SessionID: [PendingRead]] = [:]
+    private var parkedCount: Int = 0
+    /// The reads that only wait for their turn. Lists take long, so all others pass them.
+    var ready: Deque<PendingRead> = []
+    var lists: Deque<PendingRead> = []
     /// The sessions whose request ids have advanced since the last answers.
     private var advanced: [SessionID] = []
     /// The rounds on behalf of other nodes, which count them by themselves.
@@ -55,11 +60,12 @@ struct ReadTable {
     }
 
     var count: Int {
-        waiting.count + parked.values.reduce(0) { $0 + $1.count }
-            + rounds.reduce(0) { $0 + $1.reads.count }
+        waiting.count + parkedCount
+            + rounds.reduce(0) { $0 + $1.reads.count } + ready.count + lists.count
     }
     var isEmpty: Bool {
         waiting.isEmpty && waitingObservers == nil && rounds.isEmpty && parked.isEmpty
+            && ready.isEmpty && lists.isEmpty
     }
     var hasParked: Bool { !parked.isEmpty }
     /// Whether a read or an observer waits, and another round may begin.
@@ -154,6 +160,7 @@ struct ReadTable {
     /// Removes and returns the reads whose index is applied, and the parked reads that may go on.
     mutating func takeAnswerable(lastApplied: LogIndex) -> [PendingRead] {
         var answerable = advanced.flatMap { parked.removeValue(forKey: $0) ?? [] }
+        parkedCount -= answerable.count
         advanced.removeAll(keepingCapacity: true)
         while let first = rounds.first, let index = first.index, index <= lastApplied {
             answerable += first.reads
@@ -168,6 +175,12 @@ struct ReadTable {
         var read = read
         read.closeGapAt = min(read.closeGapAt, closeGapAt)
         parked[session, default: []].append(read)
+        parkedCount += 1
+    }
+
+    /// The sessions with such a parked read, ascending. Every turn asks, so only these are sorted.
+    private func sessions(withParked matches: (PendingRead) -> Bool) -> [SessionID] {
+        parked.compactMap { $0.value.contains(where: matches) ? $0.key : nil }.sorted()
     }
 
     /// The highest request id of each session that a read has awaited for too long, ascending by
@@ -175,7 +188,7 @@ struct ReadTable {
     mutating func overdue(
         at now: Instant, retryAfterMilliseconds retry: UInt64
     ) -> [(session: SessionID, requestID: UInt64)] {
-        parked.keys.sorted().compactMap { session in
+        sessions(withParked: { $0.closeGapAt <= now }).compactMap { session in
             var highest: UInt64?
             for (place, read) in (parked[session] ?? []).enumerated() where read.closeGapAt <= now {
                 guard case .get(_, _, let requestID) = read.query else { continue }
@@ -203,9 +216,11 @@ struct ReadTable {
             reads.removeAll { $0.deadline <= now }
         }
         sweep(&waiting, parked: false)
-        for session in parked.keys.sorted() {
+        for session in sessions(withParked: { $0.deadline <= now }) {
             var reads = parked[session] ?? []
+            parkedCount -= reads.count
             sweep(&reads, parked: true)
+            parkedCount += reads.count
             parked[session] = reads.isEmpty ? nil : reads
         }
         for position in rounds.indices { sweep(&rounds[position].reads, parked: false) }
@@ -214,12 +229,14 @@ struct ReadTable {
     }
 
     mutating func removeAll() -> [PendingRead] {
-        let all =
-            parked.keys.sorted().flatMap { parked[$0] ?? [] } + rounds.flatMap(\.reads) + waiting
+        var all: [PendingRead] = Array(ready) + lists
+        all += parked.keys.sorted().flatMap { parked[$0] ?? [] }
+        all += rounds.flatMap(\.reads) + waiting
+        (ready, lists) = ([], [])
         waiting = []
         waitingObservers = nil
         rounds = []
-        parked = [:]
+        (parked, parkedCount) = ([:], 0)
         return all
     }
 }

@@ -140,6 +140,21 @@ final class Inbox: Sendable {
         }
     }
 
+    /// Takes back drained requests for which the turn had no time. The node must come back by
+    /// itself.
+    func putBack(_ rest: some BidirectionalCollection<Submission>) {
+        state.withLock { state in
+            for submission in rest.reversed() {
+                if submission.request.isRenewal {
+                    state.renewals.prepend(submission)
+                } else {
+                    state.contents.requests.prepend(submission)
+                }
+            }
+            state.isAwake = true
+        }
+    }
+
     func close() {
         state.withLock { $0.isClosed = true }
     }
@@ -154,7 +169,7 @@ extension Inbox.State {
 }
 
 extension NodeRequest {
-    fileprivate var isRenewal: Bool {
+    var isRenewal: Bool {
         if case .keyed(.renew) = self { return true }
         if case .renew = self { return true }
         return false

@@ -75,11 +75,6 @@ struct RestoredMachine {
 // Committed entries are applied in slices. Neither a long log nor a large snapshot may delay a
 // heartbeat.
 extension LatchNode {
-    /// The longest time for which one turn applies entries. A leader sends a heartbeat every 50 ms,
-    /// and followers wait 300 ms for it. A slice is much shorter than that, and the pauses between
-    /// slices cost only a twentieth of the time.
-    static let slice = TimeAmount.milliseconds(10)
-
     /// The deadline of the Raft server's timer; nil while this node is behind. It then votes and
     /// follows, but does not campaign. As leader it would make every client wait. It does not
     /// campaign during its look-out for rivals either.
@@ -107,10 +102,10 @@ extension LatchNode {
     /// Applies committed entries in order, up to one slice. Returns false if the node had to halt.
     func applyCommitted() -> Bool {
         guard committed.restoring == nil, !committed.entries.isEmpty,
-            schedule.isSliceDue(at: loop.now)
+            !watchers.subscribers.isResuming, schedule.isSliceDue(at: loop.now)
         else { return true }
         var moment: NIODeadline = loop.now
-        let end = moment + Self.slice
+        let end: NIODeadline = endOfSlice
         let wasFull: Bool = isBacklogFull
         var count = 0
         var outcomes: [Outcome] = []
@@ -132,6 +127,7 @@ extension LatchNode {
     /// Starts to replace the machine with the leader's snapshot, which is decoded in the
     /// background. Entries that wait are dropped, and none is applied until the decoding ends.
     func beginRestoring(_ snapshot: Snapshot) {
+        discard(entries: committed.entries)
         committed.awaitSnapshot(at: snapshot.lastIncludedIndex)
         // The snapshot replaced the entries that would answer these calls.
         for call in calls.removeInFlight() { fail(call.waiter, .outcomeUnknown) }
@@ -151,7 +147,10 @@ extension LatchNode {
     /// Replaces the machine with a decoded snapshot, unless a newer one was installed since then.
     /// Returns false if the node had to halt.
     func finishRestoring(_ restored: RestoredMachine) -> Bool {
-        guard restored.index == committed.restoring else { return true }
+        guard restored.index == committed.restoring else {
+            discard(restored)
+            return true
+        }
         let old = machine
         switch restored.machine {
         case .success(let new): machine = new
@@ -160,7 +159,7 @@ extension LatchNode {
             return false
         }
         // To free a large machine takes as long as to create one.
-        runInBackground { withExtendedLifetime(old) {} }
+        discard(old)
         committed.restoring = nil
         committed.lastAppliedTerm = restored.term
         committed.snapshotIndex = restored.index
@@ -168,9 +167,17 @@ extension LatchNode {
         // The calls of this turn meet the new machine, so they need its rules.
         followRules()
         reads.machineRestored()
-        watchers.restored(machine, after: old.lastApplied, into: &outbox)
+        watchers.restored(after: old.lastApplied)
         catchUpLaggards()
         return true
+    }
+
+    /// Sends some streams the frames that a snapshot has replaced. Later entries wait for that.
+    func resumeStreams() {
+        guard watchers.subscribers.isResuming, schedule.isSliceDue(at: loop.now) else { return }
+        let limit: Int = settings.thresholds.newsPerTurn
+        ask { watchers.subscribers.resume(from: $0, limit: limit, into: &outbox) }
+        if watchers.subscribers.isResuming { schedule.leaveWork() }
     }
 
     // MARK: Own snapshots

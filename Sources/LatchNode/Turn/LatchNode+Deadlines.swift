@@ -78,7 +78,7 @@ extension LatchNode {
         next = min(next, deadline)
         if let large = largeRequests.oldest { next = min(next, max(soon, large.deadline)) }
         next = min(next, proposals.deadline(after: now))
-        if let pass = watchers.contenders.nextPass { next = min(next, pass) }
+        if !watchers.isCutShort, let pass = watchers.contenders.nextPass { next = min(next, pass) }
         if leadership.isServing {
             // A leader without followers sends no heartbeats, and log time takes a longer sleep for
             // a pause of the process.

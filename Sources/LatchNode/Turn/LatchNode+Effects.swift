@@ -27,9 +27,11 @@ extension LatchNode {
             meters.persistBegan(persist, at: loop.now.uptimeNanoseconds)
             storage.persist(persist)
         }
+        discardOldMemory(of: effects)
         lap(.sending)
         if let snapshot = effects.restore { beginRestoring(snapshot) }
         committed.append(effects.apply)
+        resumeStreams()
         let wasFull = calls.isWindowFull
         guard applyCommitted() else { return }
         lap(.entries)
@@ -38,12 +40,12 @@ extension LatchNode {
         followRules()
         if gate.earlyCount > 0, isCurrent(at: now) { queueTurn() }
         for grant in effects.reads { resolve(grant) }
-        answerReads()
+        answerReads(at: now)
         answerUnfinishedCalls(at: now)
         serveLargeRequests(at: now)
         lap(.reads)
         paceWatches()
-        ask { watchers.show(from: $0, confirmed: reads.confirmedObservers, at: now, into: &outbox) }
+        showNews(at: now)
         lap(.watchers)
     }
 

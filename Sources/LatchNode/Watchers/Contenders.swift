@@ -1,3 +1,4 @@
+import DequeModule
 import HeapModule
 import LatchMachine
 import RaftCore
@@ -13,6 +14,7 @@ struct Contenders {
         /// The index of the join.
         let joinedAt: UInt64
         var shown: Place
+        var isFinished: Bool = false
     }
 
     /// The entries of one latch.
@@ -41,11 +43,19 @@ struct Contenders {
     /// Never iterated over.
     private var lines: [PrimitiveName: Line] = [:]
     private var passes = Heap<Pass>()
-    /// The news of this turn.
-    private var departed: [(key: ParticipantKey, departure: Departure?)] = []
-    private var granted: [ParticipantKey] = []
-    private var changed: [PrimitiveName] = []
+    /// The news that is not shown yet.
+    private var departed: Deque<(key: ParticipantKey, departure: Departure?)> = []
+    private var granted: Deque<ParticipantKey> = []
+    private var changed: Deque<PrimitiveName> = []
+    /// The same latches as a set. Never iterated over.
+    private var isChanged: Set<PrimitiveName> = []
+    /// The rest of the present pass.
+    private var passing: Deque<ParticipantKey> = []
     private(set) var count = 0
+
+    var hasNews: Bool {
+        !(departed.isEmpty && granted.isEmpty && changed.isEmpty && passing.isEmpty)
+    }
 
     /// The moment of the next pass; nil if none is planned.
     var nextPass: Instant? { passes.min?.due }
@@ -85,7 +95,7 @@ struct Contenders {
 
     /// Notes that an entry changed this latch.
     mutating func latchChanged(_ name: PrimitiveName) {
-        if count > 0, changed.last != name, lines[name] != nil { changed.append(name) }
+        if count > 0, lines[name] != nil, isChanged.insert(name).inserted { changed.append(name) }
     }
 
     /// Notes that a snapshot replaced the machine. Any participant may have moved.
@@ -96,41 +106,65 @@ struct Contenders {
         }
     }
 
-    /// Shows the news of this turn, and the positions that are due.
-    mutating func show(from machine: LatchMachine, at now: Instant, into outbox: inout Outbox) {
-        for (key, departure) in departed.takeAll() {
-            show(key, departure, isPass: false, machine, &outbox)
-        }
-        // Departures come first: a grant may have ended in its own turn, and only they know why.
-        for key in granted.takeAll() { show(key, nil, isPass: false, machine, &outbox) }
-        for name in changed.takeAll() {
-            for key in machine.owners(in: name, all: false) {
-                show(key, nil, isPass: false, machine, &outbox)
-            }
-            guard let line = lines[name], line.curious > 0, !line.isPassPlanned else { continue }
-            lines[name]?.isPassPlanned = true
-            passes.insert(Pass(due: line.nextPass, name: name))
-        }
-        while let pass = passes.min, pass.due <= now {
-            passes.removeMin()
-            guard lines[pass.name]?.isPassPlanned == true else { continue }
-            lines[pass.name]?.isPassPlanned = false
-            lines[pass.name]?.nextPass = now.advanced(byMilliseconds: Self.passIntervalMilliseconds)
-            // A session with several participants stands in the queue several times.
-            var seen: Set<ParticipantKey> = []
-            for key in machine.owners(in: pass.name, all: true)
-            where entries[key] != nil && seen.insert(key).inserted {
-                show(key, nil, isPass: true, machine, &outbox)
+    /// Shows news, and then the positions that are due, to about `limit` sinks.
+    mutating func show(
+        from machine: LatchMachine, at now: Instant, limit: Int, into outbox: inout Outbox
+    ) {
+        var left: Int = limit
+        while left > 0 {
+            // Departures come first: a grant may have ended already, and only they know why.
+            if let (key, departure) = departed.popFirst() {
+                left -= show(key, departure, isPass: false, machine, &outbox)
+            } else if let key = granted.popFirst() {
+                left -= show(key, nil, isPass: false, machine, &outbox)
+            } else if let name = changed.popFirst() {
+                isChanged.remove(name)
+                left -= 1
+                for key in machine.owners(in: name, all: false) {
+                    left -= show(key, nil, isPass: false, machine, &outbox)
+                }
+                planPass(of: name)
+            } else if let key = passing.popFirst() {
+                left -= show(key, nil, isPass: true, machine, &outbox)
+            } else if let pass = passes.min, pass.due <= now {
+                passes.removeMin()
+                left -= beginPass(of: pass.name, machine, at: now)
+            } else {
+                return
             }
         }
     }
 
+    private mutating func planPass(of name: PrimitiveName) {
+        guard let line = lines[name], line.curious > 0, !line.isPassPlanned else { return }
+        lines[name]?.isPassPlanned = true
+        passes.insert(Pass(due: line.nextPass, name: name))
+    }
+
+    /// Returns its work, counted in sinks. To list an owner is much cheaper than to show its place.
+    private mutating func beginPass(
+        of name: PrimitiveName, _ machine: LatchMachine, at now: Instant
+    ) -> Int {
+        guard lines[name]?.isPassPlanned == true else { return 1 }
+        lines[name]?.isPassPlanned = false
+        lines[name]?.nextPass = now.advanced(byMilliseconds: Self.passIntervalMilliseconds)
+        // A session with several participants stands in the queue several times.
+        var seen: Set<ParticipantKey> = []
+        let owners: [ParticipantKey] = machine.owners(in: name, all: true)
+        for key in owners where entries[key] != nil && seen.insert(key).inserted {
+            passing.append(key)
+        }
+        return 1 + owners.count / 16
+    }
+
+    /// Returns the number of sinks that it has looked at, but at least 1.
     private mutating func show(
         _ key: ParticipantKey, _ departure: Departure?, isPass: Bool, _ machine: LatchMachine,
         _ outbox: inout Outbox
-    ) {
-        guard var listed = entries[key] else { return }
-        var finished: [any PlaceSink] = []
+    ) -> Int {
+        guard var listed = entries[key] else { return 1 }
+        let looked: Int = listed.count
+        var hasFinished: Bool = false
         for (position, entry) in listed.enumerated() {
             let interest = entry.sink.interest
             // A participant that waits only for its grant has no news while it waits.
@@ -149,10 +183,13 @@ struct Contenders {
             guard isLast || isNews && interest.reportsPosition else { continue }
             outbox.show(place, index: machine.lastApplied, to: entry.sink)
             listed[position].shown = place
-            if isLast { finished.append(entry.sink) }
+            guard isLast else { continue }
+            (listed[position].isFinished, hasFinished) = (true, true)
+            adjust(interest, by: -1)
         }
-        entries[key] = listed
-        for sink in finished { remove(sink) }
+        if hasFinished { listed.removeAll(where: \.isFinished) }
+        entries[key] = listed.isEmpty ? nil : listed
+        return looked
     }
 
     mutating func removeAll() -> [any PlaceSink] {

@@ -56,7 +56,7 @@ extension LatchNode {
     }
 
     func catchUpLaggards() {
-        let end: NIODeadline = loop.now + Self.slice
+        let end: NIODeadline = endOfSlice
         while watchers.keys.hasRoom, let (watch, start) = watchers.keys.resumeLaggard() {
             catchUp(watch, from: start, with: past(of: watch, from: start))
             if watchers.keys.hasLaggards { schedule.leaveWork() }

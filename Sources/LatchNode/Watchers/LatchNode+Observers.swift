@@ -1,4 +1,5 @@
 import LatchMachine
+import NIOCore
 import RaftCore
 
 // Observers of latches on this node. They see the log that this node has applied.
@@ -17,6 +18,37 @@ extension LatchNode {
             upTo: watchers.observers.add(
                 sink, to: name, minimumIndex: minimumIndex, isAdmitted: false))
         return true
+    }
+
+    /// Shows a portion of the news to each kind of watcher.
+    func showNews(at now: Instant) {
+        guard !watchers.isCutShort || schedule.isSliceDue(at: loop.now) else { return }
+        let limit: Int = settings.thresholds.newsPerTurn
+        let hasMore: Bool = watchers.observers.count > 0 && showViews(limit: limit)
+        if watchers.contenders.hasNews || watchers.contenders.nextPass != nil {
+            ask { watchers.contenders.show(from: $0, at: now, limit: limit, into: &outbox) }
+        }
+        if watchers.leases.hasNews {
+            ask { watchers.leases.show(from: $0, limit: limit, into: &outbox) }
+        }
+        watchers.isCutShort = hasMore || watchers.contenders.hasNews || watchers.leases.hasNews
+        if watchers.isCutShort { schedule.leaveWork() }
+    }
+
+    /// Returns whether more observers can be served at once. While the clients' loop is behind,
+    /// changes wait, and are shown together later.
+    private func showViews(limit: Int) -> Bool {
+        watchers.observers.admit(upTo: reads.confirmedObservers)
+        let index: UInt64 = ask { $0.lastApplied }
+        let shows = watchers.observers.takeShows(
+            lastApplied: index, changes: viewBacklog.hasRoom ? limit : 0, newcomers: limit)
+        var count: Int = 0
+        for (name, clientLoop, sinks) in shows {
+            outbox.show(ask { $0.view(name) }, index: index, to: sinks, on: clientLoop)
+            count += sinks.count
+        }
+        if let last = shows.last { charge(count, to: viewBacklog, on: last.loop) }
+        return shows.count >= limit || watchers.observers.hasChanges && viewBacklog.hasRoom
     }
 
     /// The latch in the state that this node has applied, without the leader.

@@ -1,12 +1,17 @@
+import DequeModule
 package import LatchMachine
 
 /// The clients on this node that want to know of a lease's losses and of its end at once.
 struct LeaseWatchers {
     /// Never iterated over without a sort.
     private var sinks: [LeaseID: [any LeaseSink]] = [:]
-    /// The leases with news in this turn.
-    private var changed: [LeaseID] = []
+    /// The leases with news that is not shown yet.
+    private var changed: Deque<LeaseID> = []
+    /// The same leases as a set. Never iterated over.
+    private var isChanged: Set<LeaseID> = []
     private(set) var count = 0
+
+    var hasNews: Bool { !changed.isEmpty }
 
     mutating func add(_ sink: any LeaseSink, to lease: LeaseID) {
         sinks[lease, default: []].append(sink)
@@ -21,15 +26,20 @@ struct LeaseWatchers {
     }
 
     mutating func leaseChanged(_ lease: LeaseID) {
-        if changed.last != lease, sinks[lease] != nil { changed.append(lease) }
+        if sinks[lease] != nil, isChanged.insert(lease).inserted { changed.append(lease) }
     }
 
     /// Notes that a snapshot replaced the machine. Any lease may have news.
-    mutating func machineRestored() { changed = sinks.keys.sorted() }
+    mutating func machineRestored() {
+        (changed, isChanged) = (Deque(sinks.keys.sorted()), Set(sinks.keys))
+    }
 
-    /// Shows the news of this turn. The end of a lease ends its watches.
-    mutating func show(from machine: LatchMachine, into outbox: inout Outbox) {
-        for lease in changed.takeAll() {
+    /// Shows news to about `limit` sinks. The end of a lease ends its watches.
+    mutating func show(from machine: LatchMachine, limit: Int, into outbox: inout Outbox) {
+        var left: Int = limit
+        while left > 0, let lease = changed.popFirst() {
+            isChanged.remove(lease)
+            left -= sinks[lease]?.count ?? 1
             let report = machine.report(of: lease)
             for sink in sinks[lease] ?? [] { outbox.run(on: sink.loop) { sink.show(report) } }
             if report.losses == nil { count -= sinks.removeValue(forKey: lease)?.count ?? 0 }

@@ -19,12 +19,14 @@ struct Observers {
     private var groups: [PrimitiveName: [Group]] = [:]
     /// The sinks that have not been shown their latch yet.
     private var waiting = WaitingSinks()
-    /// Latches that changed in this turn.
-    private var changed: [PrimitiveName] = []
+    /// The latches whose change is not shown yet, oldest first, and the same as a set.
+    private var changed: Deque<PrimitiveName> = []
+    private var isChanged: Set<PrimitiveName> = []
     private var isEverythingChanged = false
     private var shown = 0
 
     var count: Int { shown + waiting.count }
+    var hasChanges: Bool { !changed.isEmpty }
     /// The number of places in memory for waiting sinks. The number of sinks bounds it.
     var waitingPlaces: Int { waiting.placeCount }
 
@@ -59,7 +61,7 @@ struct Observers {
 
     /// Notes that an entry changed this latch.
     mutating func latchChanged(_ name: PrimitiveName) {
-        if !isEverythingChanged, groups[name] != nil { changed.append(name) }
+        if groups[name] != nil, isChanged.insert(name).inserted { changed.append(name) }
     }
 
     /// Notes that a snapshot replaced the machine.
@@ -67,32 +69,27 @@ struct Observers {
         isEverythingChanged = !groups.isEmpty
     }
 
-    /// Shows every changed latch once, and the new sinks their latch.
-    mutating func show(from machine: borrowing LatchMachine, into outbox: inout Outbox) {
-        var view: LatchView?
-        var last: PrimitiveName?
-        for (name, loop, sinks) in takeShows(lastApplied: machine.lastApplied) {
-            if name != last { view = machine.view(name) }
-            last = name
-            outbox.show(view, index: machine.lastApplied, to: sinks, on: loop)
-        }
-    }
-
-    /// Everything to show after a turn. First comes each changed latch with its sinks, in order of
-    /// name. Then come the new sinks whose index is reached. From now on, they see every change.
+    /// The next things to show. First come changed latches with their sinks, up to about `changes`
+    /// sinks. Then come up to `newcomers` new sinks whose index is reached. From now on, they see
+    /// every change.
     mutating func takeShows(
-        lastApplied: UInt64
+        lastApplied: UInt64, changes: Int = .max, newcomers: Int = .max
     ) -> [(name: PrimitiveName, loop: any EventLoop, sinks: [any ObserverSink])] {
         var shows: [(name: PrimitiveName, loop: any EventLoop, sinks: [any ObserverSink])] = []
-        let names = isEverythingChanged ? Array(groups.keys) : changed
-        changed.removeAll(keepingCapacity: true)
-        isEverythingChanged = false
-        var last: PrimitiveName?
-        for name in names.count > 1 ? names.sorted() : names where name != last {
-            last = name
-            for group in groups[name] ?? [] { shows.append((name, group.loop, group.sinks)) }
+        if isEverythingChanged {
+            isEverythingChanged = false
+            (changed, isChanged) = (Deque(groups.keys.sorted()), Set(groups.keys))
         }
-        while let (name, sink) = waiting.takeNext(upTo: lastApplied) {
+        var count: Int = 0
+        while count < changes, let name = changed.popFirst() {
+            isChanged.remove(name)
+            for group in groups[name] ?? [] {
+                shows.append((name, group.loop, group.sinks))
+                count += group.sinks.count
+            }
+        }
+        for _ in 0..<newcomers {
+            guard let (name, sink) = waiting.takeNext(upTo: lastApplied) else { break }
             insert(sink, name)
             shows.append((name, sink.loop, [sink]))
         }

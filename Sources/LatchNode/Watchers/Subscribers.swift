@@ -1,3 +1,4 @@
+import DequeModule
 import LatchMachine
 
 /// The Events streams that this node serves, with the last response id of each.
@@ -9,7 +10,12 @@ struct Subscribers {
 
     private var streams: [StreamKey: Subscriber] = [:]
 
+    /// The streams that lack the frames of a snapshot.
+    private var behind: Deque<StreamKey> = []
+
     var count: Int { streams.count }
+    /// Whether ``resume(from:limit:into:)`` has work. No entry may be applied until it is done.
+    var isResuming: Bool { !behind.isEmpty }
 
     func serves(_ key: StreamKey) -> Bool { streams[key] != nil }
 
@@ -47,14 +53,20 @@ struct Subscribers {
         if streams[key]?.sink === sink { streams.removeValue(forKey: key) }
     }
 
-    /// Sends each stream the frames that it missed because of a snapshot. Ends the stream if they
-    /// are gone.
-    mutating func resume(from machine: LatchMachine, into outbox: inout Outbox) {
-        for (key, subscriber) in streams.sorted(by: { $0.key < $1.key }) {
+    mutating func machineRestored() { behind = Deque(streams.keys.sorted()) }
+
+    /// Sends streams the frames that they missed because of a snapshot, about `limit` in all. Ends
+    /// a stream if they are gone.
+    mutating func resume(from machine: LatchMachine, limit: Int, into outbox: inout Outbox) {
+        var left: Int = limit
+        while left > 0, let key = behind.popFirst() {
+            guard let subscriber = streams[key] else { continue }
+            left -= 1
             guard let frames = machine.frames(of: key, after: subscriber.lastResponseID) else {
                 abandon(key, isTaken: false, at: machine.lastApplied, into: &outbox)
                 continue
             }
+            left -= frames.count
             for frame in frames { deliver(frame, of: key, into: &outbox) }
         }
     }

@@ -1,6 +1,5 @@
 import LatchMachine
 import NIOCore
-import RaftCore
 
 /// All clients that wait for news of the machine on this node. Each kind has its own index.
 struct Watchers {
@@ -10,6 +9,8 @@ struct Watchers {
     var leases: LeaseWatchers = LeaseWatchers()
     var keys: KeyWatches
     var absence: Absence = Absence()
+    /// Whether the last turn had more news than it could show.
+    var isCutShort: Bool = false
 
     var isEmpty: Bool {
         subscribers.count + observers.count + contenders.count + leases.count + keys.count == 0
@@ -51,29 +52,10 @@ struct Watchers {
         }
     }
 
-    /// Shows the news of this turn.
-    ///
-    /// - Parameter confirmed: The last observer for which this node has applied everything that was
-    ///   committed when it came.
-    mutating func show(
-        from machine: borrowing LatchMachine, confirmed: UInt64, at now: Instant,
-        into outbox: inout Outbox
-    ) {
-        if observers.count > 0 {
-            observers.admit(upTo: confirmed)
-            observers.show(from: machine, into: &outbox)
-        }
-        if contenders.count > 0 || contenders.nextPass != nil {
-            contenders.show(from: machine, at: now, into: &outbox)
-        }
-        if leases.count > 0 { leases.show(from: machine, into: &outbox) }
-    }
-
-    /// Notes that a snapshot has replaced the entries after `index`. The watches of keys are then
-    /// behind.
-    mutating func restored(_ machine: LatchMachine, after index: UInt64, into outbox: inout Outbox)
-    {
-        subscribers.resume(from: machine, into: &outbox)
+    /// Notes that a snapshot has replaced the entries after `index`. The streams and the watches of
+    /// keys are then behind.
+    mutating func restored(after index: UInt64) {
+        subscribers.machineRestored()
         observers.machineRestored()
         contenders.machineRestored()
         leases.machineRestored()

@@ -155,6 +155,9 @@ extension GivenCall {
 
     /// Whether the call asks for more than the node does at once.
     private var isTooLarge: Bool {
+        // A list may wait for others until its time is over.
+        if case .request(.read(.list)) = purpose { return isOverdue }
+        if case .request(.read(.primitives)) = purpose, isOverdue { return true }
         if case .request(.read(.primitives(let namespace))) = purpose {
             let counts = window.map { log[$0].names(in: namespace, for: caller).count }
             return reaches(.refusedNames, if: counts.max() ?? 0 > options.thresholds.namesOfRead)

@@ -288,14 +288,15 @@ package struct SwarmOptions: Sendable {
         nemesis.slowDisk = 3
     }
 
-    /// Makes the limits in bytes of some seeds small.
+    /// Makes the limits in bytes and the portions of some seeds small.
     private mutating func shrinkSizes(for seed: UInt64) {
         var generator = SeededGenerator(seed: ~seed &* 3)
         guard generator.happens(permille: 200) else { return }
         let small: [(WritableKeyPath<Self, Int>, ClosedRange<UInt64>)] = [
             (\.snapshotEveryBytes, 200...1_000), (\.settings.bytesKeptBehindSnapshot, 0...300),
             (\.thresholds.bytesInFlight, 60...200), (\.thresholds.pendingBytes, 60...300),
-            (\.thresholds.unappliedBytes, 1...200),
+            (\.thresholds.unappliedBytes, 1...200), (\.thresholds.newsPerTurn, 1...3),
+            (\.thresholds.deliveriesUnderWay, 1...3),
         ]
         for (limit, range) in small where generator.happens(permille: 500) {
             self[keyPath: limit] = Int(generator.draw(from: range))
