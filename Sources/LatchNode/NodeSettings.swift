@@ -19,7 +19,7 @@ package struct NodeSettings: Sendable {
     /// The time for which an early command waits for missing request ids of its session (AQ3).
     package var gapTimeoutMilliseconds: UInt64 = 1_000
     /// The time for which a keep-alive in a crowd waits for others to share its entry: a
-    /// twentieth of the session's remaining time, within these bounds.
+    /// twentieth of the session's remaining time, within these bounds. It ends with the crowd.
     package var renewalDelayMilliseconds: ClosedRange<UInt64> = 5...500
     /// The longest time for which an acquisition of a busy latch waits for the next release.
     package var releasePatienceMilliseconds: UInt64 = 5

@@ -28,6 +28,9 @@ package enum Input: Sendable, Equatable {
     /// input. A follower tells its leader, which then announces each commit at once. Otherwise a
     /// commit comes with the next entries or heartbeat.
     case awaitsCommit(Bool)
+    /// A caller waits at this follower, which has forwarded its command. The follower's next
+    /// answer says so too, but that waits for its disk.
+    case followerAwaitsCommit(ServerID)
 }
 
 /// The encoded state of the host's machine after `position`, an entry that it has applied.

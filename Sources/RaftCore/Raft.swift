@@ -101,6 +101,10 @@ package struct Raft: Sendable {
         case .peerUnreachable(let server): handleUnreachable(server, into: &effects)
         case .peerReachable(let server): handleReachable(server, into: &effects)
         case .awaitsCommit(let isAwaited): awaitsCommit = isAwaited
+        case .followerAwaitsCommit(let server):
+            guard let position = position(of: server) else { break }
+            followers[position].awaitsCommit = true
+            followers[position].forwardedAfter = log.lastIndex
         }
         #if DEBUG
         checkInvariants(ofNewest: 64)

@@ -25,6 +25,8 @@ struct Follower: Sendable {
     var sentCommitIndex = LogIndex.zero
     /// Whether the follower wants to know of each commit at once (``Input/awaitsCommit(_:)``).
     var awaitsCommit = true
+    /// The last index when the follower forwarded a command. Answers up to it may be older.
+    var forwardedAfter: LogIndex?
     /// Whether the next probe must wait for an answer or for a heartbeat.
     var isPaused = false
     var catchUp: CatchUp
@@ -241,7 +243,13 @@ extension Raft {
             effects.decisions.append(.ignoredMessage(from: server, reason: .answersNothing))
             return
         }
-        followers[position].awaitsCommit = reply.awaitsCommit
+        if case .matched(let index) = reply.result, let last = followers[position].forwardedAfter,
+            index > last
+        {
+            followers[position].forwardedAfter = nil
+        }
+        followers[position].awaitsCommit =
+            reply.awaitsCommit || followers[position].forwardedAfter != nil
         let confirmed = followers[position].confirmedRound
         if reply.readRound > confirmed {
             followers[position].confirmedRound = reply.readRound

@@ -45,6 +45,37 @@ struct KeepAliveTests {
         }
     }
 
+    @Test(
+        "a keep-alive that comes alone waits for nothing, however many sessions came a while ago",
+        arguments: [1_000, 5_000, 60_000] as [UInt64])
+    func afterCrowd(timeout: UInt64) throws {
+        let stage = try NodeStage()
+        stage.node.startOnLoop()
+        let session = stage.open(timeout: timeout)
+        for _ in 0..<3 {
+            crowd(stage)
+            for _ in 0..<3 {
+                stage.loop.advanceTime(by: .milliseconds(100))
+                let sink = renew(session, stage)
+                stage.loop.run()
+                #expect(isAlive(sink))
+            }
+        }
+    }
+
+    @Test("the last keep-alive of a crowd waits only until nobody follows")
+    func endOfCrowd() throws {
+        let stage = try NodeStage()
+        stage.node.startOnLoop()
+        let session = stage.open()
+        crowd(stage)
+        let sink = renew(session, stage)
+        stage.loop.advanceTime(by: .milliseconds(61))
+        #expect(sink.isWaiting)
+        stage.loop.advanceTime(by: .milliseconds(1))
+        #expect(isAlive(sink))
+    }
+
     @Test("keep-alives of long sessions share an entry, and each is answered within half a second")
     func shared() throws {
         let stage = try NodeStage()

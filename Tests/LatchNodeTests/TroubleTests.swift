@@ -91,6 +91,37 @@ struct TroubleTests {
         }
     }
 
+    @Test(
+        "an idle follower hears of the commit of its keep-alive at once, even if its disk is slow")
+    func commitNotice() throws {
+        let stage = try leaderWithHungDisk()
+        stage.disk.isBusy = false
+        follow(stage, for: 100, storing: [2, 3])
+        func acknowledge(as number: UInt16, upTo index: LogIndex? = nil) {
+            let reply = AppendEntriesReply(
+                result: .matched(index ?? stage.node.raft.log.lastIndex), readRound: 0,
+                awaitsCommit: false)
+            let body = Message.Body.appendEntriesReply(reply)
+            stage.hear(
+                .raft(Message(from: ServerID(number), term: Term(1), body: body)), from: number)
+        }
+        acknowledge(as: 2)
+        acknowledge(as: 3)
+        let renewal = ForwardedProposals.Proposal(
+            number: 1, command: Command.renew([Renewal(lease: 1)]).encoded())
+        stage.hear(.proposals(ForwardedProposals(term: Term(1), proposals: [renewal])), from: 2)
+        // An older answer has waited for the disk.
+        acknowledge(as: 2, upTo: stage.node.raft.commitIndex)
+        _ = stage.links.takeSent()
+        acknowledge(as: 3)
+        var told: [ServerID] = []
+        for case (.raft(let message), let server) in stage.links.sent {
+            guard case .appendEntries(let append) = message.body else { continue }
+            if append.leaderCommit == stage.node.raft.log.lastIndex { told.append(server) }
+        }
+        #expect(told == [ServerID(2)])
+    }
+
     private func hasHandedOver(_ stage: NodeStage) -> Bool {
         stage.links.takeSent().contains { frame in
             if case .raft(let message) = frame, case .timeoutNow = message.body {

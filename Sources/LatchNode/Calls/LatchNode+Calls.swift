@@ -202,6 +202,7 @@ extension LatchNode {
             let reason: RefusedProposals.Reason = raft.role == .leader ? .otherTerm : .notLeader
             return refuse(all.map(\.number), reason, term, to: server)
         }
+        raft.step(.followerAwaitsCommit(server), at: now, into: &effects)
         var unknown: [UInt64] = []
         for proposal in all {
             if let command = try? Command(decoding: proposal.command) {

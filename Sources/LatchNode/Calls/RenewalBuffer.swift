@@ -18,8 +18,15 @@ struct RenewalBuffer {
     private static let maximumBytes = 256 << 10
 
     private var renewals: [Key: (renewal: Renewal, sinks: [any ReplySink])] = [:]
-    /// The moment to propose the entry; nil if there is no keep-alive.
-    private(set) var due: Instant?
+    /// The end of the shortest delay; nil if there is no keep-alive.
+    private var endOfDelay: Instant?
+    /// The moment at which the crowd is over, unless another session is renewed before.
+    private var endOfCrowd: Instant = Instant(milliseconds: 0)
+    private var lastSession: SessionID?
+
+    /// The moment to propose the entry; nil if there is no keep-alive. Keep-alives wait only while
+    /// others keep coming.
+    var due: Instant? { endOfDelay.map { min($0, endOfCrowd) } }
 
     /// The sessions that were renewed in this second, up to one more than a few.
     private var recent: [SessionID] = []
@@ -31,15 +38,24 @@ struct RenewalBuffer {
         (maximumCount, few) = (thresholds.renewalsPerEntry, thresholds.fewRenewals)
     }
 
-    /// Notes a keep-alive. Returns whether many sessions were renewed in this second or the last.
+    /// Notes a keep-alive. Returns whether it is in a crowd: many sessions were renewed in this
+    /// second or the last, and another one a moment ago.
+    ///
+    /// That moment is the time between two of `few` keep-alives a second. So the pauses of a crowd
+    /// cause only a few more entries.
     mutating func noteArrival(of session: SessionID, at now: Instant) -> Bool {
+        let isAlone: Bool = now >= endOfCrowd
+        if session != lastSession {
+            endOfCrowd = now.advanced(byMilliseconds: 1_000 / UInt64(max(few, 1)))
+        }
+        lastSession = session
         if now >= recentUntil {
             wasCrowded = recent.count > few && now.milliseconds(since: recentUntil) < 1_000
             recent.removeAll(keepingCapacity: true)
             recentUntil = now.advanced(byMilliseconds: 1_000)
         }
         if recent.count <= few, !recent.contains(session) { recent.append(session) }
-        return wasCrowded || recent.count > few
+        return !isAlone && (wasCrowded || recent.count > few)
     }
 
     /// Whether there are enough keep-alives for a full entry, which is proposed at once.
@@ -57,7 +73,7 @@ struct RenewalBuffer {
         } else {
             renewals[key] = (renewal, [sink])
         }
-        self.due = min(self.due ?? due, due)
+        endOfDelay = min(endOfDelay ?? due, due)
     }
 
     /// The keep-alives of one entry, ascending, with the callers of each.
@@ -81,7 +97,7 @@ struct RenewalBuffer {
         }
         if !batch.renewals.isEmpty { batches.append(batch) }
         renewals = [:]
-        due = nil
+        endOfDelay = nil
         return batches
     }
 
@@ -89,7 +105,7 @@ struct RenewalBuffer {
     mutating func removeAll() -> [any ReplySink] {
         let sinks = renewals.keys.sorted().flatMap { renewals[$0]?.sinks ?? [] }
         renewals = [:]
-        due = nil
+        endOfDelay = nil
         return sinks
     }
 }

@@ -31,10 +31,10 @@ from clusters import HERE, Failure
 from run import SYSTEMS, Run, progress
 
 PARTS: dict[str, Callable[[Run], None]] = {
-    "cycles": cycles.measure, "renewal": leases.renewal, "idle": leases.idle, "overload": leases.overload,
-    "held": leases.held, "backup": leases.backup, "reads": calls.reads, "failover": calls.failover,
-    "latency": latency.measure, "restarts": recovery.restarts, "reconnect": recovery.reconnect,
-    "python": pylibrary.measure, "go": golibrary.measure,
+    "cycles": cycles.measure, "renewal": leases.renewal, "tails": leases.tails, "idle": leases.idle,
+    "overload": leases.overload, "held": leases.held, "backup": leases.backup, "reads": calls.reads,
+    "failover": calls.failover, "latency": latency.measure, "restarts": recovery.restarts,
+    "reconnect": recovery.reconnect, "python": pylibrary.measure, "go": golibrary.measure,
 }
 ON_REQUEST = ("restarts", "reconnect")
 
@@ -66,7 +66,7 @@ def parse_options() -> tuple[list[str], Run]:
     add("--rounds", type=int, default=3, help="the rounds of each measurement (default %(default)s)")
     add("--connections", type=int, default=1000, help="further clients share the connections (default %(default)s)")
     add("--sessions", type=int, default=10_000,
-        help="idle sessions; overload asks for 6 times as many leases (default %(default)s)")
+        help="idle sessions, and the renewals of tails; overload asks for 6 times as many leases (default %(default)s)")
     add("--latches", type=numbers, default="100000,1000000",
         help="held latches; restarts takes the first (default %(default)s)")
     options = vars(parser.parse_intermixed_args())
@@ -117,6 +117,8 @@ def main() -> str | None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
     for part in parts:
         began = time.monotonic()
+        # Otherwise the first writes of a part may wait for the deletion of the last part's data.
+        os.sync()
         try:
             PARTS[part](run)
         except (Failure, subprocess.SubprocessError) as failure:

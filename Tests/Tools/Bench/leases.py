@@ -15,6 +15,24 @@ HOLDERS, HOLDER_TTL = 30, "2s"
 LATCHES_PER_LEASE = 100_000
 
 
+def tails(run: Run) -> None:
+    """The slowest renewal beside the slowest plain write. Both wait for the same disks."""
+    rows = []
+    with run.latchd("acquire") as cluster:
+        for first, through in enumerate(("the leader", "a follower")):
+            with running(run.lockload(
+                "tails", "acquire", cluster.endpoints(first), clients=run.sessions, ttl="1h",
+            )) as load:
+                load.read()
+                result = load.read()
+            times = [result[f"{kind}_{what}_ms"] for kind in ("renewal", "write") for what in ("p50", "max")]
+            share = result["renewal_max_ms"] / result["write_max_ms"]
+            rows.append([through, *(figure(one, 1) for one in times), figure(share, 2), verdict(share <= 2)])
+    table(
+        f"{run.sessions:,} lone renewals and as many plain writes, in ms",
+        ["Through", "renewal, median", "worst", "write, median", "worst", "worst to worst", "at most 2"], rows)
+
+
 def renewal(run: Run) -> None:
     rows = []
     for system in run.chosen("acquire", "join", "released", "etcd"):

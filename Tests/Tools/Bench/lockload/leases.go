@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"log"
+	"math/rand"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -22,6 +23,36 @@ func renew() {
 		times = append(times, time.Since(sent))
 	}
 	report(figures{"p50_ms": quantile(times, 0.5), "max_ms": quantile(times, 1)})
+	awaitEndOfInput()
+}
+
+// tails measures lone renewals and lone writes in turn, so that both meet the same disks.
+func tails() {
+	n, once := dialLatchd(endpoint(0)), renewer()
+	lease, err := n.grantLease()
+	check(err)
+	// The release of an unknown request is one entry, and changes no latch.
+	write := func() error {
+		_, err := n.call("Release", leaseID(lease).number(2, 1))
+		return err
+	}
+	check(once())
+	check(write())
+	var times [2][]time.Duration
+	begin()
+	for len(times[1]) < *clients {
+		for kind, call := range []func() error{once, write} {
+			// The nodes fall idle, and the call comes at any time between two heartbeats.
+			time.Sleep(time.Duration(rand.Int63n(int64(2 * time.Millisecond))))
+			sent := time.Now()
+			check(call())
+			times[kind] = append(times[kind], time.Since(sent))
+		}
+	}
+	report(figures{
+		"renewal_p50_ms": quantile(times[0], 0.5), "renewal_max_ms": quantile(times[0], 1),
+		"write_p50_ms": quantile(times[1], 0.5), "write_max_ms": quantile(times[1], 1),
+	})
 	awaitEndOfInput()
 }
 

@@ -29,7 +29,7 @@ import (
 var (
 	system      = flag.String("system", "acquire", "acquire, join or go (all latchd), etcd, zookeeper")
 	endpoints   = flag.String("endpoints", "", "client addresses; connection i goes to address i modulo their number")
-	clients     = flag.Int("clients", 1, "the number of clients, holders, leases or latches")
+	clients     = flag.Int("clients", 1, "the number of clients, holders, leases, latches or renewals")
 	connections = flag.Int("connections", 1000, "the largest number of connections; further clients share them")
 	names       = flag.String("names", "own", "cycles: own (a lock for each client), new (for each cycle), one (for all)")
 	ttl         = flag.Duration("ttl", 30*time.Second, "the TTL of leases and sessions")
@@ -42,6 +42,7 @@ var (
 
 var modes = map[string]func(){
 	"cycles": cycles, "renew": renew, "hold": hold, "holders": holders, "flood": flood, "leases": leases,
+	"tails": tails,
 }
 
 // A connection leads to one node of a lock service.
@@ -86,7 +87,7 @@ func main() {
 	flag.Parse()
 	mode := modes[flag.Arg(0)]
 	if mode == nil || systems[*system] == nil || *endpoints == "" || *clients < 1 || *connections < 1 {
-		fmt.Fprintln(os.Stderr, "usage: lockload -endpoints LIST [FLAGS] cycles|renew|hold|holders|flood|leases")
+		fmt.Fprintln(os.Stderr, "usage: lockload -endpoints LIST [FLAGS] cycles|renew|hold|holders|flood|leases|tails")
 		flag.PrintDefaults()
 		os.Exit(64)
 	}
