@@ -5,8 +5,8 @@
     Tests/Tools/Bench/bench.py cycles --systems acquire,etcd --shapes own,10 --seconds 1 --rounds 1
 
 Docs/Performance.md describes the parts and the method. `make bench` installs and builds what they need. Progress goes
-to standard error. The run fails if a check of a load program fails, if a holder loses its latch, or if latchd is
-clearly slower than its released version. A missed goal is only reported.
+to standard error. The run fails if a check of a load program fails, if a holder loses its latch, if a neighbour causes
+an election, or if latchd is clearly slower than its released version. A missed goal is only reported.
 """
 import argparse
 import os
@@ -25,6 +25,7 @@ import cycles
 import golibrary
 import latency
 import leases
+import neighbours
 import pylibrary
 import recovery
 from clusters import HERE, Failure
@@ -35,6 +36,7 @@ PARTS: dict[str, Callable[[Run], None]] = {
     "overload": leases.overload, "held": leases.held, "backup": leases.backup, "reads": calls.reads,
     "failover": calls.failover, "latency": latency.measure, "restarts": recovery.restarts,
     "reconnect": recovery.reconnect, "python": pylibrary.measure, "go": golibrary.measure,
+    "neighbours": neighbours.measure,
 }
 ON_REQUEST = ("restarts", "reconnect")
 
@@ -68,7 +70,7 @@ def parse_options() -> tuple[list[str], Run]:
     add("--sessions", type=int, default=10_000,
         help="idle sessions, and the renewals of tails; overload asks for 6 times as many leases (default %(default)s)")
     add("--latches", type=numbers, default="100000,1000000",
-        help="held latches; restarts takes the first (default %(default)s)")
+        help="held latches; restarts takes the first, neighbours the largest (default %(default)s)")
     options = vars(parser.parse_intermixed_args())
     parts = [part for some in options.pop("parts") for part in some]
     options["systems"] = options["systems"] or [one for one in SYSTEMS if one != "released" or options["released"]]

@@ -23,7 +23,7 @@ from free_ports import free_ports
 GRPC_HEADERS = ["-H", "content-type: application/grpc", "-H", "te: trailers"]
 ZOOKEEPER_JAR = "/usr/share/java/zookeeper.jar"
 # Fields of NodeStatus in cluster.proto.
-ROLE, READY, APPLIED, SESSIONS, LATCHES = 3, 4, 13, 20, 21
+ROLE, READY, TERM, APPLIED, SESSIONS, LATCHES = 3, 4, 10, 13, 20, 21
 
 Value = TypeVar("Value")
 
@@ -122,6 +122,10 @@ class Latchd(Cluster, cluster.Latchd):
 
     def applied(self) -> int:
         return int(self.status(self.leader())[APPLIED])
+
+    def serves(self, node: int, path: str) -> bool:
+        """Whether the status site answers."""
+        return cluster.get(self.url(node, path))[0] == 200
 
     def backup(self) -> int:
         """Makes a backup through the leader, and returns its bytes."""

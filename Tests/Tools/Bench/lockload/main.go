@@ -42,7 +42,7 @@ var (
 
 var modes = map[string]func(){
 	"cycles": cycles, "renew": renew, "hold": hold, "holders": holders, "flood": flood, "leases": leases,
-	"tails": tails,
+	"tails": tails, "neighbours": neighbours,
 }
 
 // A connection leads to one node of a lock service.
@@ -87,7 +87,7 @@ func main() {
 	flag.Parse()
 	mode := modes[flag.Arg(0)]
 	if mode == nil || systems[*system] == nil || *endpoints == "" || *clients < 1 || *connections < 1 {
-		fmt.Fprintln(os.Stderr, "usage: lockload -endpoints LIST [FLAGS] cycles|renew|hold|holders|flood|leases|tails")
+		fmt.Fprintln(os.Stderr, "usage: lockload -endpoints LIST [FLAGS] cycles|renew|hold|holders|flood|leases|tails|neighbours")
 		flag.PrintDefaults()
 		os.Exit(64)
 	}
