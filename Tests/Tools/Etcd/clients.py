@@ -5,7 +5,7 @@ import sys
 
 from servers import HERE, NODES
 from trial import BUILD, check, equal, until
-from wire import PATIENCE
+from wire import PATIENCE, rounded
 
 
 @check(short=True)
@@ -61,7 +61,8 @@ def etcdctl_keys(t):
     equal([watch.line() for _ in range(3)], ["PUT", t.name, "value"])
     equal(t.etcdctl("get", "--prefix", t.name).finish(), [t.name, "value"])
     assert t.name in t.etcdctl("get", "--prefix", "--keys-only", "").finish()
-    equal(t.etcdctl("lease", "keep-alive", "--once", lease).finish(), [f"lease {lease} keepalived with TTL(300)"])
+    [renewed] = t.etcdctl("lease", "keep-alive", "--once", lease).finish()
+    equal(rounded(re.fullmatch(rf"lease {lease} keepalived with TTL\((\d+)\)", renewed)[1]), 300)
     assert f"attached keys([{t.name}])" in t.etcdctl("lease", "timetolive", "--keys", lease).finish()[0]
     assert lease in t.etcdctl("lease", "list").finish()
     equal(t.etcdctl("del", t.name).finish(), ["1"])

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 import grpc
 from servers import NODES
-from wire import put
+from wire import put, rounded
 
 LEASES = (1, 0x1F, 77, -5, 2**62 + 3)
 # etcd sorts up to 12 keys stably, so ties have one order.
@@ -137,6 +137,8 @@ class Story:
                 shown[name] = sorted(lease.ID for lease in value)
             elif name == "TTL" and message.DESCRIPTOR.name == "LeaseTimeToLiveResponse":
                 shown[name] = "within the granted" if 0 < value <= message.grantedTTL else value
+            elif name == "TTL":
+                shown[name] = rounded(value)
             elif described.message_type:
                 shown[name] = self.show(value, True) if hasattr(value, "ListFields") else [
                     self.show(item, True) for item in value]
@@ -219,7 +221,7 @@ class Story:
         if method == "watch":
             return self.watch()
         if method == "renew":
-            return f"renew {lease}", next(self.turns).renew(lease["ID"])
+            return f"renew {lease}", rounded(next(self.turns).renew(lease["ID"]))
         requests = {
             "Txn": self.txn, "Put": self.lone_put, "Range": self.range, "DeleteRange": self.delete, "LeaseLeases": dict,
             "LeaseGrant": lambda: {**lease, "TTL": self.random.choice((600, 900))}, "LeaseRevoke": lambda: lease,

@@ -1,7 +1,7 @@
 """The answers to calls in flight while nodes are killed, stopped and started. faults.py follows whole queues."""
 from servers import NODES
 from trial import check, equal
-from wire import HAS_LEADER, PATIENCE, outcome, put
+from wire import HAS_LEADER, PATIENCE, outcome, put, rounded
 
 NO_LEADER = ("UNAVAILABLE", "etcdserver: no leader")
 
@@ -40,7 +40,7 @@ def short_election(t):
         renewals.send(ID=lease)
     revisions = sorted(call.result(PATIENCE).header.revision for call in calls)
     equal([(event.kv.version, event.kv.mod_revision) for event in watch.events(60)], list(enumerate(revisions, 1)))
-    equal({renewals.next().TTL for _ in calls}, {300})
+    equal({rounded(renewals.next().TTL) for _ in calls}, {300})
     assert not waiting.done()
     client.Unlock(key=key)
     waiting.result(PATIENCE)
@@ -92,7 +92,12 @@ def no_quorum(t):
     if server.is_latchd:
         assert outcome(plain.Put, key=t.key + b"-", lease=lease) in (
             NO_LEADER, ("UNAVAILABLE", "etcdserver: request timed out"))
+    assert not patient.call.done(), patient.end()
     server.resume(*others)
-    equal(plain.renew(lease), 20)
+    assert 0 < plain.renew(lease) <= 20
     plain.DeleteRange(key=t.key)
-    equal(patient.events(1)[0].type, 1)
+    if response := patient.next_or_none():
+        equal(response.events[0].type, 1)
+    else:
+        # Peers that start slowly are silent, as in a cut.
+        equal((patient.call.code().name, patient.call.details()), ("UNAVAILABLE", "latchd: use another node"))

@@ -99,7 +99,8 @@ def all_killed(s):
 @scenario()
 def left_alone(s):
     """the two other nodes are dead for 12 s"""
-    announce(s, "kill", *s.others, patience=60)
+    # Peers that start slowly are silent, as in a cut.
+    announce(s, "kill", *s.others, patience=12 + 8)
     for node in s.others:
         s.server.kill(node)
     time.sleep(12)

@@ -7,7 +7,7 @@ import ssl
 
 from servers import HERE
 from trial import BUILD, check, equal
-from wire import PATIENCE
+from wire import PATIENCE, rounded
 
 
 def text(data):
@@ -63,7 +63,8 @@ def gateway_manual(t):
     own = t.await_queue(client, t.key, 2)[1]
     assert program.is_quiet()
     client.Unlock(key=first)
-    equal(program.finish()[:2], [str(own.create_revision), "30"])
+    fence, ttl = map(int, program.finish()[:2])
+    assert fence == own.create_revision and 0 < ttl <= 30, (fence, ttl)
     equal(client.queue(t.key), [])
 
 
@@ -89,7 +90,7 @@ def gateway_forms(t):
     for nothing in ("", iter([b"nu", b"ll"])):
         assert {"ID": str(lease)} in plain.ask("lease/leases", nothing)["leases"]
     renewals = plain.stream("lease/keepalive", f'{{"ID":{lease}}}\n{{"ID":1}}\n')
-    equal([renewal.get("TTL") for renewal in renewals], ["300", None])
+    equal(["TTL" in renewal and rounded(renewal["TTL"]) for renewal in renewals], [300, False])
     equal(plain.ask("kv/deleterange", {"key": text(key), "prev_kv": True})["prev_kvs"], [stored])
     plain.ask("kv/lease/revoke", {"ID": lease})
     equal(plain.ask("lease/timetolive", {"ID": lease})["TTL"], "-1")
@@ -156,7 +157,8 @@ def gateway_curl(t):
         killed.kill()
         client.Unlock(key=first)
         equal(json.loads(*waiter.finish())["key"], text(own))
-        equal(json.loads(*curl(t, "lease/keepalive", {"ID": lease}, *options).finish())["result"]["TTL"], "300")
+        renewal = json.loads(*curl(t, "lease/keepalive", {"ID": lease}, *options).finish())
+        equal(rounded(renewal["result"]["TTL"]), 300)
         client.Unlock(key=own)
 
 

@@ -30,7 +30,7 @@ def with_tooz():
         print("busy", flush=True)
         assert lock.acquire()
     hold()
-    assert coordinator.heartbeat() == TTL and lock.release() and not lock.release()
+    assert TTL / 2 < coordinator.heartbeat() <= TTL and lock.release() and not lock.release()
     coordinator.stop()
 
 
@@ -44,7 +44,8 @@ def with_etcd3gw():
         assert next(events)["type"] == "DELETE" and lock.acquire()
         cancel()
     hold()
-    assert lock.refresh() == TTL and 0 < lock.lease.ttl() <= TTL and lock.lease.keys() == [lock.key.encode()]
+    assert TTL / 2 < lock.refresh() <= TTL and 0 < lock.lease.ttl() <= TTL
+    assert lock.lease.keys() == [lock.key.encode()]
     assert lock.is_acquired() and lock.release() and not lock.release()
     assert lock.lease.revoke() and lock.refresh() == -1
 

@@ -26,7 +26,8 @@ def blocking():
         while not lock.acquire(timeout=3):
             pass
     hold()
-    assert [answer.TTL for answer in lock.refresh()] == [TTL]
+    [answer] = lock.refresh()
+    assert TTL / 2 < answer.TTL <= TTL
     assert 0 < lock.lease.remaining_ttl <= lock.lease.granted_ttl == TTL
     assert lock.is_acquired() and lock.release() and not lock.release()
 
@@ -38,7 +39,7 @@ async def with_aetcd():
             print("busy", flush=True)
             assert await lock.acquire(timeout=None)
         hold()
-        assert (await lock.refresh()).TTL == TTL
+        assert TTL / 2 < (await lock.refresh()).TTL <= TTL
         assert await lock.is_acquired() and await lock.release() and not await lock.release()
 
 

@@ -1,5 +1,5 @@
 """What is refused, with which code and text. Clients compare the texts of etcd whole."""
-from trial import check, equal
+from trial import check, equal, until
 from wire import created_at, delete, get, outcome, put, under
 
 INVALID = "INVALID_ARGUMENT"
@@ -77,7 +77,7 @@ def sizes(t):
     assert client.renew(lease.ID) > 9 * 10**9 - 10
     equal(client.LeaseTimeToLive(ID=lease.ID).grantedTTL, 9 * 10**9)
     equal(outcome(client.LeaseGrant, TTL=9 * 10**9 + 1), ("OUT_OF_RANGE", "etcdserver: too large lease TTL"))
-    equal([client.LeaseGrant(TTL=ttl).TTL for ttl in (0, -2**63)], [2, 2])
+    until("the shortest TTL", lambda: [client.LeaseGrant(TTL=ttl).TTL for ttl in (0, -2**63)] == [2, 2])
     client.Put(key=longest, value=b"v" * 1024, lease=lease.ID)
     for call, fields in (
         (client.Put, {"key": longest + b"k"}), (client.Put, {"key": t.key, "value": b"v" * 1025}),

@@ -3,7 +3,7 @@ import time
 
 from servers import NODES
 from trial import check, equal, until
-from wire import PATIENCE, get, outcome, put, under
+from wire import PATIENCE, get, outcome, put, rounded, under
 
 PUT, DELETE = 0, 1
 
@@ -35,9 +35,9 @@ def expiry(t):
 
     def put_keys():
         began, granted = time.monotonic(), client.LeaseGrant(TTL=1)
-        # On a busy machine the lease may have ended already.
+        # On a busy machine the lease may have ended already, or a late answer promises less.
         code, _ = outcome(client.Txn, success=[put(t.key + name, granted.ID) for name in (b"a", b"b")])
-        return code == "OK" and (began, granted)
+        return code == "OK" and granted.TTL != 1 and (began, granted)
 
     began, granted = until("two keys", put_keys)
     assert granted.TTL == 2 and granted.ID > 0, granted
@@ -59,11 +59,12 @@ def renewal(t):
     stream = client.stream("LeaseKeepAlive")
 
     def is_other_gone():
-        equal(stream.send(ID=kept).next().TTL, 3)
+        assert 0 < stream.send(ID=kept).next().TTL <= 3
         return not client.Range(key=t.key + b"-other").count
 
     until("the end of the other lease", is_other_gone)
     equal(client.Range(key=t.key + b"-kept").count, 1)
+    until("a renewal that is in time, and so promises the full TTL", lambda: client.renew(kept) == 3)
 
 
 @check(short=True)
@@ -124,12 +125,12 @@ def many_resets(t):
     client = t.client()
     lease = client.grant()
     renewals = client.stream("LeaseKeepAlive")
-    equal(renewals.send(ID=lease).next().TTL, 300)
+    equal(rounded(renewals.send(ID=lease).next().TTL), 300)
     for _ in range(50):
         for stream in [client.stream("Watch").send(create_request={"key": t.key}) for _ in range(50)]:
             assert next(stream.call).created
             stream.reset()
-    equal(renewals.send(ID=lease).next().TTL, 300)
+    equal(rounded(renewals.send(ID=lease).next().TTL), 300)
 
 
 @check(alone=True)

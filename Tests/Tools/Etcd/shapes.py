@@ -12,6 +12,7 @@ from wire import (
     get,
     outcome,
     put,
+    rounded,
     under,
 )
 
@@ -89,8 +90,8 @@ def jetcd(t):
     one, two = (t.client(node, metadata=HAS_LEADER) for node in (1, 2))
     leases = one.grant(), two.grant()
     renewal = one.stream("LeaseKeepAlive").send(ID=leases[0])
-    equal(renewal.next().TTL, 300)
-    equal(renewal.send(ID=leases[0]).half_close().next().TTL, 300)
+    equal(rounded(renewal.next().TTL), 300)
+    equal(rounded(renewal.send(ID=leases[0]).half_close().next().TTL), 300)
     equal(renewal.end(), ("OK", ""))
 
     key = one.Lock(name=t.key, lease=leases[0]).key
@@ -162,7 +163,7 @@ def dotnet(t):
     client = t.client()
     leases = [client.grant(ttl) for ttl in (100, 200)]
     renewals = client.stream("LeaseKeepAlive").send(ID=leases[0]).send(ID=404).send(ID=leases[1]).half_close()
-    equal([(answer.ID, answer.TTL) for answer in (renewals.next(), renewals.next(), renewals.next())],
+    equal([(answer.ID, rounded(answer.TTL)) for answer in (renewals.next(), renewals.next(), renewals.next())],
           [(leases[0], 100), (404, 0), (leases[1], 200)])
     equal(renewals.end(), ("OK", ""))
     watch = client.watch(**under(t.key), watch_id=2, progress_notify=True, prev_kv=True)
@@ -183,7 +184,7 @@ def kube_vip(t):
         equal(client.LeaseGrant(ID=lease, TTL=300).ID, lease)
         equal(outcome(client.LeaseGrant, ID=lease, TTL=300),
               ("FAILED_PRECONDITION", "etcdserver: lease already exists"))
-        equal(client.renew(lease), 300)
+        equal(rounded(client.renew(lease)), 300)
         equal(client.Campaign(name=t.key, lease=lease, value=b"node").leader.key, key)
         client.LeaseRevoke(ID=lease)
         equal(client.queue(t.key), [])

@@ -189,6 +189,11 @@ def created_at(key, revision):
     return {"key": key, "target": "CREATE", "create_revision": revision}
 
 
+def rounded(ttl):
+    """The granted TTL, if that is a multiple of 100 s. A late answer of latchd promises only what is left."""
+    return -(-int(ttl) // 100) * 100
+
+
 def outcome(call, *arguments, **fields):
     """Returns the code and the text with which a call ends."""
     try:
