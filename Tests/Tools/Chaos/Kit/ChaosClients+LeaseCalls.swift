@@ -50,7 +50,7 @@ extension ChaosClients {
                 try await connections[node].latchV1.grantLease(
                     .with { $0.ttlMs = UInt64(ttl) }, options: attempt(at: node).options)
             } outcome: {
-                (.opened(session: $0.leaseID), $0.leaseID)
+                (.opened(session: $0.leaseID), Self.index(ofID: $0.leaseID))
             }
             if let answer {
                 return OwnLease(id: answer.leaseID, ttlMilliseconds: ttl, client: client)

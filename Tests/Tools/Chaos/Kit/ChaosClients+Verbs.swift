@@ -132,9 +132,11 @@ extension ChaosClients {
         }
         let answer = try await connections[node].latchV1.openSession(
             request, options: attempt(at: node).options)
-        // The session id is the log index of its opening, unless a backup was restored.
-        return (answer.session.id, answer.session.id)
+        return (answer.session.id, Self.index(ofID: answer.session.id))
     }
+
+    /// The log index at which a session or lease began. The high bits belong to its cluster.
+    static func index(ofID id: UInt64) -> UInt64 { id & 0xFFFF_FFFF_FFFF }
 
     /// Sends one beat on a new stream.
     func renewByV1(_ session: OwnSession, at node: Int) async throws {
