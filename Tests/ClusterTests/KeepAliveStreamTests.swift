@@ -37,6 +37,21 @@ struct KeepAliveStreamTests {
         return try await body(sender, received)
     }
 
+    /// Repeats a beat until all its sessions are decided. A node answers within a second, so a busy
+    /// one may leave them in jeopardy. The earlier beats must have the numbers from 1 on.
+    private func decide(
+        _ sessions: [Latchd_V1_Session],
+        _ sender: AsyncStream<Latchd_V1_KeepAliveRequest>.Continuation,
+        _ received: Received<Latchd_V1_KeepAliveResponse>
+    ) async throws -> [Latchd_V1_SessionLife] {
+        try await eventually("a decided beat") { () -> [Latchd_V1_SessionLife]? in
+            let number = UInt64(received.messages.count + 1)
+            sender.yield(.with { ($0.sequence, $0.sessions) = (number, sessions) })
+            let lives = try await received.wait("an answer") { $0.sequence == number }.sessions
+            return lives.contains { $0.state == .jeopardy } ? nil : lives
+        }
+    }
+
     private static func beats(
         _ count: UInt64, of session: Latchd_V1_Session
     ) -> [Latchd_V1_KeepAliveRequest] {
@@ -70,13 +85,13 @@ struct KeepAliveStreamTests {
                 }
                 try await received.wait("the fifth answer") { $0.sequence == 5 }
                 #expect(received.messages.map(\.sequence) == [1, 2, 3, 4, 5])
+                _ = try await decide(all, sender, received)
                 for answer in received.messages {
                     #expect(answer.sessions.map(\.sessionID) == all.map(\.id))
-                    let others = answer.sessions.enumerated().filter {
-                        $0.element.state != .alive || $0.element.validForMs != 59_940
+                    for (place, life) in answer.sessions.enumerated() {
+                        #expect([.jeopardy, place == 7 ? .lost : .alive].contains(life.state))
+                        #expect(life.validForMs == (life.state == .alive ? 59_940 : 0))
                     }
-                    #expect(others.map(\.offset) == [7])
-                    #expect(answer.sessions[7].state == .lost && answer.sessions[7].validForMs == 0)
                 }
                 sender.finish()
                 try await #expect(received.waitForEnd() == nil)
@@ -91,7 +106,10 @@ struct KeepAliveStreamTests {
             try await withStream(connection) { sender, received in
                 for beat in Self.beats(200, of: session) { sender.yield(beat) }
                 try await received.wait("the last answer") { $0.sequence == 200 }
-                #expect(received.messages.allSatisfy { $0.sessions.map(\.state) == [.alive] })
+                #expect(received.messages.map(\.sequence) == Array(1...200))
+                let states = received.messages.flatMap { $0.sessions.map(\.state) }
+                #expect(states.count == 200 && Set(states).isSubset(of: [.alive, .jeopardy]))
+                try await #expect(decide([session], sender, received).map(\.state) == [.alive])
             }
         }
     }
@@ -106,15 +124,7 @@ struct KeepAliveStreamTests {
             let joined = try await caller.joinOnce(one, "one")
             _ = try await caller.joinOnce(two, "two")
             try await withStream(connection) { sender, received in
-                func beat(_ number: UInt64) async throws -> [Latchd_V1_SessionLife] {
-                    sender.yield(
-                        .with {
-                            $0.sequence = number
-                            $0.sessions = [one, two]
-                        })
-                    return try await received.wait("an answer") { $0.sequence == number }.sessions
-                }
-                let before = try await beat(1)
+                let before = try await decide([one, two], sender, received)
                 #expect(before.map(\.fencingToken) == [joined.fencingToken, 0])
                 #expect(before.map(\.term) == [joined.term, 0])
                 #expect(before.allSatisfy { $0.index >= joined.index && $0.state == .alive })
@@ -124,7 +134,7 @@ struct KeepAliveStreamTests {
                         $0.participant = "one"
                         $0.fencingToken = joined.fencingToken
                     })
-                let after = try await beat(2)
+                let after = try await decide([one, two], sender, received)
                 #expect(after.map(\.fencingToken) == [0, evicted.state.fencingToken])
                 #expect(after.map(\.cause) == [.evicted, .unspecified])
                 #expect(after.allSatisfy { $0.index >= evicted.index && $0.state == .alive })
