@@ -38,15 +38,16 @@ package enum AtExit {
 
     /// Starts a process that is killed at the exit. The lock prevents an exit between the start and
     /// the registration of the process.
-    static func start(_ process: Process) throws {
+    static func start(_ spawn: () throws -> Int32) throws -> Int32 {
         _ = registration
-        try remains.withLock { remains in
+        return try remains.withLock { remains in
             guard !remains.isEnding else { throw IsEnding() }
             // Under `nohup` the tests ignore SIGHUP, and their processes would inherit that.
             let before = signal(SIGHUP, SIG_DFL)
             defer { signal(SIGHUP, before) }
-            try process.run()
-            remains.pids.insert(process.processIdentifier)
+            let pid = try spawn()
+            remains.pids.insert(pid)
+            return pid
         }
     }
 

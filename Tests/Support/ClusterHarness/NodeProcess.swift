@@ -1,11 +1,14 @@
 package import Foundation
+import Synchronization
 
 /// One real process of a test, such as a node.
 ///
 /// Only its pid is used to end it: by `kill`, by the cluster's `stop`, or when the test process
 /// exits.
 package final class NodeProcess: Sendable {
-    private let process: Process
+    package let pid: Int32
+    private let name: String
+    private let collected = Mutex<Int32?>(nil)
     package let log: URL
 
     /// Starts the binary with `arguments`, and appends its output to `log`.
@@ -17,26 +20,15 @@ package final class NodeProcess: Sendable {
         binary: URL, arguments: [String], log: URL, environment added: [String: String] = [:],
         folder: URL? = nil
     ) throws {
-        if !FileManager.default.fileExists(atPath: log.path) {
-            _ = FileManager.default.createFile(atPath: log.path, contents: nil)
-        }
-        let output = try FileHandle(forWritingTo: log)
-        try output.seekToEnd()
-        let process = Process()
-        process.executableURL = binary
-        process.arguments = arguments
-        if let folder { process.currentDirectoryURL = folder }
-        process.standardOutput = output
-        process.standardError = output
-        process.standardInput = FileHandle.nullDevice
         var environment = ProcessInfo.processInfo.environment
         environment["SWIFT_BACKTRACE"] = "enable=no"
         // They are for another cluster.
         for name in ["LATCHCTL_ENDPOINTS", "LATCHCTL_TLS"] { environment[name] = nil }
         environment.merge(added) { _, new in new }
-        process.environment = environment
-        try AtExit.start(process)
-        self.process = process
+        pid = try AtExit.start {
+            try Self.spawn([binary.path] + arguments, environment, in: folder, log: log)
+        }
+        name = binary.lastPathComponent
         self.log = log
     }
 
@@ -52,8 +44,44 @@ package final class NodeProcess: Sendable {
             environment: environment, folder: folder)
     }
 
-    package var pid: Int32 { process.processIdentifier }
-    package var isRunning: Bool { end == nil }
+    /// `Process` would crash now and then: it lists the open descriptors, and reads past the end of
+    /// its buffer if there are more than about 1,300.
+    private static func spawn(
+        _ command: [String], _ environment: [String: String], in folder: URL?, log: URL
+    ) throws -> Int32 {
+        typealias Actions = UnsafeMutablePointer<posix_spawn_file_actions_t>
+        // Swift's module of the C library leaves these two out.
+        let closeFrom = unsafeBitCast(
+            dlsym(nil, "posix_spawn_file_actions_addclosefrom_np"),
+            to: (@convention(c) (Actions, Int32) -> Int32).self)
+        let enter = unsafeBitCast(
+            dlsym(nil, "posix_spawn_file_actions_addchdir_np"),
+            to: (@convention(c) (Actions, UnsafePointer<CChar>) -> Int32).self)
+        var (attributes, actions) = (posix_spawnattr_t(), posix_spawn_file_actions_t())
+        posix_spawnattr_init(&attributes)
+        posix_spawn_file_actions_init(&actions)
+        let words = command.map { strdup($0) }
+        let variables = environment.map { strdup("\($0.key)=\($0.value)") }
+        defer {
+            posix_spawnattr_destroy(&attributes)
+            posix_spawn_file_actions_destroy(&actions)
+            for text in words + variables { free(text) }
+        }
+        posix_spawnattr_setflags(&attributes, Int16(POSIX_SPAWN_SETPGROUP))
+        posix_spawn_file_actions_addopen(&actions, 0, "/dev/null", O_RDWR, 0)
+        posix_spawn_file_actions_addopen(
+            &actions, 1, log.path, O_WRONLY | O_CREAT | O_APPEND, 0o644)
+        posix_spawn_file_actions_adddup2(&actions, 1, 2)
+        _ = closeFrom(&actions, 3)
+        if let folder { _ = enter(&actions, folder.path) }
+        var pid: pid_t = 0
+        let error = posix_spawn(
+            &pid, command[0], &actions, &attributes, words + [nil], variables + [nil])
+        guard error == 0 else { throw HarnessError("\(command[0]) does not start: errno \(error)") }
+        return pid
+    }
+
+    package var isRunning: Bool { exitCode == nil }
 
     /// Sends a signal, unless the process has ended. After SIGSTOP it waits until all threads have
     /// stopped, which takes a while on a busy machine.
@@ -65,38 +93,26 @@ package final class NodeProcess: Sendable {
 
     /// Sends `kill -9`, and waits until the process is gone.
     package func kill() {
-        if isRunning {
-            Foundation.kill(pid, SIGKILL)
-            AtExit.waitForEnd(of: pid)
-        }
-        AtExit.forget(pid)
-    }
-
-    /// The exit code of a process that has ended by itself. Nil while it runs.
-    package var exitCode: Int32? {
-        guard let end else { return nil }
-        AtExit.forget(pid)
-        return end
+        guard isRunning else { return }
+        Foundation.kill(pid, SIGKILL)
+        AtExit.waitForEnd(of: pid)
+        _ = exitCode
     }
 
     /// The exit code, or 128 plus the signal that ended the process. Nil while it runs.
-    private var end: Int32? {
-        guard process.isRunning else {
-            return process.terminationReason == .exit
-                ? process.terminationStatus : 128 + process.terminationStatus
+    package var exitCode: Int32? {
+        collected.withLock { code in
+            guard code == nil else { return code }
+            var information = siginfo_t()
+            waitid(P_PID, id_t(pid), &information, WEXITED | WNOWAIT | WNOHANG)
+            guard information.si_signo == SIGCHLD else { return nil }
+            // Another process may get the pid as soon as this one is collected.
+            AtExit.forget(pid)
+            waitpid(pid, nil, 0)
+            let status = information._sifields._sigchld.si_status
+            code = information.si_code == CInt(CLD_EXITED) ? status : 128 + status
+            return code
         }
-        // On Linux `Process` can miss the end of a child (swift-corelibs-foundation, issue 4795).
-        // The kernel knows it. `Process` still collects the child.
-        var information = siginfo_t()
-        let found = waitid(P_PID, id_t(pid), &information, WEXITED | WNOWAIT | WNOHANG)
-        guard found == 0 else {
-            // `Process` has just collected it, and will note that in a moment.
-            while process.isRunning { sched_yield() }
-            return self.end
-        }
-        guard information.si_signo == SIGCHLD else { return nil }
-        let status = information._sifields._sigchld.si_status
-        return information.si_code == CInt(CLD_EXITED) ? status : 128 + status
     }
 
     /// Waits for the process to end by itself, and returns its exit code.
@@ -125,8 +141,6 @@ package final class NodeProcess: Sendable {
             throw ClusterFailure(cause: error, logs: output)
         }
     }
-
-    private var name: String { process.executableURL?.lastPathComponent ?? "a process" }
 
     /// The kernel's view of the process: its command line, its state (`Z`: it has ended), and what
     /// its threads wait for.
