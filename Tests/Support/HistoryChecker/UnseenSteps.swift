@@ -109,7 +109,8 @@ struct UnseenSteps {
     /// Returns whether the command may pass the latch on. The number of grants, and the next
     /// holder, then depend on who left before. A hand-over puts the holder at the end, behind those
     /// who joined before. And an operator's command of unknown outcome that names the present token
-    /// can only have come before it. A join is behind all who reached the end of the queue before.
+    /// can only have come before it. A join is behind all who reached the end of the queue before,
+    /// and it brings back a participant that was removed before.
     private func passesOn(_ state: LatchModel) -> Bool {
         switch observer.move {
         case .leave, .evict: state.members.count > 1
@@ -119,10 +120,11 @@ struct UnseenSteps {
                     let move = partition.unknowns[$0].move
                     return move.session == nil || move.joining != nil
                 }
-        case .join:
+        case .join(let member):
             place.unseen(in: state).contains {
                 let move = partition.unknowns[$0].move
-                return move.joining != nil || Self.reorders(move)
+                if case .evict(member.participant, _, _) = move { return true }
+                return move.joining != nil || Self.reorders(move) || move == .leave(member)
             }
         case .publish, nil: false
         }
