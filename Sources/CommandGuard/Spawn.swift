@@ -1,4 +1,5 @@
 import CProcess
+import Files
 import Foundation
 
 /// Starts one process with `posix_spawn`.
@@ -78,9 +79,14 @@ package func cString(_ text: String) -> UnsafeMutablePointer<CChar> {
     return copy
 }
 
-/// The arguments of this process as bytes, since they may not be valid text.
+/// The arguments of this process as C strings, which stay until the process ends.
 package var rawArguments: [UnsafeMutablePointer<CChar>] {
-    (0..<Int(CommandLine.argc)).compactMap { CommandLine.unsafeArgv[$0] }
+    OwnArguments.bytes.map { bytes in
+        let copy = UnsafeMutablePointer<CChar>.allocate(capacity: bytes.count + 1)
+        copy.initialize(
+            from: bytes.map { CChar(truncatingIfNeeded: $0) } + [0], count: bytes.count + 1)
+        return copy
+    }
 }
 
 /// The path of this program. It works even after the file was replaced.

@@ -2,6 +2,7 @@ import ArgumentParser
 import CommandGuard
 import ConsoleOutput
 import Dispatch
+import Files
 import Foundation
 
 /// The start of the process: the command line, or one of the two modes that `latchctl run` needs.
@@ -11,7 +12,7 @@ enum Main {
     static let closedStreams: [Int32] = [0, 1, 2].filter { fcntl($0, F_GETFD) < 0 }
 
     static func main() {
-        guard CommandLine.argc > 0 else {
+        guard !OwnArguments.bytes.isEmpty else {
             Console.complain(
                 """
                 latchctl: cannot read its own command line: /proc must be mounted, and /proc/self/cmdline readable. \
@@ -19,7 +20,7 @@ enum Main {
                 """)
             exit(RunExit.failure)
         }
-        let words = Latchctl.verbFirst(Array(CommandLine.arguments.dropFirst()))
+        let words = Latchctl.verbFirst(Array(OwnArguments.texts.dropFirst()))
         switch words.first {
         case GuardProcess.mode: GuardProcess.main()
         case Trampoline.mode: Trampoline.main()
