@@ -1,5 +1,5 @@
 import DequeModule
-package import LatchMachine
+import LatchMachine
 
 /// The clients on this node that want to know of a lease's losses and of its end at once.
 struct LeaseWatchers {
@@ -49,27 +49,5 @@ struct LeaseWatchers {
     mutating func removeAll() -> [any LeaseSink] {
         defer { self = LeaseWatchers() }
         return sinks.keys.sorted().flatMap { sinks[$0] ?? [] }
-    }
-}
-
-/// A lease as one node has applied it.
-package struct LeaseReport: Sendable {
-    /// Nil if the lease is over.
-    package let losses: Losses?
-    /// The log time for which the lease lives after a renewal.
-    package let timeoutMilliseconds: UInt64
-    package let index: UInt64
-
-    /// The report for a lease that is over, or that the caller may not know.
-    static func over(at index: UInt64) -> Self {
-        LeaseReport(losses: nil, timeoutMilliseconds: 0, index: index)
-    }
-}
-
-extension LatchMachine {
-    func report(of lease: LeaseID) -> LeaseReport {
-        LeaseReport(
-            losses: losses(of: lease), timeoutMilliseconds: timeoutMilliseconds(of: lease) ?? 0,
-            index: lastApplied)
     }
 }
