@@ -40,8 +40,6 @@ package struct RunBudget: Hashable, Sendable {
     /// The time from the last renewal to the report of jeopardy. By then one renewal was due and
     /// has failed.
     var untilJeopardy: Duration { ttl / 2 }
-    /// The time between two renewals: a third of the TTL.
-    var period: Duration { schedule.period }
     /// The time from the last renewal to the second attempt of the next one, at another node. The
     /// first node has a fifth of the certain life to answer, at most 2 s.
     var untilSecondTry: Duration { schedule.period + schedule.attemptTimeout }
@@ -88,15 +86,5 @@ package struct RunBudget: Hashable, Sendable {
     /// The times that the guard needs.
     var timing: GuardTiming {
         GuardTiming(killGrace: killGrace, margin: margin, jeopardyLead: life - untilJeopardy)
-    }
-
-    /// The budget as one line of text.
-    var explanation: String {
-        """
-        TTL \(readable(ttl)), renewed every \(readable(period)), by another node after \(readable(untilSecondTry)) \
-        if there is no answer. Without a renewal: jeopardy after \(readable(untilJeopardy)), SIGTERM after \
-        \(readable(untilTerm)), SIGKILL after \(readable(untilKill)), deadline after \(readable(life)); the cluster \
-        lets another hold the latch after \(readable(ttl)) at the earliest.
-        """
     }
 }

@@ -105,8 +105,7 @@ struct RunCore {
         switch input {
         case .queued(let position, let holder):
             if rules.isOnlyIfFree { return finish(.busy(holder: holder)) }
-            let name = holder.map(printable) ?? "nobody"
-            return [.say("waiting, position \(position) behind \(name)")] + checkWait(now)
+            return [.say(waitingText(position: position, holder: holder))] + checkWait(now)
         case .holding(let grant):
             wasGranted = true
             let actions = startIfFresh(grant, now)

@@ -36,3 +36,13 @@ extension RunSession.Plan {
     /// Reports something even with `--quiet`.
     func warn(_ text: String) { Console.mention("latchctl: \(text)") }
 }
+
+/// Returns the place of a waiting participant as one line.
+/// - Parameter position: The place among all participants, of which the holders come first.
+package func waitingText(position: Int, holder: String?) -> String {
+    guard let holder else {
+        return "waiting, behind \(counted(max(1, position - 1), "participant", "participants"))"
+    }
+    let others = position > 2 ? " and \(counted(position - 2, "other", "others"))" : ""
+    return "waiting, behind \(printable(holder))\(others)"
+}

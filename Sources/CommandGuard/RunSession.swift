@@ -69,7 +69,6 @@ package final class RunSession {
 
     /// Runs the command, and reports the result. Returns the exit code for latchctl.
     package func run() async -> Int32 {
-        plan.say(plan.rules.budget.explanation)
         var course = makeCourse()
         let end: RunEnd
         do {
@@ -358,7 +357,7 @@ package final class RunSession {
 
     private func leave(after end: RunEnd) async {
         guard let hold = held.take() else { return }
-        // The servers end this term themselves. The ledger must not say that the holder left.
+        // The servers end this term themselves. The history must not say that the holder left.
         if case .lost = end, hold.lacksRight { return }
         hold.grant?.report(exitStatus: UInt8(clamping: end.code))
         do {
@@ -366,7 +365,8 @@ package final class RunSession {
         } catch {
             if case .lost = end { return }
             plan.say(
-                "the session was not closed; it ends by itself within \(plan.rules.budget.ttl)")
+                "the latch was not released; the lease ends by itself within \(TimeSpan(plan.rules.budget.ttl))"
+            )
         }
     }
 }

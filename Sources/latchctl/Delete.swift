@@ -8,10 +8,10 @@ struct Delete: AsyncParsableCommand {
         abstract: "Deletes a latch, or all latches whose names begin with a text.",
         discussion: """
             You seldom need this: the cluster removes an unused latch after 8 days, or earlier if it needs the place. \
-            A deletion ends all sessions of the latch, also those of Atomix watchers, and deletes its history. The \
+            A deletion removes all participants and Atomix watchers of the latch, and deletes its history. The \
             term counts from 1 again, but the tokens continue to grow.
 
-            A holder learns of the deletion only with its next keep-alive. Until then another participant may hold \
+            A holder learns of the deletion only with its next renewal. Until then another participant may hold \
             the latch too. So latchctl deletes a held latch only with --force.
 
             Examples:

@@ -61,7 +61,7 @@ func latchText(_ latch: LatchInfo) -> String {
     } else {
         for (place, participant) in waiting.enumerated() {
             let title = place == 0 ? "waiting  " : "         "
-            lines.append("\(title)  \(latch.holders.count + place + 1). \(printable(participant))")
+            lines.append("\(title)  \(place + 1). \(printable(participant))")
         }
     }
     return lines.joined(separator: "\n")

@@ -35,7 +35,7 @@ struct Hold: AsyncParsableCommand {
 
     @Option(
         help: ArgumentHelp(
-            "The time that the lease lives after its last keep-alive, 10ms to 24h. Default: 10s.",
+            "The time that the lease lives after its last renewal, 10ms to 24h. Default: 10s.",
             valueName: "duration"),
         transform: TimeSpan.parse)
     var ttl: TimeSpan = TimeSpan(.seconds(10))
@@ -83,7 +83,7 @@ struct Hold: AsyncParsableCommand {
             if reason == .deadlinePassed {
                 try? await Task.sleep(until: min(hold.deadline, .now + .milliseconds(250)))
             }
-            // The session of a lost hold ends after its TTL at the latest.
+            // The lease of a lost hold ends after its TTL at the latest.
             try? await hold.leave()
             throw Exit.lost
         }
@@ -164,7 +164,8 @@ struct Hold: AsyncParsableCommand {
             say("left", ["event": "left"])
         } catch let error as LatchError {
             Console.mention(
-                explain(error) + "\nThe session was not closed; it ends by itself within \(ttl).")
+                explain(error)
+                    + "\nThe latch was not released; the lease ends by itself within \(ttl).")
             throw Exit.failure
         }
     }
@@ -180,11 +181,6 @@ struct Hold: AsyncParsableCommand {
             // The task was cancelled, because the command leaves the latch.
         }
     }
-}
-
-/// Returns the place of a waiting participant as one line.
-func waitingText(position: Int, holder: String?) -> String {
-    "waiting, position \(position)" + (holder.map { " behind \(printable($0))" } ?? "")
 }
 
 extension Grant {

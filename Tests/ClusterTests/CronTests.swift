@@ -108,7 +108,7 @@ struct CronTests {
             try await holder.wait(for: "HOLDING")
             let waiter = try tool.start(
                 ["run", "job", "--wait", "2s", "--timeout", "12s", "--", "true"])
-            try await waiter.wait(for: "waiting, position")
+            try await waiter.wait(for: "waiting, behind")
             try await cluster.order(1) { $0.syncDelayMilliseconds = 1_050 }
             try await #expect(waiter.exit() == 124, "\(waiter.output)")
         }

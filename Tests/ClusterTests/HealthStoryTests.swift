@@ -53,7 +53,7 @@ struct HealthStoryTests {
                 ["run", "--wait", "1s", "job", "--", "true"])
             #expect(busy.code == 124, "\(busy.text)")
             let waiter = try tool.start(["run", "--wait", "3s", "job", "--", "true"])
-            try await waiter.wait(for: "waiting, position")
+            try await waiter.wait(for: "waiting, behind")
             await cluster.kill(others[1])
             try await #expect(waiter.exit() == 122, "\(waiter.output)")
 

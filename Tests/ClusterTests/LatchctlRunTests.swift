@@ -33,8 +33,7 @@ struct LatchctlRunTests {
             let path = try #require(
                 text.split(separator: "moved ").last?.split(separator: "\n").first)
             #expect(!FileManager.default.fileExists(atPath: String(path)))
-            // latchctl reports the budget before it does anything.
-            #expect(text.contains("SIGTERM after 1.9 s, SIGKILL after 2.6 s"), "\(text)")
+            #expect(!text.contains("SIGKILL"), "\(text)")
         }
     }
 
@@ -78,7 +77,7 @@ struct LatchctlRunTests {
             try await rig.waitForBeats()
             let lock = rig.folder.appendingPathComponent("lock").path
             let heir = try rig.start(["stop", "--ttl", "10m", "--", "flock", "-n", lock, "true"])
-            try await heir.wait(for: "waiting, position")
+            try await heir.wait(for: "waiting, behind")
             process.send(SIGSTOP)
             try await #expect(heir.exit() == 0, "\(heir.output)")
             #expect(FileManager.default.fileExists(atPath: told.path))

@@ -28,7 +28,7 @@ struct LatchctlTests {
             let first = try tool.start(["hold", "job", "--participant", "a", "--ttl", "10m"])
             try await first.wait(for: "HOLDING token")
             let second = try tool.start(["hold", "job", "--participant", "b", "--ttl", "10m"])
-            try await second.wait(for: "waiting, position 2 behind a")
+            try await second.wait(for: "waiting, behind a")
             try await watch.wait(for: "held by a  waiting: b")
             let before = try await token(tool, holder: "a")
             let list = try await tool.run(["list"])
@@ -57,7 +57,7 @@ struct LatchctlTests {
             let first = try tool.start(["hold", "job", "--participant", "a", "--ttl", "2s"])
             try await first.wait(for: "HOLDING token")
             let second = try tool.start(["hold", "job", "--participant", "b", "--ttl", "10m"])
-            try await second.wait(for: "waiting, position 2 behind a")
+            try await second.wait(for: "waiting, behind a")
             try await watch.wait(for: "waiting: b")
 
             let leader = try await cluster.leader()
@@ -143,7 +143,7 @@ struct LatchctlTests {
         try await #expect(
             tool.run(["get", "job"]).text.contains("value      10.0.0.1:80\n"))
         let second = try tool.start(["hold", "job", "--participant", "b"])
-        try await second.wait(for: "waiting, position 2 behind a")
+        try await second.wait(for: "waiting, behind a")
 
         let token = try await token(tool, holder: "a")
         let outdated = try await tool.run(["handover", "job", "b", "--token", "1"])
@@ -154,7 +154,7 @@ struct LatchctlTests {
         try await second.wait(for: "HOLDING token")
         let after = try await tool.run(["get", "job"])
         #expect(!after.text.contains("10.0.0.1"), "\(after.text)")
-        try await first.wait(for: "\nwaiting, position 2")
+        try await first.wait(for: "\nwaiting, behind")
         let queue = try await tool.run(["queue", "job"])
         #expect(queue.text.contains("holds, token"), "\(queue.text)")
         #expect(!queue.text.contains("\u{1B}"))

@@ -23,7 +23,7 @@ struct SlotStoryTests {
                         name, "--", "sh", "-c", command,
                     ])
                 workers.append(worker)
-                let text = number < 3 ? "works in \(number) of 3" : "waiting, position 4"
+                let text = number < 3 ? "works in \(number) of 3" : " and 2 others"
                 try await worker.wait(for: text)
             }
             try await #expect(
@@ -123,7 +123,7 @@ struct SlotStoryTests {
             let waiter = try tool.start(
                 ["run", "spaced", "--wait", "1m", "--min-interval", "2s", "--", "false"])
             defer { waiter.kill() }
-            try await waiter.wait(for: "waiting, position 3")
+            try await waiter.wait(for: " and 1 other")
             try await holder.leave()
             try await before.leave()
             try await #expect(waiter.exit() == 120, "\(waiter.output)")

@@ -21,7 +21,7 @@ struct VerbsUnderKillsTests {
             let first = try tool.start(["hold", "job", "--participant", "alpha", "--ttl", "10m"])
             try await first.wait(for: "HOLDING token")
             let second = try tool.start(["hold", "job", "--participant", "beta", "--ttl", "10m"])
-            try await second.wait(for: "waiting, position 2 behind alpha")
+            try await second.wait(for: "waiting, behind alpha")
             let watch = try tool.start(["watch", "job"])
             try await watch.wait(for: "held by")
 
@@ -129,7 +129,7 @@ struct VerbsUnderKillsTests {
     private func evictOne(_ tool: Tool, _ round: Int) async throws {
         let name = "c\(round)"
         let third = try tool.start(["hold", "job", "--participant", name, "--ttl", "10m"])
-        try await third.wait(for: "waiting, position 3")
+        try await third.wait(for: " and 1 other")
         let evict = try await tool.run(["evict", "job", name])
         if evict.code != 0 { expectUnknown(evict) }
         try await #expect(third.exit() == 3, "\(third.output)")

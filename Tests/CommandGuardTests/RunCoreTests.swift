@@ -26,7 +26,7 @@ struct RunCoreTests {
     func start() {
         var core = RunCore(rules: RunRules(budget: budget), waitUntil: nil)
         let queued = core.handle(.queued(position: 2, holder: "a"), at: moment(0))
-        #expect(queued == [.say("waiting, position 2 behind a")])
+        #expect(queued == [.say("waiting, behind a")])
         #expect(core.handle(.tick, at: moment(100_000)).isEmpty)
         #expect(
             core.handle(.holding(grant()), at: moment(5)) == [.publish(grant()), .start(grant())])

@@ -59,14 +59,11 @@ struct RunPartsTests {
         #expect(RunBudget.shortestTTL(for: .seconds(86_400)) == nil)
     }
 
-    @Test("the text of a budget is as documented")
-    func explanation() {
-        #expect(
-            RunBudget(ttl: .seconds(10)).explanation == """
-                TTL 10.0 s, renewed every 3.3 s, by another node after 5.3 s if there is no answer. Without a renewal: \
-                jeopardy after 5.0 s, SIGTERM after 6.9 s, SIGKILL after 9.4 s, deadline after 9.9 s; the cluster lets \
-                another hold the latch after 10.0 s at the earliest.
-                """)
+    @Test("a waiter is told who stands before it")
+    func waiting() {
+        #expect(waitingText(position: 2, holder: "x") == "waiting, behind x")
+        #expect(waitingText(position: 4, holder: "x") == "waiting, behind x and 2 others")
+        #expect(waitingText(position: 2, holder: nil) == "waiting, behind 1 participant")
     }
 
     @Test("orders and reports pass through the pipes unchanged")

@@ -129,12 +129,6 @@ struct RenderingTests {
         #expect(lines[5].contains("UNREACHABLE from here and from node 2: "), "\(text)")
     }
 
-    @Test("hold reports the position of the participant and the holder")
-    func hold() {
-        #expect(waitingText(position: 2, holder: "x") == "waiting, position 2 behind x")
-        #expect(waitingText(position: 2, holder: nil) == "waiting, position 2")
-    }
-
     private func latch(_ participants: [String]) -> LatchInfo {
         LatchInfo(
             namespace: "n", name: "a\nb", term: 3, holder: participants.first,

@@ -58,7 +58,7 @@ struct LedgerTests {
         let text = whyText("payments", history(terms), latch(["worker-2", "worker-3"]), now: now)
         #expect(text.contains("worker-2 holds payments since "), "\(text)")
         #expect(text.contains("(2 m 0 s), token 65592"), "\(text)")
-        #expect(text.contains("worker-1's session was not renewed in time"), "\(text)")
+        #expect(text.contains("worker-1's lease was not renewed in time"), "\(text)")
         #expect(text.contains("nobody held it for 5.1 s of the cluster's time"), "\(text)")
         #expect(text.contains("Next in line: worker-3."), "\(text)")
     }

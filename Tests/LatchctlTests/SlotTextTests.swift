@@ -48,7 +48,7 @@ struct SlotTextTests {
                            slot 1: b, token 7, term 1, value x\u{1b}y
                            slot 2: b, token 9, term 1
                 index      9
-                waiting    4. w
+                waiting    1. w
                 """#)
         #expect(
             listText([latch]) == """
@@ -60,10 +60,10 @@ struct SlotTextTests {
         #expect(
             queueText(latch) == """
                 PLACE  PARTICIPANT  SESSION  STATE
-                    1  a                  1  holds slot 0, token 7
-                    2  b                  2  holds slot 1, token 7
-                    3  b                  3  holds slot 2, token 9
-                    4  w                  4  waits
+                    -  a                  1  holds slot 0, token 7
+                    -  b                  2  holds slot 1, token 7
+                    -  b                  3  holds slot 2, token 9
+                    1  w                  4  waits
                 """)
         let watched = watchText(latch)
         #expect(watched.hasPrefix("3 of 3 slots held  slot 0: a (term 1, token 7)  slot 1: b"))

@@ -82,7 +82,7 @@ func historyText(_ history: LatchHistory, hasSlots: Bool = false, now: Date) -> 
 
 /// Returns a cause in one or two words.
 func causeWord(_ cause: LatchTerm.Cause) -> String {
-    cause == .handedOver ? "handed over" : cause.rawValue
+    [.handedOver: "handed over", .closed: "released"][cause] ?? cause.rawValue
 }
 
 extension LatchHistory {

@@ -39,7 +39,10 @@ func queueText(_ latch: LatchInfo, _ paint: Paint = .none) -> String {
             "holds\(latch.slots > 1 ? " slot \($0.slot)" : ""), token \($0.fencingToken)"
         }
         table.add(
-            [String(place + 1), participant, session, state ?? "waits"],
+            [
+                holder == nil ? String(place + 1 - latch.holders.count) : "-", participant, session,
+                state ?? "waits",
+            ],
             tones: holder == nil ? [:] : [3: .good])
     }
     return table.rendered(paint)

@@ -8,7 +8,7 @@ struct Why: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Explains who holds a latch, since when, and why.",
         discussion: """
-            The answer comes from the cluster's record of the latch. latchctl history shows the whole record. A latch \
+            The answer comes from the history of the latch, which latchctl history shows in full. A latch \
             with several slots gets one paragraph for each.
 
             Examples:
@@ -107,7 +107,7 @@ private func slotText(_ title: String, _ history: LatchHistory, now: Date) -> St
         let changes = ended.raftTerm - before.began.raftTerm
         sentences.append(
             "While \(printable(before.holder)) held it, the cluster elected a new leader"
-                + (changes == 1 ? "." : " (its term rose by \(changes))."))
+                + (changes == 1 ? "." : " (the Raft term rose by \(changes))."))
     }
     return sentences.joined(separator: "\n")
 }
@@ -187,8 +187,8 @@ private func reason(
     switch cause {
     case .joined: return "\(name) joined"
     case .resigned: return "\(name) left"
-    case .closed: return "\(name) closed its session"
-    case .expired: return "\(name)'s session was not renewed in time"
+    case .closed: return "\(name) released it"
+    case .expired: return "\(name)'s lease was not renewed in time"
     case .evicted:
         return author.map { "\(name) was evicted by \(printable($0))" }
             ?? "an operator took \(name) out"
@@ -196,7 +196,7 @@ private func reason(
         return author.map { "\(printable($0)) handed it over" }
             ?? "\(name) passed it on, or an operator did"
     case .deleted: return "the latch was deleted"
-    case .restored: return "the cluster was restored from a backup, which ends every session"
+    case .restored: return "the cluster was restored from a backup, which ends every lease"
     case .unknown: return "something happened that this version of latchctl does not know"
     }
 }

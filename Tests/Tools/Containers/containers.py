@@ -94,7 +94,7 @@ def main(image):
     first = until("a latch held by a fourth container", 20, fourth.token)
     # The TTL must be longer than the time without a majority below. Otherwise the client gives the latch up.
     host = Holder("host", "host", OUTSIDE, ttl="2m")
-    until("a place behind it for the host", 20, lambda: "waiting, position 2" in log(host.name))
+    until("a place behind it for the host", 20, lambda: "waiting, behind" in log(host.name))
     docker("rm", "--force", fourth.name)
     token = until("the latch at the host", 20, host.token)
     expect("the token grew", token > first)
