@@ -462,7 +462,7 @@ type StatusResponse struct {
 	Node *NodeStatus `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
 	// All members of the cluster, this node included, in ascending order of their ids.
 	Members []*MemberStatus `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
-	// What tells this cluster from others of the same name. Absent if the node's version does not tell it.
+	// The facts that tell this cluster from others of the same name. Older versions send none.
 	Identity *Identity `protobuf:"bytes,4,opt,name=identity,proto3" json:"identity,omitempty"`
 	// The number of voters that the cluster wants.
 	Size uint32 `protobuf:"varint,14,opt,name=size,proto3" json:"size,omitempty"`

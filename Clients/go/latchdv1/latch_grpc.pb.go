@@ -21,14 +21,17 @@ type LatchServiceClient interface {
 	GrantLease(ctx context.Context, in *GrantLeaseRequest, opts ...grpc.CallOption) (*GrantLeaseResponse, error)
 	// Ends a lease, and answers when all its latches are free. Succeeds if the lease is already over.
 	RevokeLease(ctx context.Context, in *RevokeLeaseRequest, opts ...grpc.CallOption) (*RevokeLeaseResponse, error)
-	// Reports the losses of a lease at once, and its end. Optional: every renewal reports them too.
+	// Reports the losses and drains of a lease at once, and its end. Optional: every renewal reports them too.
 	WatchLease(ctx context.Context, in *WatchLeaseRequest, opts ...grpc.CallOption) (LatchService_WatchLeaseClient, error)
 	// Takes a latch under a lease, and creates the latch if it does not exist. The stream ends after the first response
 	// that is not QUEUED, so a held latch needs no stream. If the client ends the stream, the participant keeps its
 	// place: call Release, or call Acquire again with the same lease_id and request_id, on any node.
 	Acquire(ctx context.Context, in *AcquireRequest, opts ...grpc.CallOption) (LatchService_AcquireClient, error)
+	// Acquire, for a request with `shared`, `priority`, `preempt_drain_ms` or `also`. An older node would ignore these
+	// fields in Acquire, and grant a plain lock. It answers this call with UNIMPLEMENTED: never fall back to Acquire.
+	AcquireInMode(ctx context.Context, in *AcquireRequest, opts ...grpc.CallOption) (LatchService_AcquireInModeClient, error)
 	// Gives a latch back, or leaves its queue. Succeeds if there is nothing to release. An Acquire with this request_id
-	// has no effect afterwards, even if it arrives later.
+	// has no effect afterwards, even if it arrives later. Any request_id of a group releases all its latches.
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*ReleaseResponse, error)
 	// Opens a session on one latch, and creates the latch if it does not exist. The session holds nothing yet.
 	OpenSession(ctx context.Context, in *OpenSessionRequest, opts ...grpc.CallOption) (*OpenSessionResponse, error)
@@ -54,6 +57,9 @@ type LatchServiceClient interface {
 	// Takes a participant out of the latch, for an operator. A holder may act for a while before it learns of this, and
 	// only the fencing token protects.
 	Evict(ctx context.Context, in *EvictRequest, opts ...grpc.CallOption) (*EvictResponse, error)
+	// Asks a holder to release its latch, for an operator, and answers at once. The grant stays valid. If it still holds
+	// after `drain_ms`, the cluster does what HandOver or Evict does. Observe shows which way the term ended.
+	Drain(ctx context.Context, in *DrainRequest, opts ...grpc.CallOption) (*DrainResponse, error)
 	// Deletes latches with their sessions and ledgers, for an operator. This is seldom needed: a latch without a
 	// session goes away after 8 days, or earlier if the cluster needs its place.
 	Delete(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*DeleteResponse, error)
@@ -157,6 +163,38 @@ func (x *latchServiceAcquireClient) Recv() (*AcquireResponse, error) {
 	return m, nil
 }
 
+func (c *latchServiceClient) AcquireInMode(ctx context.Context, in *AcquireRequest, opts ...grpc.CallOption) (LatchService_AcquireInModeClient, error) {
+	stream, err := c.cc.NewStream(ctx, &_LatchService_serviceDesc.Streams[2], "/latchd.v1.LatchService/AcquireInMode", opts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &latchServiceAcquireInModeClient{stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+type LatchService_AcquireInModeClient interface {
+	Recv() (*AcquireResponse, error)
+	grpc.ClientStream
+}
+
+type latchServiceAcquireInModeClient struct {
+	grpc.ClientStream
+}
+
+func (x *latchServiceAcquireInModeClient) Recv() (*AcquireResponse, error) {
+	m := new(AcquireResponse)
+	if err := x.ClientStream.RecvMsg(m); err != nil {
+		return nil, err
+	}
+	return m, nil
+}
+
 func (c *latchServiceClient) Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*ReleaseResponse, error) {
 	out := new(ReleaseResponse)
 	err := c.cc.Invoke(ctx, "/latchd.v1.LatchService/Release", in, out, opts...)
@@ -176,7 +214,7 @@ func (c *latchServiceClient) OpenSession(ctx context.Context, in *OpenSessionReq
 }
 
 func (c *latchServiceClient) KeepAlive(ctx context.Context, opts ...grpc.CallOption) (LatchService_KeepAliveClient, error) {
-	stream, err := c.cc.NewStream(ctx, &_LatchService_serviceDesc.Streams[2], "/latchd.v1.LatchService/KeepAlive", opts...)
+	stream, err := c.cc.NewStream(ctx, &_LatchService_serviceDesc.Streams[3], "/latchd.v1.LatchService/KeepAlive", opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -216,7 +254,7 @@ func (c *latchServiceClient) CloseSession(ctx context.Context, in *CloseSessionR
 }
 
 func (c *latchServiceClient) Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (LatchService_JoinClient, error) {
-	stream, err := c.cc.NewStream(ctx, &_LatchService_serviceDesc.Streams[3], "/latchd.v1.LatchService/Join", opts...)
+	stream, err := c.cc.NewStream(ctx, &_LatchService_serviceDesc.Streams[4], "/latchd.v1.LatchService/Join", opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -283,6 +321,15 @@ func (c *latchServiceClient) Evict(ctx context.Context, in *EvictRequest, opts .
 	return out, nil
 }
 
+func (c *latchServiceClient) Drain(ctx context.Context, in *DrainRequest, opts ...grpc.CallOption) (*DrainResponse, error) {
+	out := new(DrainResponse)
+	err := c.cc.Invoke(ctx, "/latchd.v1.LatchService/Drain", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *latchServiceClient) Delete(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*DeleteResponse, error) {
 	out := new(DeleteResponse)
 	err := c.cc.Invoke(ctx, "/latchd.v1.LatchService/Delete", in, out, opts...)
@@ -293,7 +340,7 @@ func (c *latchServiceClient) Delete(ctx context.Context, in *DeleteRequest, opts
 }
 
 func (c *latchServiceClient) Observe(ctx context.Context, in *ObserveRequest, opts ...grpc.CallOption) (LatchService_ObserveClient, error) {
-	stream, err := c.cc.NewStream(ctx, &_LatchService_serviceDesc.Streams[4], "/latchd.v1.LatchService/Observe", opts...)
+	stream, err := c.cc.NewStream(ctx, &_LatchService_serviceDesc.Streams[5], "/latchd.v1.LatchService/Observe", opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -350,14 +397,17 @@ type LatchServiceServer interface {
 	GrantLease(context.Context, *GrantLeaseRequest) (*GrantLeaseResponse, error)
 	// Ends a lease, and answers when all its latches are free. Succeeds if the lease is already over.
 	RevokeLease(context.Context, *RevokeLeaseRequest) (*RevokeLeaseResponse, error)
-	// Reports the losses of a lease at once, and its end. Optional: every renewal reports them too.
+	// Reports the losses and drains of a lease at once, and its end. Optional: every renewal reports them too.
 	WatchLease(*WatchLeaseRequest, LatchService_WatchLeaseServer) error
 	// Takes a latch under a lease, and creates the latch if it does not exist. The stream ends after the first response
 	// that is not QUEUED, so a held latch needs no stream. If the client ends the stream, the participant keeps its
 	// place: call Release, or call Acquire again with the same lease_id and request_id, on any node.
 	Acquire(*AcquireRequest, LatchService_AcquireServer) error
+	// Acquire, for a request with `shared`, `priority`, `preempt_drain_ms` or `also`. An older node would ignore these
+	// fields in Acquire, and grant a plain lock. It answers this call with UNIMPLEMENTED: never fall back to Acquire.
+	AcquireInMode(*AcquireRequest, LatchService_AcquireInModeServer) error
 	// Gives a latch back, or leaves its queue. Succeeds if there is nothing to release. An Acquire with this request_id
-	// has no effect afterwards, even if it arrives later.
+	// has no effect afterwards, even if it arrives later. Any request_id of a group releases all its latches.
 	Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error)
 	// Opens a session on one latch, and creates the latch if it does not exist. The session holds nothing yet.
 	OpenSession(context.Context, *OpenSessionRequest) (*OpenSessionResponse, error)
@@ -383,6 +433,9 @@ type LatchServiceServer interface {
 	// Takes a participant out of the latch, for an operator. A holder may act for a while before it learns of this, and
 	// only the fencing token protects.
 	Evict(context.Context, *EvictRequest) (*EvictResponse, error)
+	// Asks a holder to release its latch, for an operator, and answers at once. The grant stays valid. If it still holds
+	// after `drain_ms`, the cluster does what HandOver or Evict does. Observe shows which way the term ended.
+	Drain(context.Context, *DrainRequest) (*DrainResponse, error)
 	// Deletes latches with their sessions and ledgers, for an operator. This is seldom needed: a latch without a
 	// session goes away after 8 days, or earlier if the cluster needs its place.
 	Delete(context.Context, *DeleteRequest) (*DeleteResponse, error)
@@ -413,6 +466,9 @@ func (UnimplementedLatchServiceServer) WatchLease(*WatchLeaseRequest, LatchServi
 func (UnimplementedLatchServiceServer) Acquire(*AcquireRequest, LatchService_AcquireServer) error {
 	return status.Errorf(codes.Unimplemented, "method Acquire not implemented")
 }
+func (UnimplementedLatchServiceServer) AcquireInMode(*AcquireRequest, LatchService_AcquireInModeServer) error {
+	return status.Errorf(codes.Unimplemented, "method AcquireInMode not implemented")
+}
 func (UnimplementedLatchServiceServer) Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Release not implemented")
 }
@@ -439,6 +495,9 @@ func (UnimplementedLatchServiceServer) Publish(context.Context, *PublishRequest)
 }
 func (UnimplementedLatchServiceServer) Evict(context.Context, *EvictRequest) (*EvictResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Evict not implemented")
+}
+func (UnimplementedLatchServiceServer) Drain(context.Context, *DrainRequest) (*DrainResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Drain not implemented")
 }
 func (UnimplementedLatchServiceServer) Delete(context.Context, *DeleteRequest) (*DeleteResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Delete not implemented")
@@ -540,6 +599,27 @@ type latchServiceAcquireServer struct {
 }
 
 func (x *latchServiceAcquireServer) Send(m *AcquireResponse) error {
+	return x.ServerStream.SendMsg(m)
+}
+
+func _LatchService_AcquireInMode_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(AcquireRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(LatchServiceServer).AcquireInMode(m, &latchServiceAcquireInModeServer{stream})
+}
+
+type LatchService_AcquireInModeServer interface {
+	Send(*AcquireResponse) error
+	grpc.ServerStream
+}
+
+type latchServiceAcquireInModeServer struct {
+	grpc.ServerStream
+}
+
+func (x *latchServiceAcquireInModeServer) Send(m *AcquireResponse) error {
 	return x.ServerStream.SendMsg(m)
 }
 
@@ -716,6 +796,24 @@ func _LatchService_Evict_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _LatchService_Drain_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DrainRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LatchServiceServer).Drain(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/latchd.v1.LatchService/Drain",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LatchServiceServer).Drain(ctx, req.(*DrainRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _LatchService_Delete_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DeleteRequest)
 	if err := dec(in); err != nil {
@@ -832,6 +930,10 @@ var _LatchService_serviceDesc = grpc.ServiceDesc{
 			Handler:    _LatchService_Evict_Handler,
 		},
 		{
+			MethodName: "Drain",
+			Handler:    _LatchService_Drain_Handler,
+		},
+		{
 			MethodName: "Delete",
 			Handler:    _LatchService_Delete_Handler,
 		},
@@ -853,6 +955,11 @@ var _LatchService_serviceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Acquire",
 			Handler:       _LatchService_Acquire_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "AcquireInMode",
+			Handler:       _LatchService_AcquireInMode_Handler,
 			ServerStreams: true,
 		},
 		{

@@ -70,6 +70,56 @@ package nonisolated enum Latchd_V1_SessionState: SwiftProtobuf.Enum, Swift.CaseI
 
 }
 
+/// Who asked for a drain, and what happens when its time is over.
+package nonisolated enum Latchd_V1_DrainKind: SwiftProtobuf.Enum, Swift.CaseIterable {
+  package typealias RawValue = Int
+  case unspecified // = 0
+
+  /// An operator. The latch is then handed over, and the holder gets the Loss HANDED_OVER.
+  case handOver // = 1
+
+  /// An operator. The holder is then evicted, and gets the Loss EVICTED.
+  case eviction // = 2
+
+  /// A waiter of higher priority. The holder then gets the Loss EXPIRED. The latch passes on with its Release, or at the
+  /// deadline that its lease had then, so two holders never overlap.
+  case preemption // = 3
+  case UNRECOGNIZED(Int)
+
+  package init() {
+    self = .unspecified
+  }
+
+  package init?(rawValue: Int) {
+    switch rawValue {
+    case 0: self = .unspecified
+    case 1: self = .handOver
+    case 2: self = .eviction
+    case 3: self = .preemption
+    default: self = .UNRECOGNIZED(rawValue)
+    }
+  }
+
+  package var rawValue: Int {
+    switch self {
+    case .unspecified: return 0
+    case .handOver: return 1
+    case .eviction: return 2
+    case .preemption: return 3
+    case .UNRECOGNIZED(let i): return i
+    }
+  }
+
+  // The compiler won't synthesize support with the UNRECOGNIZED case.
+  package static let allCases: [Latchd_V1_DrainKind] = [
+    .unspecified,
+    .handOver,
+    .eviction,
+    .preemption,
+  ]
+
+}
+
 package nonisolated enum Latchd_V1_AcquireState: SwiftProtobuf.Enum, Swift.CaseIterable {
   package typealias RawValue = Int
   case unspecified // = 0
@@ -214,6 +264,48 @@ package nonisolated enum Latchd_V1_Deletion: SwiftProtobuf.Enum, Swift.CaseItera
     .deleted,
     .spared,
     .noSuchLatch,
+  ]
+
+}
+
+package nonisolated enum Latchd_V1_DrainEnd: SwiftProtobuf.Enum, Swift.CaseIterable {
+  package typealias RawValue = Int
+  case unspecified // = 0
+
+  /// The term ended before the time was over. The cause says whether the holder released the latch or expired.
+  case inTime // = 1
+
+  /// The time was over, and the cluster ended the grant.
+  case forced // = 2
+  case UNRECOGNIZED(Int)
+
+  package init() {
+    self = .unspecified
+  }
+
+  package init?(rawValue: Int) {
+    switch rawValue {
+    case 0: self = .unspecified
+    case 1: self = .inTime
+    case 2: self = .forced
+    default: self = .UNRECOGNIZED(rawValue)
+    }
+  }
+
+  package var rawValue: Int {
+    switch self {
+    case .unspecified: return 0
+    case .inTime: return 1
+    case .forced: return 2
+    case .UNRECOGNIZED(let i): return i
+    }
+  }
+
+  // The compiler won't synthesize support with the UNRECOGNIZED case.
+  package static let allCases: [Latchd_V1_DrainEnd] = [
+    .unspecified,
+    .inTime,
+    .forced,
   ]
 
 }
@@ -530,12 +622,44 @@ package nonisolated struct Latchd_V1_LeaseState: Sendable {
   /// The log index of this state.
   package var index: UInt64 = 0
 
+  /// The present requests to release grants of this lease. Every response repeats them. At most 256: further ones appear
+  /// as these end. A request may arrive before the HOLDING with its token. It ends no grant, and it may be called off.
+  package var drains: [Latchd_V1_DrainState] = []
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 }
 
-/// A grant that an operator has ended. It may arrive before the HOLDING with its token, and counts all the same.
+/// A running request to a holder: finish the work, and release the latch.
+package nonisolated struct Latchd_V1_DrainState: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// In LeaseState: the Acquire that has the grant. For a group it is that of the latch that was asked, and the request
+  /// concerns the whole group. 0 in LatchState.
+  package var requestID: UInt64 = 0
+
+  /// The token and the slot of the grant.
+  package var fencingToken: UInt64 = 0
+
+  package var slot: UInt32 = 0
+
+  /// The log time until the cluster ends the grant, in milliseconds. It is advice: only a Loss ends a grant early.
+  package var remainingMs: UInt64 = 0
+
+  /// The participant that is to hold next. Empty if none is named, or if it no longer waits.
+  package var successor: String = String()
+
+  package var kind: Latchd_V1_DrainKind = .unspecified
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// A grant that the cluster has ended. It may arrive before the HOLDING with its token, and counts all the same.
 package nonisolated struct Latchd_V1_Loss: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -550,6 +674,7 @@ package nonisolated struct Latchd_V1_Loss: Sendable {
   /// Acquire follows it there. EXPIRED: the caller's right to hold the latch was withdrawn. Renewals no longer keep this
   /// latch, and it passes on at the deadline that the lease had then, or with a Release. If the right returns before, a
   /// repetition of the Acquire that is sent after this loss answers HOLDING, and renewals keep the latch again.
+  /// EXPIRED also ends a preempted grant, and the other grants of a group that has lost one. These never return.
   package var cause: Latchd_V1_Cause = .unspecified
 
   /// The log entry that ended the grant.
@@ -610,12 +735,42 @@ package nonisolated struct Latchd_V1_AcquireRequest: Sendable {
   /// 400 days. 0: no interval.
   package var minIntervalMs: UInt64 = 0
 
+  /// Whether the participant is a reader. Up to 1000 readers hold together, each in a slot. Any other participant is a
+  /// writer, and holds alone. A reader never passes a waiting writer. Not with `slots`, `min_interval_ms`, `priority` or
+  /// `preempt_drain_ms`. A store must refuse a reader's token below the highest token of a writer, and a writer's token
+  /// below the highest token of anybody.
+  package var shared: Bool = false
+
+  /// The participant waits before all of lower priority, and behind all others. 0 is ordinary, and it may be negative.
+  package var priority: Int32 = 0
+
+  /// If present, the waiting participant asks a holder of lower priority to drain, and gives it so many milliseconds:
+  /// 1 ms to 24 h. Only a holder with `hears_drain` is asked. Not with `min_interval_ms`, or with a `wait_ms` of 0.
+  package var preemptDrainMs: UInt64 {
+    get {_preemptDrainMs ?? 0}
+    set {_preemptDrainMs = newValue}
+  }
+  /// Returns true if `preemptDrainMs` has been explicitly set.
+  package var hasPreemptDrainMs: Bool {self._preemptDrainMs != nil}
+  /// Clears the value of `preemptDrainMs`. Subsequent reads from it will return its default value.
+  package mutating func clearPreemptDrainMs() {self._preemptDrainMs = nil}
+
+  /// Up to 63 further latches, which form a group with `latch`: the participant gets all or none. They use the numbers
+  /// after `request_id`, in this order. The loss of one ends all. With `shared`, it reads all. Not with `slots`,
+  /// `min_interval_ms`, `priority` or `preempt_drain_ms`.
+  package var also: [Latchd_V1_LatchName] = []
+
+  /// Whether the client handles LeaseState.drains, so that it may be preempted. Acquire takes it too, and ignores it
+  /// before cluster version 3.
+  package var hearsDrain: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _latch: Latchd_V1_LatchName? = nil
   fileprivate var _waitMs: UInt64? = nil
+  fileprivate var _preemptDrainMs: UInt64? = nil
 }
 
 package nonisolated struct Latchd_V1_AcquireResponse: Sendable {
@@ -654,6 +809,31 @@ package nonisolated struct Latchd_V1_AcquireResponse: Sendable {
 
   /// For SKIPPED: the log time since the newest term began, in milliseconds.
   package var sinceLastTermMs: UInt64 = 0
+
+  /// For HOLDING of a group: the grant of `latch`, and then those of `also` in their order. A group is HOLDING only when
+  /// it holds all its latches. The other fields then describe the first one.
+  package var grants: [Latchd_V1_GroupGrant] = []
+
+  /// For QUEUED and BUSY of a group: the first latch that it does not hold, which `position`, `holder` and `session_id`
+  /// describe. 0 is `latch`, and 1 is the first of `also`.
+  package var waitsFor: UInt32 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// The grant of one latch of a group.
+package nonisolated struct Latchd_V1_GroupGrant: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var fencingToken: UInt64 = 0
+
+  package var term: UInt64 = 0
+
+  package var slot: UInt32 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1126,6 +1306,66 @@ package nonisolated struct Latchd_V1_EvictResponse: Sendable {
   fileprivate var _state: Latchd_V1_LatchState? = nil
 }
 
+package nonisolated struct Latchd_V1_DrainRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var latch: Latchd_V1_LatchName {
+    get {_latch ?? Latchd_V1_LatchName()}
+    set {_latch = newValue}
+  }
+  /// Returns true if `latch` has been explicitly set.
+  package var hasLatch: Bool {self._latch != nil}
+  /// Clears the value of `latch`. Subsequent reads from it will return its default value.
+  package mutating func clearLatch() {self._latch = nil}
+
+  /// The token and the slot of the grant. FAILED_PRECONDITION with `token-moved` if it is not the current one.
+  package var fencingToken: UInt64 = 0
+
+  package var slot: UInt32 = 0
+
+  /// The next holder. NOT_FOUND if no such participant waits. A hand-over needs it, and an eviction has none. If it no
+  /// longer waits when the time is over, the holder stays.
+  package var to: String = String()
+
+  /// The time that the holder gets, in milliseconds of the cluster's log time: 1 ms to 24 h.
+  package var drainMs: UInt64 = 0
+
+  /// Whether the holder is evicted when the time is over. Otherwise the latch is handed over.
+  package var evict: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _latch: Latchd_V1_LatchName? = nil
+}
+
+package nonisolated struct Latchd_V1_DrainResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The state after the call. `modes` says whether the holder hears the request.
+  package var state: Latchd_V1_LatchState {
+    get {_state ?? Latchd_V1_LatchState()}
+    set {_state = newValue}
+  }
+  /// Returns true if `state` has been explicitly set.
+  package var hasState: Bool {self._state != nil}
+  /// Clears the value of `state`. Subsequent reads from it will return its default value.
+  package mutating func clearState() {self._state = nil}
+
+  package var index: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _state: Latchd_V1_LatchState? = nil
+}
+
 package nonisolated struct Latchd_V1_DeleteRequest: Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
@@ -1364,6 +1604,24 @@ package nonisolated struct Latchd_V1_Term: @unchecked Sendable {
   /// Clears the value of `exitStatus`. Subsequent reads from it will return its default value.
   package mutating func clearExitStatus() {_uniqueStorage()._exitStatus = nil}
 
+  /// Whether the holder was a reader.
+  package var shared: Bool {
+    get {_storage._shared}
+    set {_uniqueStorage()._shared = newValue}
+  }
+
+  /// How a drain ended the term. Unspecified if none was running at its end.
+  package var drainEnd: Latchd_V1_DrainEnd {
+    get {_storage._drainEnd}
+    set {_uniqueStorage()._drainEnd = newValue}
+  }
+
+  /// Whether a waiter of higher priority had asked for that drain. Otherwise it was an operator.
+  package var preempted: Bool {
+    get {_storage._preempted}
+    set {_uniqueStorage()._preempted = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1476,11 +1734,51 @@ package nonisolated struct Latchd_V1_LatchState: Sendable {
   /// If there are several slots: the held ones, ascending.
   package var holders: [Latchd_V1_Holder] = []
 
+  /// Whether readers hold the latch. Then `slots` is 1000, and `holders` lists them.
+  package var shared: Bool = false
+
+  /// The participants that have a mode, by ascending `position`. In ListLatches, only the holders.
+  package var modes: [Latchd_V1_ParticipantMode] = []
+
+  /// The running drains, by ascending slot.
+  package var drains: [Latchd_V1_DrainState] = []
+
+  /// The log time for which priorities and preemption are paused, in milliseconds, because preferred holders failed
+  /// again and again. 0: they are not paused.
+  package var priorityPauseMs: UInt64 = 0
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _holder: String? = nil
+}
+
+/// What a participant has asked for. See AcquireRequest.
+package nonisolated struct Latchd_V1_ParticipantMode: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The participant's index in LatchState.participants, from 0.
+  package var position: UInt32 = 0
+
+  package var shared: Bool = false
+
+  package var priority: Int32 = 0
+
+  package var preempts: Bool = false
+
+  /// The number of latches of its group, this one included. 0 without a group. A group holds each latch as soon as it
+  /// can, so a holder may still wait for another one.
+  package var groupSize: UInt32 = 0
+
+  /// Set only for holders.
+  package var hearsDrain: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
 }
 
 /// The holder of one slot.
@@ -1515,6 +1813,10 @@ nonisolated extension Latchd_V1_SessionState: SwiftProtobuf._ProtoNameProviding 
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0SESSION_STATE_UNSPECIFIED\0\u{1}SESSION_STATE_ALIVE\0\u{1}SESSION_STATE_JEOPARDY\0\u{1}SESSION_STATE_LOST\0")
 }
 
+nonisolated extension Latchd_V1_DrainKind: SwiftProtobuf._ProtoNameProviding {
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0DRAIN_KIND_UNSPECIFIED\0\u{1}DRAIN_KIND_HAND_OVER\0\u{1}DRAIN_KIND_EVICTION\0\u{1}DRAIN_KIND_PREEMPTION\0")
+}
+
 nonisolated extension Latchd_V1_AcquireState: SwiftProtobuf._ProtoNameProviding {
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0ACQUIRE_STATE_UNSPECIFIED\0\u{1}ACQUIRE_STATE_QUEUED\0\u{1}ACQUIRE_STATE_HOLDING\0\u{1}ACQUIRE_STATE_BUSY\0\u{1}ACQUIRE_STATE_OUT\0\u{1}ACQUIRE_STATE_SKIPPED\0")
 }
@@ -1525,6 +1827,10 @@ nonisolated extension Latchd_V1_JoinState: SwiftProtobuf._ProtoNameProviding {
 
 nonisolated extension Latchd_V1_Deletion: SwiftProtobuf._ProtoNameProviding {
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0DELETION_UNSPECIFIED\0\u{1}DELETION_DELETED\0\u{1}DELETION_SPARED\0\u{1}DELETION_NO_SUCH_LATCH\0")
+}
+
+nonisolated extension Latchd_V1_DrainEnd: SwiftProtobuf._ProtoNameProviding {
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0DRAIN_END_UNSPECIFIED\0\u{1}DRAIN_END_IN_TIME\0\u{1}DRAIN_END_FORCED\0")
 }
 
 nonisolated extension Latchd_V1_Cause: SwiftProtobuf._ProtoNameProviding {
@@ -1860,7 +2166,7 @@ nonisolated extension Latchd_V1_LeaseRenewal: SwiftProtobuf.Message, SwiftProtob
 
 nonisolated extension Latchd_V1_LeaseState: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".LeaseState"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{1}state\0\u{3}valid_for_ms\0\u{3}loss_count\0\u{1}losses\0\u{1}reset\0\u{1}index\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{1}state\0\u{3}valid_for_ms\0\u{3}loss_count\0\u{1}losses\0\u{1}reset\0\u{1}index\0\u{1}drains\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1875,6 +2181,7 @@ nonisolated extension Latchd_V1_LeaseState: SwiftProtobuf.Message, SwiftProtobuf
       case 5: try { try decoder.decodeRepeatedMessageField(value: &self.losses) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.reset) }()
       case 7: try { try decoder.decodeSingularUInt64Field(value: &self.index) }()
+      case 8: try { try decoder.decodeRepeatedMessageField(value: &self.drains) }()
       default: break
       }
     }
@@ -1902,6 +2209,9 @@ nonisolated extension Latchd_V1_LeaseState: SwiftProtobuf.Message, SwiftProtobuf
     if self.index != 0 {
       try visitor.visitSingularUInt64Field(value: self.index, fieldNumber: 7)
     }
+    if !self.drains.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.drains, fieldNumber: 8)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -1913,6 +2223,62 @@ nonisolated extension Latchd_V1_LeaseState: SwiftProtobuf.Message, SwiftProtobuf
     if lhs.losses != rhs.losses {return false}
     if lhs.reset != rhs.reset {return false}
     if lhs.index != rhs.index {return false}
+    if lhs.drains != rhs.drains {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_DrainState: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".DrainState"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}request_id\0\u{3}fencing_token\0\u{1}slot\0\u{3}remaining_ms\0\u{1}successor\0\u{1}kind\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.requestID) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.fencingToken) }()
+      case 3: try { try decoder.decodeSingularUInt32Field(value: &self.slot) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.remainingMs) }()
+      case 5: try { try decoder.decodeSingularStringField(value: &self.successor) }()
+      case 6: try { try decoder.decodeSingularEnumField(value: &self.kind) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.requestID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.requestID, fieldNumber: 1)
+    }
+    if self.fencingToken != 0 {
+      try visitor.visitSingularUInt64Field(value: self.fencingToken, fieldNumber: 2)
+    }
+    if self.slot != 0 {
+      try visitor.visitSingularUInt32Field(value: self.slot, fieldNumber: 3)
+    }
+    if self.remainingMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.remainingMs, fieldNumber: 4)
+    }
+    if !self.successor.isEmpty {
+      try visitor.visitSingularStringField(value: self.successor, fieldNumber: 5)
+    }
+    if self.kind != .unspecified {
+      try visitor.visitSingularEnumField(value: self.kind, fieldNumber: 6)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_DrainState, rhs: Latchd_V1_DrainState) -> Bool {
+    if lhs.requestID != rhs.requestID {return false}
+    if lhs.fencingToken != rhs.fencingToken {return false}
+    if lhs.slot != rhs.slot {return false}
+    if lhs.remainingMs != rhs.remainingMs {return false}
+    if lhs.successor != rhs.successor {return false}
+    if lhs.kind != rhs.kind {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -1965,7 +2331,7 @@ nonisolated extension Latchd_V1_Loss: SwiftProtobuf.Message, SwiftProtobuf._Mess
 
 nonisolated extension Latchd_V1_AcquireRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".AcquireRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{3}request_id\0\u{1}latch\0\u{1}participant\0\u{1}value\0\u{3}wait_ms\0\u{3}report_position\0\u{1}slots\0\u{3}min_interval_ms\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{3}request_id\0\u{1}latch\0\u{1}participant\0\u{1}value\0\u{3}wait_ms\0\u{3}report_position\0\u{1}slots\0\u{3}min_interval_ms\0\u{1}shared\0\u{1}priority\0\u{3}preempt_drain_ms\0\u{1}also\0\u{3}hears_drain\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -1982,6 +2348,11 @@ nonisolated extension Latchd_V1_AcquireRequest: SwiftProtobuf.Message, SwiftProt
       case 7: try { try decoder.decodeSingularBoolField(value: &self.reportPosition) }()
       case 8: try { try decoder.decodeSingularUInt32Field(value: &self.slots) }()
       case 9: try { try decoder.decodeSingularUInt64Field(value: &self.minIntervalMs) }()
+      case 10: try { try decoder.decodeSingularBoolField(value: &self.shared) }()
+      case 11: try { try decoder.decodeSingularSInt32Field(value: &self.priority) }()
+      case 12: try { try decoder.decodeSingularUInt64Field(value: &self._preemptDrainMs) }()
+      case 13: try { try decoder.decodeRepeatedMessageField(value: &self.also) }()
+      case 14: try { try decoder.decodeSingularBoolField(value: &self.hearsDrain) }()
       default: break
       }
     }
@@ -2019,6 +2390,21 @@ nonisolated extension Latchd_V1_AcquireRequest: SwiftProtobuf.Message, SwiftProt
     if self.minIntervalMs != 0 {
       try visitor.visitSingularUInt64Field(value: self.minIntervalMs, fieldNumber: 9)
     }
+    if self.shared != false {
+      try visitor.visitSingularBoolField(value: self.shared, fieldNumber: 10)
+    }
+    if self.priority != 0 {
+      try visitor.visitSingularSInt32Field(value: self.priority, fieldNumber: 11)
+    }
+    try { if let v = self._preemptDrainMs {
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 12)
+    } }()
+    if !self.also.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.also, fieldNumber: 13)
+    }
+    if self.hearsDrain != false {
+      try visitor.visitSingularBoolField(value: self.hearsDrain, fieldNumber: 14)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2032,6 +2418,11 @@ nonisolated extension Latchd_V1_AcquireRequest: SwiftProtobuf.Message, SwiftProt
     if lhs.reportPosition != rhs.reportPosition {return false}
     if lhs.slots != rhs.slots {return false}
     if lhs.minIntervalMs != rhs.minIntervalMs {return false}
+    if lhs.shared != rhs.shared {return false}
+    if lhs.priority != rhs.priority {return false}
+    if lhs._preemptDrainMs != rhs._preemptDrainMs {return false}
+    if lhs.also != rhs.also {return false}
+    if lhs.hearsDrain != rhs.hearsDrain {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2039,7 +2430,7 @@ nonisolated extension Latchd_V1_AcquireRequest: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Latchd_V1_AcquireResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".AcquireResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{3}fencing_token\0\u{1}term\0\u{3}session_id\0\u{1}position\0\u{1}holder\0\u{1}index\0\u{1}cause\0\u{1}heartbeat\0\u{1}slot\0\u{3}since_last_term_ms\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{3}fencing_token\0\u{1}term\0\u{3}session_id\0\u{1}position\0\u{1}holder\0\u{1}index\0\u{1}cause\0\u{1}heartbeat\0\u{1}slot\0\u{3}since_last_term_ms\0\u{1}grants\0\u{3}waits_for\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2058,6 +2449,8 @@ nonisolated extension Latchd_V1_AcquireResponse: SwiftProtobuf.Message, SwiftPro
       case 9: try { try decoder.decodeSingularBoolField(value: &self.heartbeat) }()
       case 10: try { try decoder.decodeSingularUInt32Field(value: &self.slot) }()
       case 11: try { try decoder.decodeSingularUInt64Field(value: &self.sinceLastTermMs) }()
+      case 12: try { try decoder.decodeRepeatedMessageField(value: &self.grants) }()
+      case 13: try { try decoder.decodeSingularUInt32Field(value: &self.waitsFor) }()
       default: break
       }
     }
@@ -2097,6 +2490,12 @@ nonisolated extension Latchd_V1_AcquireResponse: SwiftProtobuf.Message, SwiftPro
     if self.sinceLastTermMs != 0 {
       try visitor.visitSingularUInt64Field(value: self.sinceLastTermMs, fieldNumber: 11)
     }
+    if !self.grants.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.grants, fieldNumber: 12)
+    }
+    if self.waitsFor != 0 {
+      try visitor.visitSingularUInt32Field(value: self.waitsFor, fieldNumber: 13)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2112,6 +2511,48 @@ nonisolated extension Latchd_V1_AcquireResponse: SwiftProtobuf.Message, SwiftPro
     if lhs.heartbeat != rhs.heartbeat {return false}
     if lhs.slot != rhs.slot {return false}
     if lhs.sinceLastTermMs != rhs.sinceLastTermMs {return false}
+    if lhs.grants != rhs.grants {return false}
+    if lhs.waitsFor != rhs.waitsFor {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_GroupGrant: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".GroupGrant"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}fencing_token\0\u{1}term\0\u{1}slot\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.fencingToken) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.term) }()
+      case 3: try { try decoder.decodeSingularUInt32Field(value: &self.slot) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.fencingToken != 0 {
+      try visitor.visitSingularUInt64Field(value: self.fencingToken, fieldNumber: 1)
+    }
+    if self.term != 0 {
+      try visitor.visitSingularUInt64Field(value: self.term, fieldNumber: 2)
+    }
+    if self.slot != 0 {
+      try visitor.visitSingularUInt32Field(value: self.slot, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_GroupGrant, rhs: Latchd_V1_GroupGrant) -> Bool {
+    if lhs.fencingToken != rhs.fencingToken {return false}
+    if lhs.term != rhs.term {return false}
+    if lhs.slot != rhs.slot {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2894,6 +3335,104 @@ nonisolated extension Latchd_V1_EvictResponse: SwiftProtobuf.Message, SwiftProto
   }
 }
 
+nonisolated extension Latchd_V1_DrainRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".DrainRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}latch\0\u{3}fencing_token\0\u{1}slot\0\u{1}to\0\u{3}drain_ms\0\u{1}evict\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._latch) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.fencingToken) }()
+      case 3: try { try decoder.decodeSingularUInt32Field(value: &self.slot) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.to) }()
+      case 5: try { try decoder.decodeSingularUInt64Field(value: &self.drainMs) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.evict) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._latch {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    if self.fencingToken != 0 {
+      try visitor.visitSingularUInt64Field(value: self.fencingToken, fieldNumber: 2)
+    }
+    if self.slot != 0 {
+      try visitor.visitSingularUInt32Field(value: self.slot, fieldNumber: 3)
+    }
+    if !self.to.isEmpty {
+      try visitor.visitSingularStringField(value: self.to, fieldNumber: 4)
+    }
+    if self.drainMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.drainMs, fieldNumber: 5)
+    }
+    if self.evict != false {
+      try visitor.visitSingularBoolField(value: self.evict, fieldNumber: 6)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_DrainRequest, rhs: Latchd_V1_DrainRequest) -> Bool {
+    if lhs._latch != rhs._latch {return false}
+    if lhs.fencingToken != rhs.fencingToken {return false}
+    if lhs.slot != rhs.slot {return false}
+    if lhs.to != rhs.to {return false}
+    if lhs.drainMs != rhs.drainMs {return false}
+    if lhs.evict != rhs.evict {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_DrainResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".DrainResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}index\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._state) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.index) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._state {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    if self.index != 0 {
+      try visitor.visitSingularUInt64Field(value: self.index, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_DrainResponse, rhs: Latchd_V1_DrainResponse) -> Bool {
+    if lhs._state != rhs._state {return false}
+    if lhs.index != rhs.index {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
 nonisolated extension Latchd_V1_DeleteRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".DeleteRequest"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}latches\0\u{3}even_if_held\0")
@@ -3153,7 +3692,7 @@ nonisolated extension Latchd_V1_HistoryResponse: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Term"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}term\0\u{3}fencing_token\0\u{1}holder\0\u{3}session_id\0\u{1}began\0\u{1}ended\0\u{3}gap_ms\0\u{3}overlap_bound_ms\0\u{1}chain\0\u{3}ended_by\0\u{1}slot\0\u{3}exit_status\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}term\0\u{3}fencing_token\0\u{1}holder\0\u{3}session_id\0\u{1}began\0\u{1}ended\0\u{3}gap_ms\0\u{3}overlap_bound_ms\0\u{1}chain\0\u{3}ended_by\0\u{1}slot\0\u{3}exit_status\0\u{1}shared\0\u{3}drain_end\0\u{1}preempted\0")
 
   fileprivate class _StorageClass {
     var _term: UInt64 = 0
@@ -3168,6 +3707,9 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
     var _endedBy: String = String()
     var _slot: UInt32 = 0
     var _exitStatus: UInt32? = nil
+    var _shared: Bool = false
+    var _drainEnd: Latchd_V1_DrainEnd = .unspecified
+    var _preempted: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -3190,6 +3732,9 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
       _endedBy = source._endedBy
       _slot = source._slot
       _exitStatus = source._exitStatus
+      _shared = source._shared
+      _drainEnd = source._drainEnd
+      _preempted = source._preempted
     }
   }
 
@@ -3220,6 +3765,9 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
         case 10: try { try decoder.decodeSingularStringField(value: &_storage._endedBy) }()
         case 11: try { try decoder.decodeSingularUInt32Field(value: &_storage._slot) }()
         case 12: try { try decoder.decodeSingularUInt32Field(value: &_storage._exitStatus) }()
+        case 13: try { try decoder.decodeSingularBoolField(value: &_storage._shared) }()
+        case 14: try { try decoder.decodeSingularEnumField(value: &_storage._drainEnd) }()
+        case 15: try { try decoder.decodeSingularBoolField(value: &_storage._preempted) }()
         default: break
         }
       }
@@ -3268,6 +3816,15 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
       try { if let v = _storage._exitStatus {
         try visitor.visitSingularUInt32Field(value: v, fieldNumber: 12)
       } }()
+      if _storage._shared != false {
+        try visitor.visitSingularBoolField(value: _storage._shared, fieldNumber: 13)
+      }
+      if _storage._drainEnd != .unspecified {
+        try visitor.visitSingularEnumField(value: _storage._drainEnd, fieldNumber: 14)
+      }
+      if _storage._preempted != false {
+        try visitor.visitSingularBoolField(value: _storage._preempted, fieldNumber: 15)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -3289,6 +3846,9 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
         if _storage._endedBy != rhs_storage._endedBy {return false}
         if _storage._slot != rhs_storage._slot {return false}
         if _storage._exitStatus != rhs_storage._exitStatus {return false}
+        if _storage._shared != rhs_storage._shared {return false}
+        if _storage._drainEnd != rhs_storage._drainEnd {return false}
+        if _storage._preempted != rhs_storage._preempted {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -3434,7 +3994,7 @@ nonisolated extension Latchd_V1_CheckTokenResponse: SwiftProtobuf.Message, Swift
 
 nonisolated extension Latchd_V1_LatchState: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".LatchState"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}term\0\u{1}holder\0\u{1}participants\0\u{3}fencing_token\0\u{1}value\0\u{3}session_ids\0\u{1}slots\0\u{1}holders\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}term\0\u{1}holder\0\u{1}participants\0\u{3}fencing_token\0\u{1}value\0\u{3}session_ids\0\u{1}slots\0\u{1}holders\0\u{1}shared\0\u{1}modes\0\u{1}drains\0\u{3}priority_pause_ms\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -3450,6 +4010,10 @@ nonisolated extension Latchd_V1_LatchState: SwiftProtobuf.Message, SwiftProtobuf
       case 6: try { try decoder.decodeRepeatedUInt64Field(value: &self.sessionIds) }()
       case 7: try { try decoder.decodeSingularUInt32Field(value: &self.slots) }()
       case 8: try { try decoder.decodeRepeatedMessageField(value: &self.holders) }()
+      case 9: try { try decoder.decodeSingularBoolField(value: &self.shared) }()
+      case 10: try { try decoder.decodeRepeatedMessageField(value: &self.modes) }()
+      case 11: try { try decoder.decodeRepeatedMessageField(value: &self.drains) }()
+      case 12: try { try decoder.decodeSingularUInt64Field(value: &self.priorityPauseMs) }()
       default: break
       }
     }
@@ -3484,6 +4048,18 @@ nonisolated extension Latchd_V1_LatchState: SwiftProtobuf.Message, SwiftProtobuf
     if !self.holders.isEmpty {
       try visitor.visitRepeatedMessageField(value: self.holders, fieldNumber: 8)
     }
+    if self.shared != false {
+      try visitor.visitSingularBoolField(value: self.shared, fieldNumber: 9)
+    }
+    if !self.modes.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.modes, fieldNumber: 10)
+    }
+    if !self.drains.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.drains, fieldNumber: 11)
+    }
+    if self.priorityPauseMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.priorityPauseMs, fieldNumber: 12)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -3496,6 +4072,65 @@ nonisolated extension Latchd_V1_LatchState: SwiftProtobuf.Message, SwiftProtobuf
     if lhs.sessionIds != rhs.sessionIds {return false}
     if lhs.slots != rhs.slots {return false}
     if lhs.holders != rhs.holders {return false}
+    if lhs.shared != rhs.shared {return false}
+    if lhs.modes != rhs.modes {return false}
+    if lhs.drains != rhs.drains {return false}
+    if lhs.priorityPauseMs != rhs.priorityPauseMs {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_ParticipantMode: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ParticipantMode"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}position\0\u{1}shared\0\u{1}priority\0\u{1}preempts\0\u{3}group_size\0\u{3}hears_drain\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt32Field(value: &self.position) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.shared) }()
+      case 3: try { try decoder.decodeSingularSInt32Field(value: &self.priority) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.preempts) }()
+      case 5: try { try decoder.decodeSingularUInt32Field(value: &self.groupSize) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.hearsDrain) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.position != 0 {
+      try visitor.visitSingularUInt32Field(value: self.position, fieldNumber: 1)
+    }
+    if self.shared != false {
+      try visitor.visitSingularBoolField(value: self.shared, fieldNumber: 2)
+    }
+    if self.priority != 0 {
+      try visitor.visitSingularSInt32Field(value: self.priority, fieldNumber: 3)
+    }
+    if self.preempts != false {
+      try visitor.visitSingularBoolField(value: self.preempts, fieldNumber: 4)
+    }
+    if self.groupSize != 0 {
+      try visitor.visitSingularUInt32Field(value: self.groupSize, fieldNumber: 5)
+    }
+    if self.hearsDrain != false {
+      try visitor.visitSingularBoolField(value: self.hearsDrain, fieldNumber: 6)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_ParticipantMode, rhs: Latchd_V1_ParticipantMode) -> Bool {
+    if lhs.position != rhs.position {return false}
+    if lhs.shared != rhs.shared {return false}
+    if lhs.priority != rhs.priority {return false}
+    if lhs.preempts != rhs.preempts {return false}
+    if lhs.groupSize != rhs.groupSize {return false}
+    if lhs.hearsDrain != rhs.hearsDrain {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -73,6 +73,19 @@ package enum Latchd_V1_LatchService: Sendable {
                 type: .serverStreaming
             )
         }
+        /// Namespace for "AcquireInMode" metadata.
+        package enum AcquireInMode: Sendable {
+            /// Request type for "AcquireInMode".
+            package typealias Input = Latchd_V1_AcquireRequest
+            /// Response type for "AcquireInMode".
+            package typealias Output = Latchd_V1_AcquireResponse
+            /// Descriptor for "AcquireInMode".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "latchd.v1.LatchService"),
+                method: "AcquireInMode",
+                type: .serverStreaming
+            )
+        }
         /// Namespace for "Release" metadata.
         package enum Release: Sendable {
             /// Request type for "Release".
@@ -190,6 +203,19 @@ package enum Latchd_V1_LatchService: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "Drain" metadata.
+        package enum Drain: Sendable {
+            /// Request type for "Drain".
+            package typealias Input = Latchd_V1_DrainRequest
+            /// Response type for "Drain".
+            package typealias Output = Latchd_V1_DrainResponse
+            /// Descriptor for "Drain".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "latchd.v1.LatchService"),
+                method: "Drain",
+                type: .unary
+            )
+        }
         /// Namespace for "Delete" metadata.
         package enum Delete: Sendable {
             /// Request type for "Delete".
@@ -248,6 +274,7 @@ package enum Latchd_V1_LatchService: Sendable {
             RevokeLease.descriptor,
             WatchLease.descriptor,
             Acquire.descriptor,
+            AcquireInMode.descriptor,
             Release.descriptor,
             OpenSession.descriptor,
             KeepAlive.descriptor,
@@ -257,6 +284,7 @@ package enum Latchd_V1_LatchService: Sendable {
             HandOver.descriptor,
             Publish.descriptor,
             Evict.descriptor,
+            Drain.descriptor,
             Delete.descriptor,
             Observe.descriptor,
             History.descriptor,
@@ -293,7 +321,8 @@ extension Latchd_V1_LatchService {
     /// > - UNAVAILABLE with `outcome-unknown`: the call may or may not have been executed. Repeat it with the same
     /// >   request_id to find out.
     /// > - FAILED_PRECONDITION with `unknown-session`: the lease or the session is over. Get a new one.
-    /// > - FAILED_PRECONDITION with `upgrade-needed`: the cluster is at level 1, which has no leases. Use a session.
+    /// > - FAILED_PRECONDITION with `upgrade-needed`: the cluster version is too old for the call. Leases need version 2;
+    /// >   use a session before. AcquireInMode and Drain need version 3, and nothing can replace them.
     /// > - FAILED_PRECONDITION with `slots-mismatch`: the participants of the latch have another number of slots.
     /// > 
     /// > A latch cannot stop a former holder from writing elsewhere. So the store that you write to must remember the
@@ -349,7 +378,7 @@ extension Latchd_V1_LatchService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reports the losses of a lease at once, and its end. Optional: every renewal reports them too.
+        /// > Reports the losses and drains of a lease at once, and its end. Optional: every renewal reports them too.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Latchd_V1_WatchLeaseRequest` message.
@@ -393,12 +422,36 @@ extension Latchd_V1_LatchService {
             onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Latchd_V1_AcquireResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
+        /// Call the "AcquireInMode" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Acquire, for a request with `shared`, `priority`, `preempt_drain_ms` or `also`. An older node would ignore these
+        /// > fields in Acquire, and grant a plain lock. It answers this call with UNIMPLEMENTED: never fall back to Acquire.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_AcquireRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_AcquireRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_AcquireResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func acquireInMode<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_AcquireRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_AcquireRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_AcquireResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Latchd_V1_AcquireResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
         /// Call the "Release" method.
         ///
         /// > Source IDL Documentation:
         /// >
         /// > Gives a latch back, or leaves its queue. Succeeds if there is nothing to release. An Acquire with this request_id
-        /// > has no effect afterwards, even if it arrives later.
+        /// > has no effect afterwards, even if it arrives later. Any request_id of a group releases all its latches.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Latchd_V1_ReleaseRequest` message.
@@ -609,6 +662,30 @@ extension Latchd_V1_LatchService {
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_EvictResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
+        /// Call the "Drain" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Asks a holder to release its latch, for an operator, and answers at once. The grant stays valid. If it still holds
+        /// > after `drain_ms`, the cluster does what HandOver or Evict does. Observe shows which way the term ended.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_DrainRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_DrainRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_DrainResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func drain<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_DrainRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_DrainRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_DrainResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_DrainResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
         /// Call the "Delete" method.
         ///
         /// > Source IDL Documentation:
@@ -724,7 +801,8 @@ extension Latchd_V1_LatchService {
     /// > - UNAVAILABLE with `outcome-unknown`: the call may or may not have been executed. Repeat it with the same
     /// >   request_id to find out.
     /// > - FAILED_PRECONDITION with `unknown-session`: the lease or the session is over. Get a new one.
-    /// > - FAILED_PRECONDITION with `upgrade-needed`: the cluster is at level 1, which has no leases. Use a session.
+    /// > - FAILED_PRECONDITION with `upgrade-needed`: the cluster version is too old for the call. Leases need version 2;
+    /// >   use a session before. AcquireInMode and Drain need version 3, and nothing can replace them.
     /// > - FAILED_PRECONDITION with `slots-mismatch`: the participants of the latch have another number of slots.
     /// > 
     /// > A latch cannot stop a former holder from writing elsewhere. So the store that you write to must remember the
@@ -812,7 +890,7 @@ extension Latchd_V1_LatchService {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Reports the losses of a lease at once, and its end. Optional: every renewal reports them too.
+        /// > Reports the losses and drains of a lease at once, and its end. Optional: every renewal reports them too.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Latchd_V1_WatchLeaseRequest` message.
@@ -874,12 +952,45 @@ extension Latchd_V1_LatchService {
             )
         }
 
+        /// Call the "AcquireInMode" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Acquire, for a request with `shared`, `priority`, `preempt_drain_ms` or `also`. An older node would ignore these
+        /// > fields in Acquire, and grant a plain lock. It answers this call with UNIMPLEMENTED: never fall back to Acquire.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_AcquireRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_AcquireRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_AcquireResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func acquireInMode<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_AcquireRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_AcquireRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_AcquireResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Latchd_V1_AcquireResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.serverStreaming(
+                request: request,
+                descriptor: Latchd_V1_LatchService.Method.AcquireInMode.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
         /// Call the "Release" method.
         ///
         /// > Source IDL Documentation:
         /// >
         /// > Gives a latch back, or leaves its queue. Succeeds if there is nothing to release. An Acquire with this request_id
-        /// > has no effect afterwards, even if it arrives later.
+        /// > has no effect afterwards, even if it arrives later. Any request_id of a group releases all its latches.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Latchd_V1_ReleaseRequest` message.
@@ -1185,6 +1296,41 @@ extension Latchd_V1_LatchService {
             )
         }
 
+        /// Call the "Drain" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Asks a holder to release its latch, for an operator, and answers at once. The grant stays valid. If it still holds
+        /// > after `drain_ms`, the cluster does what HandOver or Evict does. Observe shows which way the term ended.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_DrainRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_DrainRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_DrainResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func drain<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_DrainRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_DrainRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_DrainResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_DrainResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Latchd_V1_LatchService.Method.Drain.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
         /// Call the "Delete" method.
         ///
         /// > Source IDL Documentation:
@@ -1389,7 +1535,7 @@ extension Latchd_V1_LatchService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Reports the losses of a lease at once, and its end. Optional: every renewal reports them too.
+    /// > Reports the losses and drains of a lease at once, and its end. Optional: every renewal reports them too.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Latchd_V1_WatchLeaseRequest` message.
@@ -1441,12 +1587,40 @@ extension Latchd_V1_LatchService.ClientProtocol {
         )
     }
 
+    /// Call the "AcquireInMode" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Acquire, for a request with `shared`, `priority`, `preempt_drain_ms` or `also`. An older node would ignore these
+    /// > fields in Acquire, and grant a plain lock. It answers this call with UNIMPLEMENTED: never fall back to Acquire.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Latchd_V1_AcquireRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func acquireInMode<Result>(
+        request: GRPCCore.ClientRequest<Latchd_V1_AcquireRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Latchd_V1_AcquireResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        try await self.acquireInMode(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Latchd_V1_AcquireRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Latchd_V1_AcquireResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "Release" method.
     ///
     /// > Source IDL Documentation:
     /// >
     /// > Gives a latch back, or leaves its queue. Succeeds if there is nothing to release. An Acquire with this request_id
-    /// > has no effect afterwards, even if it arrives later.
+    /// > has no effect afterwards, even if it arrives later. Any request_id of a group releases all its latches.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Latchd_V1_ReleaseRequest` message.
@@ -1707,6 +1881,36 @@ extension Latchd_V1_LatchService.ClientProtocol {
         )
     }
 
+    /// Call the "Drain" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Asks a holder to release its latch, for an operator, and answers at once. The grant stays valid. If it still holds
+    /// > after `drain_ms`, the cluster does what HandOver or Evict does. Observe shows which way the term ended.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Latchd_V1_DrainRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func drain<Result>(
+        request: GRPCCore.ClientRequest<Latchd_V1_DrainRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_DrainResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.drain(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Latchd_V1_DrainRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Latchd_V1_DrainResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "Delete" method.
     ///
     /// > Source IDL Documentation:
@@ -1898,7 +2102,7 @@ extension Latchd_V1_LatchService.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Reports the losses of a lease at once, and its end. Optional: every renewal reports them too.
+    /// > Reports the losses and drains of a lease at once, and its end. Optional: every renewal reports them too.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1958,12 +2162,44 @@ extension Latchd_V1_LatchService.ClientProtocol {
         )
     }
 
+    /// Call the "AcquireInMode" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Acquire, for a request with `shared`, `priority`, `preempt_drain_ms` or `also`. An older node would ignore these
+    /// > fields in Acquire, and grant a plain lock. It answers this call with UNIMPLEMENTED: never fall back to Acquire.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func acquireInMode<Result>(
+        _ message: Latchd_V1_AcquireRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Latchd_V1_AcquireResponse>) async throws -> Result
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Latchd_V1_AcquireRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.acquireInMode(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "Release" method.
     ///
     /// > Source IDL Documentation:
     /// >
     /// > Gives a latch back, or leaves its queue. Succeeds if there is nothing to release. An Acquire with this request_id
-    /// > has no effect afterwards, even if it arrives later.
+    /// > has no effect afterwards, even if it arrives later. Any request_id of a group releases all its latches.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -2255,6 +2491,40 @@ extension Latchd_V1_LatchService.ClientProtocol {
             metadata: metadata
         )
         return try await self.evict(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Drain" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Asks a holder to release its latch, for an operator, and answers at once. The grant stays valid. If it still holds
+    /// > after `drain_ms`, the cluster does what HandOver or Evict does. Observe shows which way the term ended.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func drain<Result>(
+        _ message: Latchd_V1_DrainRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_DrainResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Latchd_V1_DrainRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.drain(
             request: request,
             options: options,
             onResponse: handleResponse

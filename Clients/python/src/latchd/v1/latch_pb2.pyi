@@ -24,6 +24,13 @@ DELETION_NO_SUCH_LATCH: Deletion
 DELETION_SPARED: Deletion
 DELETION_UNSPECIFIED: Deletion
 DESCRIPTOR: _descriptor.FileDescriptor
+DRAIN_END_FORCED: DrainEnd
+DRAIN_END_IN_TIME: DrainEnd
+DRAIN_END_UNSPECIFIED: DrainEnd
+DRAIN_KIND_EVICTION: DrainKind
+DRAIN_KIND_HAND_OVER: DrainKind
+DRAIN_KIND_PREEMPTION: DrainKind
+DRAIN_KIND_UNSPECIFIED: DrainKind
 JOIN_STATE_HOLDING: JoinState
 JOIN_STATE_OUT: JoinState
 JOIN_STATE_QUEUED: JoinState
@@ -38,31 +45,42 @@ TOKEN_VERDICT_UNKNOWN: TokenVerdict
 TOKEN_VERDICT_UNSPECIFIED: TokenVerdict
 
 class AcquireRequest(_message.Message):
-    __slots__ = ["latch", "lease_id", "min_interval_ms", "participant", "report_position", "request_id", "slots", "value", "wait_ms"]
+    __slots__ = ["also", "hears_drain", "latch", "lease_id", "min_interval_ms", "participant", "preempt_drain_ms", "priority", "report_position", "request_id", "shared", "slots", "value", "wait_ms"]
+    ALSO_FIELD_NUMBER: _ClassVar[int]
+    HEARS_DRAIN_FIELD_NUMBER: _ClassVar[int]
     LATCH_FIELD_NUMBER: _ClassVar[int]
     LEASE_ID_FIELD_NUMBER: _ClassVar[int]
     MIN_INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
     PARTICIPANT_FIELD_NUMBER: _ClassVar[int]
+    PREEMPT_DRAIN_MS_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_FIELD_NUMBER: _ClassVar[int]
     REPORT_POSITION_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    SHARED_FIELD_NUMBER: _ClassVar[int]
     SLOTS_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    also: _containers.RepeatedCompositeFieldContainer[LatchName]
+    hears_drain: bool
     latch: LatchName
     lease_id: int
     min_interval_ms: int
     participant: str
+    preempt_drain_ms: int
+    priority: int
     report_position: bool
     request_id: int
+    shared: bool
     slots: int
     value: str
     wait_ms: int
-    def __init__(self, lease_id: _Optional[int] = ..., request_id: _Optional[int] = ..., latch: _Optional[_Union[LatchName, _Mapping]] = ..., participant: _Optional[str] = ..., value: _Optional[str] = ..., wait_ms: _Optional[int] = ..., report_position: bool = ..., slots: _Optional[int] = ..., min_interval_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, lease_id: _Optional[int] = ..., request_id: _Optional[int] = ..., latch: _Optional[_Union[LatchName, _Mapping]] = ..., participant: _Optional[str] = ..., value: _Optional[str] = ..., wait_ms: _Optional[int] = ..., report_position: bool = ..., slots: _Optional[int] = ..., min_interval_ms: _Optional[int] = ..., shared: bool = ..., priority: _Optional[int] = ..., preempt_drain_ms: _Optional[int] = ..., also: _Optional[_Iterable[_Union[LatchName, _Mapping]]] = ..., hears_drain: bool = ...) -> None: ...
 
 class AcquireResponse(_message.Message):
-    __slots__ = ["cause", "fencing_token", "heartbeat", "holder", "index", "position", "session_id", "since_last_term_ms", "slot", "state", "term"]
+    __slots__ = ["cause", "fencing_token", "grants", "heartbeat", "holder", "index", "position", "session_id", "since_last_term_ms", "slot", "state", "term", "waits_for"]
     CAUSE_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    GRANTS_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -72,8 +90,10 @@ class AcquireResponse(_message.Message):
     SLOT_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
+    WAITS_FOR_FIELD_NUMBER: _ClassVar[int]
     cause: Cause
     fencing_token: int
+    grants: _containers.RepeatedCompositeFieldContainer[GroupGrant]
     heartbeat: bool
     holder: str
     index: int
@@ -83,7 +103,8 @@ class AcquireResponse(_message.Message):
     slot: int
     state: AcquireState
     term: int
-    def __init__(self, state: _Optional[_Union[AcquireState, str]] = ..., fencing_token: _Optional[int] = ..., term: _Optional[int] = ..., session_id: _Optional[int] = ..., position: _Optional[int] = ..., holder: _Optional[str] = ..., index: _Optional[int] = ..., cause: _Optional[_Union[Cause, str]] = ..., heartbeat: bool = ..., slot: _Optional[int] = ..., since_last_term_ms: _Optional[int] = ...) -> None: ...
+    waits_for: int
+    def __init__(self, state: _Optional[_Union[AcquireState, str]] = ..., fencing_token: _Optional[int] = ..., term: _Optional[int] = ..., session_id: _Optional[int] = ..., position: _Optional[int] = ..., holder: _Optional[str] = ..., index: _Optional[int] = ..., cause: _Optional[_Union[Cause, str]] = ..., heartbeat: bool = ..., slot: _Optional[int] = ..., since_last_term_ms: _Optional[int] = ..., grants: _Optional[_Iterable[_Union[GroupGrant, _Mapping]]] = ..., waits_for: _Optional[int] = ...) -> None: ...
 
 class CheckTokenRequest(_message.Message):
     __slots__ = ["fencing_token", "latch", "slot"]
@@ -129,6 +150,46 @@ class DeleteResponse(_message.Message):
     deletions: _containers.RepeatedScalarFieldContainer[Deletion]
     def __init__(self, deletions: _Optional[_Iterable[_Union[Deletion, str]]] = ...) -> None: ...
 
+class DrainRequest(_message.Message):
+    __slots__ = ["drain_ms", "evict", "fencing_token", "latch", "slot", "to"]
+    DRAIN_MS_FIELD_NUMBER: _ClassVar[int]
+    EVICT_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    LATCH_FIELD_NUMBER: _ClassVar[int]
+    SLOT_FIELD_NUMBER: _ClassVar[int]
+    TO_FIELD_NUMBER: _ClassVar[int]
+    drain_ms: int
+    evict: bool
+    fencing_token: int
+    latch: LatchName
+    slot: int
+    to: str
+    def __init__(self, latch: _Optional[_Union[LatchName, _Mapping]] = ..., fencing_token: _Optional[int] = ..., slot: _Optional[int] = ..., to: _Optional[str] = ..., drain_ms: _Optional[int] = ..., evict: bool = ...) -> None: ...
+
+class DrainResponse(_message.Message):
+    __slots__ = ["index", "state"]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    state: LatchState
+    def __init__(self, state: _Optional[_Union[LatchState, _Mapping]] = ..., index: _Optional[int] = ...) -> None: ...
+
+class DrainState(_message.Message):
+    __slots__ = ["fencing_token", "kind", "remaining_ms", "request_id", "slot", "successor"]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    REMAINING_MS_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    SLOT_FIELD_NUMBER: _ClassVar[int]
+    SUCCESSOR_FIELD_NUMBER: _ClassVar[int]
+    fencing_token: int
+    kind: DrainKind
+    remaining_ms: int
+    request_id: int
+    slot: int
+    successor: str
+    def __init__(self, request_id: _Optional[int] = ..., fencing_token: _Optional[int] = ..., slot: _Optional[int] = ..., remaining_ms: _Optional[int] = ..., successor: _Optional[str] = ..., kind: _Optional[_Union[DrainKind, str]] = ...) -> None: ...
+
 class EvictRequest(_message.Message):
     __slots__ = ["fencing_token", "latch", "participant", "session_id"]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
@@ -162,6 +223,16 @@ class GrantLeaseResponse(_message.Message):
     lease_id: int
     valid_for_ms: int
     def __init__(self, lease_id: _Optional[int] = ..., valid_for_ms: _Optional[int] = ...) -> None: ...
+
+class GroupGrant(_message.Message):
+    __slots__ = ["fencing_token", "slot", "term"]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    SLOT_FIELD_NUMBER: _ClassVar[int]
+    TERM_FIELD_NUMBER: _ClassVar[int]
+    fencing_token: int
+    slot: int
+    term: int
+    def __init__(self, fencing_token: _Optional[int] = ..., term: _Optional[int] = ..., slot: _Optional[int] = ...) -> None: ...
 
 class HandOverRequest(_message.Message):
     __slots__ = ["fencing_token", "latch", "lease_id", "request_id", "session", "slot", "to"]
@@ -290,24 +361,32 @@ class LatchName(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
 
 class LatchState(_message.Message):
-    __slots__ = ["fencing_token", "holder", "holders", "participants", "session_ids", "slots", "term", "value"]
+    __slots__ = ["drains", "fencing_token", "holder", "holders", "modes", "participants", "priority_pause_ms", "session_ids", "shared", "slots", "term", "value"]
+    DRAINS_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     HOLDERS_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
+    MODES_FIELD_NUMBER: _ClassVar[int]
     PARTICIPANTS_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_PAUSE_MS_FIELD_NUMBER: _ClassVar[int]
     SESSION_IDS_FIELD_NUMBER: _ClassVar[int]
+    SHARED_FIELD_NUMBER: _ClassVar[int]
     SLOTS_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
+    drains: _containers.RepeatedCompositeFieldContainer[DrainState]
     fencing_token: int
     holder: str
     holders: _containers.RepeatedCompositeFieldContainer[Holder]
+    modes: _containers.RepeatedCompositeFieldContainer[ParticipantMode]
     participants: _containers.RepeatedScalarFieldContainer[str]
+    priority_pause_ms: int
     session_ids: _containers.RepeatedScalarFieldContainer[int]
+    shared: bool
     slots: int
     term: int
     value: str
-    def __init__(self, term: _Optional[int] = ..., holder: _Optional[str] = ..., participants: _Optional[_Iterable[str]] = ..., fencing_token: _Optional[int] = ..., value: _Optional[str] = ..., session_ids: _Optional[_Iterable[int]] = ..., slots: _Optional[int] = ..., holders: _Optional[_Iterable[_Union[Holder, _Mapping]]] = ...) -> None: ...
+    def __init__(self, term: _Optional[int] = ..., holder: _Optional[str] = ..., participants: _Optional[_Iterable[str]] = ..., fencing_token: _Optional[int] = ..., value: _Optional[str] = ..., session_ids: _Optional[_Iterable[int]] = ..., slots: _Optional[int] = ..., holders: _Optional[_Iterable[_Union[Holder, _Mapping]]] = ..., shared: bool = ..., modes: _Optional[_Iterable[_Union[ParticipantMode, _Mapping]]] = ..., drains: _Optional[_Iterable[_Union[DrainState, _Mapping]]] = ..., priority_pause_ms: _Optional[int] = ...) -> None: ...
 
 class LeaseRenewal(_message.Message):
     __slots__ = ["known_losses", "lease_id"]
@@ -318,7 +397,8 @@ class LeaseRenewal(_message.Message):
     def __init__(self, lease_id: _Optional[int] = ..., known_losses: _Optional[int] = ...) -> None: ...
 
 class LeaseState(_message.Message):
-    __slots__ = ["index", "lease_id", "loss_count", "losses", "reset", "state", "valid_for_ms"]
+    __slots__ = ["drains", "index", "lease_id", "loss_count", "losses", "reset", "state", "valid_for_ms"]
+    DRAINS_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     LEASE_ID_FIELD_NUMBER: _ClassVar[int]
     LOSSES_FIELD_NUMBER: _ClassVar[int]
@@ -326,6 +406,7 @@ class LeaseState(_message.Message):
     RESET_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     VALID_FOR_MS_FIELD_NUMBER: _ClassVar[int]
+    drains: _containers.RepeatedCompositeFieldContainer[DrainState]
     index: int
     lease_id: int
     loss_count: int
@@ -333,7 +414,7 @@ class LeaseState(_message.Message):
     reset: bool
     state: SessionState
     valid_for_ms: int
-    def __init__(self, lease_id: _Optional[int] = ..., state: _Optional[_Union[SessionState, str]] = ..., valid_for_ms: _Optional[int] = ..., loss_count: _Optional[int] = ..., losses: _Optional[_Iterable[_Union[Loss, _Mapping]]] = ..., reset: bool = ..., index: _Optional[int] = ...) -> None: ...
+    def __init__(self, lease_id: _Optional[int] = ..., state: _Optional[_Union[SessionState, str]] = ..., valid_for_ms: _Optional[int] = ..., loss_count: _Optional[int] = ..., losses: _Optional[_Iterable[_Union[Loss, _Mapping]]] = ..., reset: bool = ..., index: _Optional[int] = ..., drains: _Optional[_Iterable[_Union[DrainState, _Mapping]]] = ...) -> None: ...
 
 class LeaveRequest(_message.Message):
     __slots__ = ["omit_state", "participant", "request_id", "session"]
@@ -408,6 +489,22 @@ class OpenSessionResponse(_message.Message):
     life: SessionLife
     session: Session
     def __init__(self, session: _Optional[_Union[Session, _Mapping]] = ..., life: _Optional[_Union[SessionLife, _Mapping]] = ...) -> None: ...
+
+class ParticipantMode(_message.Message):
+    __slots__ = ["group_size", "hears_drain", "position", "preempts", "priority", "shared"]
+    GROUP_SIZE_FIELD_NUMBER: _ClassVar[int]
+    HEARS_DRAIN_FIELD_NUMBER: _ClassVar[int]
+    POSITION_FIELD_NUMBER: _ClassVar[int]
+    PREEMPTS_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_FIELD_NUMBER: _ClassVar[int]
+    SHARED_FIELD_NUMBER: _ClassVar[int]
+    group_size: int
+    hears_drain: bool
+    position: int
+    preempts: bool
+    priority: int
+    shared: bool
+    def __init__(self, position: _Optional[int] = ..., shared: bool = ..., priority: _Optional[int] = ..., preempts: bool = ..., group_size: _Optional[int] = ..., hears_drain: bool = ...) -> None: ...
 
 class PublishRequest(_message.Message):
     __slots__ = ["fencing_token", "latch", "lease_id", "request_id", "session", "slot", "value"]
@@ -488,9 +585,10 @@ class SessionLife(_message.Message):
     def __init__(self, session_id: _Optional[int] = ..., state: _Optional[_Union[SessionState, str]] = ..., valid_for_ms: _Optional[int] = ..., fencing_token: _Optional[int] = ..., term: _Optional[int] = ..., index: _Optional[int] = ..., cause: _Optional[_Union[Cause, str]] = ..., denied: bool = ...) -> None: ...
 
 class Term(_message.Message):
-    __slots__ = ["began", "chain", "ended", "ended_by", "exit_status", "fencing_token", "gap_ms", "holder", "overlap_bound_ms", "session_id", "slot", "term"]
+    __slots__ = ["began", "chain", "drain_end", "ended", "ended_by", "exit_status", "fencing_token", "gap_ms", "holder", "overlap_bound_ms", "preempted", "session_id", "shared", "slot", "term"]
     BEGAN_FIELD_NUMBER: _ClassVar[int]
     CHAIN_FIELD_NUMBER: _ClassVar[int]
+    DRAIN_END_FIELD_NUMBER: _ClassVar[int]
     ENDED_BY_FIELD_NUMBER: _ClassVar[int]
     ENDED_FIELD_NUMBER: _ClassVar[int]
     EXIT_STATUS_FIELD_NUMBER: _ClassVar[int]
@@ -498,11 +596,14 @@ class Term(_message.Message):
     GAP_MS_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
     OVERLAP_BOUND_MS_FIELD_NUMBER: _ClassVar[int]
+    PREEMPTED_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
+    SHARED_FIELD_NUMBER: _ClassVar[int]
     SLOT_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     began: TermEdge
     chain: int
+    drain_end: DrainEnd
     ended: TermEdge
     ended_by: str
     exit_status: int
@@ -510,10 +611,12 @@ class Term(_message.Message):
     gap_ms: int
     holder: str
     overlap_bound_ms: int
+    preempted: bool
     session_id: int
+    shared: bool
     slot: int
     term: int
-    def __init__(self, term: _Optional[int] = ..., fencing_token: _Optional[int] = ..., holder: _Optional[str] = ..., session_id: _Optional[int] = ..., began: _Optional[_Union[TermEdge, _Mapping]] = ..., ended: _Optional[_Union[TermEdge, _Mapping]] = ..., gap_ms: _Optional[int] = ..., overlap_bound_ms: _Optional[int] = ..., chain: _Optional[int] = ..., ended_by: _Optional[str] = ..., slot: _Optional[int] = ..., exit_status: _Optional[int] = ...) -> None: ...
+    def __init__(self, term: _Optional[int] = ..., fencing_token: _Optional[int] = ..., holder: _Optional[str] = ..., session_id: _Optional[int] = ..., began: _Optional[_Union[TermEdge, _Mapping]] = ..., ended: _Optional[_Union[TermEdge, _Mapping]] = ..., gap_ms: _Optional[int] = ..., overlap_bound_ms: _Optional[int] = ..., chain: _Optional[int] = ..., ended_by: _Optional[str] = ..., slot: _Optional[int] = ..., exit_status: _Optional[int] = ..., shared: bool = ..., drain_end: _Optional[_Union[DrainEnd, str]] = ..., preempted: bool = ...) -> None: ...
 
 class TermEdge(_message.Message):
     __slots__ = ["cause", "index", "log_time_ms", "raft_term", "wall_time_ms"]
@@ -540,6 +643,9 @@ class WatchLeaseRequest(_message.Message):
 class SessionState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = []
 
+class DrainKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = []
+
 class AcquireState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = []
 
@@ -547,6 +653,9 @@ class JoinState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = []
 
 class Deletion(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = []
+
+class DrainEnd(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = []
 
 class Cause(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):

@@ -17,7 +17,8 @@ class LatchServiceStub(object):
     - UNAVAILABLE with `outcome-unknown`: the call may or may not have been executed. Repeat it with the same
     request_id to find out.
     - FAILED_PRECONDITION with `unknown-session`: the lease or the session is over. Get a new one.
-    - FAILED_PRECONDITION with `upgrade-needed`: the cluster is at level 1, which has no leases. Use a session.
+    - FAILED_PRECONDITION with `upgrade-needed`: the cluster version is too old for the call. Leases need version 2;
+    use a session before. AcquireInMode and Drain need version 3, and nothing can replace them.
     - FAILED_PRECONDITION with `slots-mismatch`: the participants of the latch have another number of slots.
 
     A latch cannot stop a former holder from writing elsewhere. So the store that you write to must remember the
@@ -47,6 +48,11 @@ class LatchServiceStub(object):
                 )
         self.Acquire = channel.unary_stream(
                 '/latchd.v1.LatchService/Acquire',
+                request_serializer=latchd_dot_v1_dot_latch__pb2.AcquireRequest.SerializeToString,
+                response_deserializer=latchd_dot_v1_dot_latch__pb2.AcquireResponse.FromString,
+                )
+        self.AcquireInMode = channel.unary_stream(
+                '/latchd.v1.LatchService/AcquireInMode',
                 request_serializer=latchd_dot_v1_dot_latch__pb2.AcquireRequest.SerializeToString,
                 response_deserializer=latchd_dot_v1_dot_latch__pb2.AcquireResponse.FromString,
                 )
@@ -95,6 +101,11 @@ class LatchServiceStub(object):
                 request_serializer=latchd_dot_v1_dot_latch__pb2.EvictRequest.SerializeToString,
                 response_deserializer=latchd_dot_v1_dot_latch__pb2.EvictResponse.FromString,
                 )
+        self.Drain = channel.unary_unary(
+                '/latchd.v1.LatchService/Drain',
+                request_serializer=latchd_dot_v1_dot_latch__pb2.DrainRequest.SerializeToString,
+                response_deserializer=latchd_dot_v1_dot_latch__pb2.DrainResponse.FromString,
+                )
         self.Delete = channel.unary_unary(
                 '/latchd.v1.LatchService/Delete',
                 request_serializer=latchd_dot_v1_dot_latch__pb2.DeleteRequest.SerializeToString,
@@ -129,7 +140,8 @@ class LatchServiceServicer(object):
     - UNAVAILABLE with `outcome-unknown`: the call may or may not have been executed. Repeat it with the same
     request_id to find out.
     - FAILED_PRECONDITION with `unknown-session`: the lease or the session is over. Get a new one.
-    - FAILED_PRECONDITION with `upgrade-needed`: the cluster is at level 1, which has no leases. Use a session.
+    - FAILED_PRECONDITION with `upgrade-needed`: the cluster version is too old for the call. Leases need version 2;
+    use a session before. AcquireInMode and Drain need version 3, and nothing can replace them.
     - FAILED_PRECONDITION with `slots-mismatch`: the participants of the latch have another number of slots.
 
     A latch cannot stop a former holder from writing elsewhere. So the store that you write to must remember the
@@ -151,7 +163,7 @@ class LatchServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def WatchLease(self, request, context):
-        """Reports the losses of a lease at once, and its end. Optional: every renewal reports them too.
+        """Reports the losses and drains of a lease at once, and its end. Optional: every renewal reports them too.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -166,9 +178,17 @@ class LatchServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def AcquireInMode(self, request, context):
+        """Acquire, for a request with `shared`, `priority`, `preempt_drain_ms` or `also`. An older node would ignore these
+        fields in Acquire, and grant a plain lock. It answers this call with UNIMPLEMENTED: never fall back to Acquire.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Release(self, request, context):
         """Gives a latch back, or leaves its queue. Succeeds if there is nothing to release. An Acquire with this request_id
-        has no effect afterwards, even if it arrives later.
+        has no effect afterwards, even if it arrives later. Any request_id of a group releases all its latches.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -238,6 +258,14 @@ class LatchServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Drain(self, request, context):
+        """Asks a holder to release its latch, for an operator, and answers at once. The grant stays valid. If it still holds
+        after `drain_ms`, the cluster does what HandOver or Evict does. Observe shows which way the term ended.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Delete(self, request, context):
         """Deletes latches with their sessions and ledgers, for an operator. This is seldom needed: a latch without a
         session goes away after 8 days, or earlier if the cluster needs its place.
@@ -292,6 +320,11 @@ def add_LatchServiceServicer_to_server(servicer, server):
                     request_deserializer=latchd_dot_v1_dot_latch__pb2.AcquireRequest.FromString,
                     response_serializer=latchd_dot_v1_dot_latch__pb2.AcquireResponse.SerializeToString,
             ),
+            'AcquireInMode': grpc.unary_stream_rpc_method_handler(
+                    servicer.AcquireInMode,
+                    request_deserializer=latchd_dot_v1_dot_latch__pb2.AcquireRequest.FromString,
+                    response_serializer=latchd_dot_v1_dot_latch__pb2.AcquireResponse.SerializeToString,
+            ),
             'Release': grpc.unary_unary_rpc_method_handler(
                     servicer.Release,
                     request_deserializer=latchd_dot_v1_dot_latch__pb2.ReleaseRequest.FromString,
@@ -337,6 +370,11 @@ def add_LatchServiceServicer_to_server(servicer, server):
                     request_deserializer=latchd_dot_v1_dot_latch__pb2.EvictRequest.FromString,
                     response_serializer=latchd_dot_v1_dot_latch__pb2.EvictResponse.SerializeToString,
             ),
+            'Drain': grpc.unary_unary_rpc_method_handler(
+                    servicer.Drain,
+                    request_deserializer=latchd_dot_v1_dot_latch__pb2.DrainRequest.FromString,
+                    response_serializer=latchd_dot_v1_dot_latch__pb2.DrainResponse.SerializeToString,
+            ),
             'Delete': grpc.unary_unary_rpc_method_handler(
                     servicer.Delete,
                     request_deserializer=latchd_dot_v1_dot_latch__pb2.DeleteRequest.FromString,
@@ -376,7 +414,8 @@ class LatchService(object):
     - UNAVAILABLE with `outcome-unknown`: the call may or may not have been executed. Repeat it with the same
     request_id to find out.
     - FAILED_PRECONDITION with `unknown-session`: the lease or the session is over. Get a new one.
-    - FAILED_PRECONDITION with `upgrade-needed`: the cluster is at level 1, which has no leases. Use a session.
+    - FAILED_PRECONDITION with `upgrade-needed`: the cluster version is too old for the call. Leases need version 2;
+    use a session before. AcquireInMode and Drain need version 3, and nothing can replace them.
     - FAILED_PRECONDITION with `slots-mismatch`: the participants of the latch have another number of slots.
 
     A latch cannot stop a former holder from writing elsewhere. So the store that you write to must remember the
@@ -446,6 +485,23 @@ class LatchService(object):
             timeout=None,
             metadata=None):
         return grpc.experimental.unary_stream(request, target, '/latchd.v1.LatchService/Acquire',
+            latchd_dot_v1_dot_latch__pb2.AcquireRequest.SerializeToString,
+            latchd_dot_v1_dot_latch__pb2.AcquireResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def AcquireInMode(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(request, target, '/latchd.v1.LatchService/AcquireInMode',
             latchd_dot_v1_dot_latch__pb2.AcquireRequest.SerializeToString,
             latchd_dot_v1_dot_latch__pb2.AcquireResponse.FromString,
             options, channel_credentials,
@@ -601,6 +657,23 @@ class LatchService(object):
         return grpc.experimental.unary_unary(request, target, '/latchd.v1.LatchService/Evict',
             latchd_dot_v1_dot_latch__pb2.EvictRequest.SerializeToString,
             latchd_dot_v1_dot_latch__pb2.EvictResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def Drain(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/latchd.v1.LatchService/Drain',
+            latchd_dot_v1_dot_latch__pb2.DrainRequest.SerializeToString,
+            latchd_dot_v1_dot_latch__pb2.DrainResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
 
