@@ -147,7 +147,12 @@ package struct Limits: Hashable, Sendable {
     /// latch.
     static func termsPerSlot(among slots: Int) -> Int { max(2, 16 * Ledger.kept / slots) }
 
+    /// The slots of a semaphore, and the readers that hold together.
     package static let slotsPerLatch = 1_000
+    package static let latchesPerGroup = 64
+    package static let maximumDrainMilliseconds: UInt64 = 86_400_000
+    /// The drains that one report of a lease shows.
+    package static let drainsPerReport = 256
     /// The longest minimum interval. It is enough for a yearly job.
     package static let maximumIntervalMilliseconds: UInt64 = 400 * 86_400_000
     /// The longest name, namespace, participant or published value, in UTF-8 bytes.

@@ -26,8 +26,16 @@ extension LatchMachine {
         do throws(DecodingFailure) {
             try state.checkLeases(limits)
             try state.checkKeys(limits)
+            try state.checkGroups()
         } catch {
             broken.append("\(error) (I13)")
+        }
+        var listed = ReplicatedState(incarnation: 0)
+        for (name, box) in state.primitives {
+            listed.list(drainsOf: box.value, name, isThere: true)
+        }
+        if !listed.alarms.elementsEqual(state.alarms) || !listed.asked.elementsEqual(state.asked) {
+            broken.append("the drains and pauses are others")
         }
         let unused = state.primitives.compactMap { name, box in
             box.value.unusedSinceMilliseconds.map { UnusedLatch(sinceMilliseconds: $0, name: name) }
@@ -57,6 +65,7 @@ extension LatchMachine {
         do throws(DecodingFailure) {
             try primitive.ring.check(against: latch, upTo: state)
             try primitive.checkSlots(upTo: state)
+            try primitive.checkModes(upTo: state)
             for slot in 0..<primitive.ledgerCount {
                 try primitive[slot: slot]?.check(
                     primitive.terms(of: slot), heldBy: primitive.queue.holder(of: slot), upTo: state

@@ -71,6 +71,7 @@ package struct LatchMachine: Sendable {
         swap(&step.outcomes, &outcomes)
         let first = step.outcomes.count
         let answer = perform(record.command, &step)
+        if step.finishesGroups { finishGroups(&step) }
         for position in first..<step.outcomes.count {
             state.digest.write(step.outcomes[position])
         }
@@ -98,6 +99,8 @@ package struct LatchMachine: Sendable {
         var slot = 0
         /// Whether long work is left to later entries.
         var isPortioned = false
+        /// Whether the entry has ended a group, or is a sweep.
+        var finishesGroups = false
         /// The waiters that have left their queue too soon, and are still in their leases.
         var skipped: [(key: ParticipantKey, reason: Departure)] = []
         /// The stream that this entry's own command opens. Its answer comes last and replays all
@@ -163,8 +166,11 @@ package struct LatchMachine: Sendable {
         case .expire(let expiries):
             endSessions(expiries.filter(isDue).map(\.session).sorted(), .expired, &step)
             endOverdueAcquisitions(&step)
+            endOverdueDrains(&step)
             forgetUnused(&step)
             return .done
+        case .drain(let order):
+            return drain(order, &step)
         case .handOverByOperator(let name, let token, let participant):
             return handOver(name, token: token, to: participant, &step).answer
         case .evict(let name, let participant, let session, let token):

@@ -34,6 +34,14 @@ struct ReplicatedState: Sendable {
     /// The latches that later entries delete, each with the author of the deletion. A name stays
     /// until all of them are gone.
     var doomedLatches = SortedTable<PrimitiveName, String>()
+    /// The requests for several latches, by their first key.
+    var groups = SortedTable<ParticipantKey, Group>()
+    /// The groups that have ended, and still have members to take out or to withdraw.
+    var endingGroups = SortedChunks<ParticipantKey>()
+    /// The ends of drains and pauses, and the acquisitions that are asked to drain. Both follow
+    /// from `primitives`.
+    var alarms = SortedChunks<Alarm>()
+    var asked = SortedChunks<ParticipantKey>()
     /// The highest term of any forgotten latch. New latches count on from it, so that the terms of
     /// a forgotten name never go back.
     var highestForgottenTerm: UInt64 = 0

@@ -68,7 +68,8 @@ extension LatchMachine {
                         acknowledgedRequestID: $0.acknowledgedRequestID, streams: $0.streams)
                 })
         case .leaderElected, .restore, .openSession, .delete, .closeGap, .expire, .sweep,
-            .handOverByOperator, .evict, .changeRules, .by, .grantLease, .withdraw, .keyed:
+            .handOverByOperator, .evict, .changeRules, .by, .grantLease, .withdraw, .keyed,
+            .drain:
             return command
         }
     }

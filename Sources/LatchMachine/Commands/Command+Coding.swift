@@ -27,6 +27,8 @@ private enum CommandCode: UInt8 {
     case firstLeaderElected = 22
     case inPortions = 23
     case sweep = 24
+    case acquireInMode = 25
+    case drain = 26
 }
 
 /// Receives the fields of a command in their order: for its bytes, or for a digest.
@@ -128,15 +130,21 @@ extension Command {
             sink.write(CommandCode.grantLease.rawValue)
             sink.write(timeout)
         case .acquire(let request):
-            sink.write((request.isPlain ? CommandCode.acquire : .acquireWithExtras).rawValue)
+            let released: CommandCode = request.isPlain ? .acquire : .acquireWithExtras
+            let code = request.hasMode ? .acquireInMode : released
+            sink.write(code.rawValue)
             sink.write(request.latch)
             sink.write(request.key)
             sink.write(request.participant)
             sink.write(request.value)
             sink.write(request.waitMilliseconds)
-            guard !request.isPlain else { break }
+            guard code != .acquire else { break }
             sink.write(UInt16(clamping: request.slots))
             sink.write(request.intervalMilliseconds)
+            if code == .acquireInMode { sink.write(request.mode, also: request.also) }
+        case .drain(let order):
+            sink.write(CommandCode.drain.rawValue)
+            sink.write(order)
         case .release(let key, let exitStatus):
             sink.write((exitStatus == nil ? CommandCode.release : .releaseWithStatus).rawValue)
             sink.write(key)
@@ -239,8 +247,12 @@ extension Command {
             self = .by(caller, command)
         case .grantLease:
             self = .grantLease(timeoutMilliseconds: try reader.read(UInt64.self, "timeout"))
-        case .acquire, .acquireWithExtras:
-            self = .acquire(try Acquisition(from: &reader, hasExtras: code != .acquire))
+        case .acquire, .acquireWithExtras, .acquireInMode:
+            self = .acquire(
+                try Acquisition(
+                    from: &reader, hasExtras: code != .acquire, hasMode: code == .acquireInMode))
+        case .drain:
+            self = .drain(try DrainOrder(from: &reader))
         case .release, .releaseWithStatus:
             self = .release(
                 try ParticipantKey(from: &reader),
@@ -326,6 +338,29 @@ extension FieldSink {
         write(parts.code)
         write(parts.number)
         write(parts.text)
+    }
+
+    mutating func write(_ mode: Mode) {
+        write(mode.isShared)
+        write(UInt32(bitPattern: mode.priority))
+        write(mode.preempts)
+        if let time = mode.preemptMilliseconds { write(time) }
+        write(mode.hearsDrain)
+    }
+
+    fileprivate mutating func write(_ mode: Mode, also names: [PrimitiveName]) {
+        write(mode)
+        write(UInt32(names.count))
+        for name in names { write(name) }
+    }
+
+    fileprivate mutating func write(_ order: DrainOrder) {
+        write(order.latch)
+        write(order.fencingToken)
+        write(UInt16(clamping: order.slot))
+        write(order.successor != nil)
+        if let successor = order.successor { write(successor) }
+        write(order.milliseconds)
     }
 
     fileprivate mutating func write(_ renewal: Renewal) {

@@ -51,16 +51,42 @@ extension Expiry {
 }
 
 extension Acquisition {
-    init(from reader: inout ByteReader, hasExtras: Bool) throws(DecodingFailure) {
+    init(from reader: inout ByteReader, hasExtras: Bool, hasMode: Bool) throws(DecodingFailure) {
         self.init(
             try PrimitiveName(from: &reader), lease: try reader.read(UInt64.self, "lease"),
             requestID: try reader.read(UInt64.self, "request id"),
             participant: try reader.readName("participant"), value: try reader.readName("value"),
             waitMilliseconds: try reader.read(UInt64.self, "wait"),
             slots: hasExtras ? Int(try reader.read(UInt16.self, "slots")) : 1,
-            intervalMilliseconds: hasExtras ? try reader.read(UInt64.self, "interval") : 0)
-        guard hasExtras != isPlain else {
+            intervalMilliseconds: hasExtras ? try reader.read(UInt64.self, "interval") : 0,
+            mode: hasMode ? try Mode(from: &reader) : Mode(),
+            also: hasMode
+                ? try reader.readArray("group", minimumBytesEach: 8, PrimitiveName.init(from:)) : []
+        )
+        guard hasMode ? self.hasMode : hasExtras != isPlain else {
             throw .invalid(field: "slots", reason: "a plain acquisition has another code")
         }
+    }
+}
+
+extension Mode {
+    init(from reader: inout ByteReader) throws(DecodingFailure) {
+        self.init(
+            isShared: try reader.readBool("is shared"),
+            priority: Int32(bitPattern: try reader.read(UInt32.self, "priority")),
+            preemptMilliseconds: try reader.readBool("preempts")
+                ? try reader.read(UInt64.self, "drain time") : nil,
+            hearsDrain: try reader.readBool("hears drain"))
+    }
+}
+
+extension DrainOrder {
+    init(from reader: inout ByteReader) throws(DecodingFailure) {
+        self.init(
+            try PrimitiveName(from: &reader), fencingToken: try reader.read(UInt64.self, "token"),
+            slot: Int(try reader.read(UInt16.self, "slot")),
+            successor: try reader.readBool("has successor")
+                ? try reader.readName("successor") : nil,
+            milliseconds: try reader.read(UInt64.self, "drain time"))
     }
 }

@@ -19,8 +19,8 @@ package enum Command: Hashable, Sendable {
     /// void. Does nothing if `requestID` was decided in the meantime.
     case closeGap(SessionID, requestID: UInt64)
     /// Ends sessions whose deadline had passed when the leader looked. The machine checks each one
-    /// again. Then it ends acquisitions whose time is over, and forgets latches that were unused
-    /// for a long time.
+    /// again. Then it ends acquisitions and drains whose time is over, and forgets latches that
+    /// were unused for a long time.
     case expire([Expiry])
     /// Like ``SessionCommand/handOver(token:to:)``, for an operator.
     case handOverByOperator(PrimitiveName, fencingToken: UInt64, to: String)
@@ -61,6 +61,8 @@ package enum Command: Hashable, Sendable {
     indirect case inPortions(Command)
     /// Does the next portion of the work that ``inPortions(_:)`` has left.
     case sweep
+    /// Asks a holder to release its latch, for an operator. ``expire(_:)`` acts on the deadline.
+    case drain(DrainOrder)
 
     /// The level that brought the command. A cluster below it must not get the command, because its
     /// older nodes could not apply it.
@@ -72,8 +74,9 @@ package enum Command: Hashable, Sendable {
             1
         case .sequenced(_, _, _, let command): command.level
         case .brief(_, _, _, let command): max(2, command.level)
-        case .inPortions, .sweep: 3
-        case .grantLease, .acquire, .release, .withdraw, .inSlot: 2
+        case .inPortions, .sweep, .drain: 3
+        case .acquire(let request): request.hasMode ? 3 : 2
+        case .grantLease, .release, .withdraw, .inSlot: 2
         case .keyed(let command): command.level
         case .by(_, let command): command.level
         }
@@ -86,9 +89,9 @@ package enum Command: Hashable, Sendable {
         case .openSession, .renew, .closeSession, .delete, .closeGap, .expire,
             .handOverByOperator, .evict, .restore, .changeRules, .sequenced:
             6
-        case .inPortions, .sweep: 9
+        case .inPortions, .sweep, .drain: 9
         case .brief, .grantLease, .withdraw: 7
-        case .acquire(let request): request.isPlain ? 7 : 8
+        case .acquire(let request): request.hasMode ? 9 : request.isPlain ? 7 : 8
         case .release(_, let exitStatus): exitStatus == nil ? 7 : 8
         case .inSlot: 8
         case .keyed(let command): command.level == 2 ? 8 : 9
@@ -123,7 +126,7 @@ package enum Command: Hashable, Sendable {
         case .expire, .evict, .keyed(.revoke): true
         case .leaderElected, .openSession, .renew, .sequenced, .closeGap, .handOverByOperator,
             .restore, .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw,
-            .inSlot, .keyed, .inPortions, .sweep:
+            .inSlot, .keyed, .inPortions, .sweep, .drain:
             false
         }
     }

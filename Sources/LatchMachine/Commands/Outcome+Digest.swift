@@ -31,7 +31,7 @@ extension RollingDigest {
             write(lease)
         case .keysChanged(let events): write(events: events)
         // They follow from the entry itself.
-        case .changed, .acquisitionBegan, .slotChanged: break
+        case .changed, .acquisitionBegan, .slotChanged, .groupChanged: break
         }
     }
 
@@ -83,6 +83,7 @@ extension RollingDigest {
             write(token)
             write(term)
             if place.slot > 0 { write(place.slot) }
+            for grant in place.grants { write(grant.term) }
         case .queued(let position):
             write(41)
             write(position)

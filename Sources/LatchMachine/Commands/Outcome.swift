@@ -22,7 +22,9 @@ package enum Outcome: Hashable, Sendable {
     case acquisitionBegan
     /// A term of this slot began or ended. Slot 0 has no such outcome. In no digest.
     case slotChanged(PrimitiveName, Int)
-    /// The lease has a new loss, or has ended.
+    /// The group with this first key holds all its latches now, or has ended. In no digest.
+    case groupChanged(ParticipantKey)
+    /// The lease has a new loss or other drains, or has ended.
     case leaseChanged(LeaseID)
     /// All changes of keys in this entry, at least one.
     case keysChanged([KeyEvent])
@@ -41,8 +43,8 @@ package enum Answer: Hashable, Sendable {
     case closed
     /// delete: the result for each latch, in order.
     case deleted([Deletion])
-    /// join, leave, handOver, publish, evict: the state right after the command, and the index at
-    /// which it was applied. A retry gets the first ones again (AQ1).
+    /// join, leave, handOver, publish, evict, drain: the state right after the command, and the
+    /// index at which it was applied. A retry gets the first ones again (AQ1).
     case latched(LatchState, index: UInt64)
     /// brief: the index at which the command was applied. A retry gets the first one again.
     case applied(index: UInt64)
@@ -108,6 +110,8 @@ package enum Rejection: Hashable, Sendable {
     case slotsMismatch(String)
     /// The latch or its namespace shows the keys of etcd's API.
     case onlyForKeys
+    /// A hand-over does not go with the mode of the holder or the successor. The text says why.
+    case wrongMode(String)
 }
 
 /// One frame of an Events stream. Response ids count from 1 in each stream (AE2).

@@ -12,11 +12,7 @@ extension LatchMachine {
     mutating func use(
         _ name: PrimitiveName, forKeys: Bool = false, _ step: inout Step
     ) -> Rejection? {
-        if !forKeys, name.isInKeyNamespace,
-            state.primitives[name]?.value.showsKeys ?? state.keySpace.value.ownsNamespace
-        {
-            return .onlyForKeys
-        }
+        if !forKeys, isOnlyForKeys(name) { return .onlyForKeys }
         if isClosed(name) { return .beingDeleted }
         if let unusedSince = state.change(name, { $0.beginUse() }) {
             if let unusedSince {
@@ -29,6 +25,11 @@ extension LatchMachine {
         state.primitives.insert(Boxed(latch), for: name)
         step.latchChanged(name)
         return nil
+    }
+
+    func isOnlyForKeys(_ name: PrimitiveName) -> Bool {
+        name.isInKeyNamespace
+            && state.primitives[name]?.value.showsKeys ?? state.keySpace.value.ownsNamespace
     }
 
     /// Makes room for one more latch or slot. Returns the reason if it cannot.
@@ -89,6 +90,7 @@ extension LatchMachine {
         if let since = primitive.unusedSinceMilliseconds {
             state.unused.remove(UnusedLatch(sinceMilliseconds: since, name: name))
         }
+        state.list(drainsOf: primitive, name, isThere: false)
         state.holders -= primitive.queue.holderCount
         state.extraSlots -= primitive.ledgerCount - 1
         step.latchChanged(name)
@@ -103,18 +105,21 @@ extension LatchMachine {
     }
 
     /// Whether an expiry entry without sessions would have work at this log time: a latch to
-    /// forget, or an acquisition whose time is over.
+    /// forget, or an acquisition, a drain or a pause whose time is over.
     package func hasOverdueWork(at logTimeMilliseconds: UInt64) -> Bool {
-        min(nextForgettingMilliseconds ?? .max, state.limited.first?.milliseconds ?? .max)
-            < logTimeMilliseconds
+        nextWorkMilliseconds < logTimeMilliseconds
+    }
+
+    private var nextWorkMilliseconds: UInt64 {
+        min(
+            nextForgettingMilliseconds ?? .max, state.limited.first?.milliseconds ?? .max,
+            state.alarms.first?.milliseconds ?? .max)
     }
 
     /// The log time after which an expiry entry may have work. It can be too early, never too late.
     /// Nil if there is no session, time limit or unused latch. Always less than `UInt64.max`.
     package var nextExpiryMilliseconds: UInt64? {
-        let next = min(
-            deadlines.first?.deadlineMilliseconds ?? .max, nextForgettingMilliseconds ?? .max,
-            state.limited.first?.milliseconds ?? .max)
+        let next = min(deadlines.first?.deadlineMilliseconds ?? .max, nextWorkMilliseconds)
         let isIdle = deadlines.isEmpty && state.unused.isEmpty && state.limited.isEmpty
         return isIdle ? nil : min(next, .max - 1)
     }

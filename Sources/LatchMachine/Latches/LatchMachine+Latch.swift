@@ -109,14 +109,55 @@ extension LatchMachine {
             && primitive.queue.holder(of: slot)?.key.owner == session
     }
 
+    /// Hands a slot over or evicts its holder, at the deadline of an operator's drain. Returns false
+    /// if the successor is gone, or may not hold.
+    mutating func force(
+        _ drain: Drain, in slot: Int, of name: PrimitiveName, _ step: inout Step
+    ) -> Bool {
+        let found = state.primitives[name].map {
+            ($0.value.queue.holder(of: slot), $0.value[slot: slot], $0.value.successor(of: drain))
+        }
+        guard let (holder, grants, successor) = found,
+            drain.successor.map({ successor != nil && !state.hasEnded($0.key.owner) }) ?? true
+        else { return false }
+        let end = throwingOut(holder, successor == nil ? .evicted : .handedOver, by: drain.author)
+        let effect = displace(
+            Queue.Ticket(slot), in: name, for: successor, end, losing: grants?.fencingToken, &step)
+        return if case .changed = effect { true } else { false }
+    }
+
+    /// The first waiter of this name to which the slot can be handed.
+    func heir(named participant: String, in name: PrimitiveName) -> Queue.Ticket? {
+        guard let queue = state.primitives[name]?.value.queue, !queue.isShared else { return nil }
+        return queue.firstWaiter {
+            $0.name.hasSameBytes(as: participant) && !state.hasEnded($0.key.owner) && $0.mayInherit
+        }
+    }
+
+    /// The reason why a hand-over finds no successor.
+    func objection(toHeir participant: String, in name: PrimitiveName) -> Rejection {
+        guard let queue = state.primitives[name]?.value.queue else { return .noSuchParticipant }
+        if queue.isShared { return .wrongMode("readers hold the latch, and cannot hand it over") }
+        let named = queue.firstWaiter { $0.name.hasSameBytes(as: participant) && !$0.mayInherit }
+        guard let waiter = named.flatMap({ queue[$0] }) else { return .noSuchParticipant }
+        let kind = waiter.mode.isShared ? "is a reader" : "waits for several latches"
+        return .wrongMode("the successor \(kind), and cannot pass the queue")
+    }
+
     private mutating func handOver(
         _ name: PrimitiveName, to participant: String, _ end: TermEnd, losing token: UInt64? = nil,
         _ step: inout Step
     ) -> Primitive.Effect {
-        let successor = state.primitives[name]?.value.queue.firstWaiter {
-            $0.name.hasSameBytes(as: participant) && !state.hasEnded($0.key.owner)
+        let consenting =
+            token == nil ? state.primitives[name]?.value.queue.holder(of: step.slot) : nil
+        guard consenting?.groupSize ?? 0 == 0 else {
+            return .refused(.wrongMode("a group cannot hand over one of its latches"))
         }
-        guard let successor else { return .refused(.noSuchParticipant) }
+        guard let successor = heir(named: participant, in: name) else {
+            // The clients of sessions know no modes.
+            guard consenting?.key.isOfLease != false else { return .refused(.noSuchParticipant) }
+            return .refused(objection(toHeir: participant, in: name))
+        }
         let ticket = Queue.Ticket(step.slot)
         return displace(ticket, in: name, for: successor, end, losing: token, &step)
     }
@@ -138,11 +179,16 @@ extension LatchMachine {
             )
         }
         guard case (let key?, nil)? = found else { return .refused(found?.1 ?? .noSuchParticipant) }
-        noteDeparture(of: key, successor == nil ? .out(end.cause) : .handedOver, &step)
-        if let token { noteLoss(of: key, token: token, end.cause, &step) }
+        // A member at the end of one queue would break the order of groups.
+        let staysInLine =
+            successor != nil && state.group(of: key) == nil && !isWithdrawnForGood(key)
+        let cause = successor == nil || staysInLine ? end.cause : .evicted
+        endGroup(of: key, .evicted, &step)
+        noteDeparture(of: key, staysInLine ? .handedOver : .out(cause), &step)
+        if let token { noteLoss(of: key, token: token, cause, &step) }
         return changeLatch(name, &step) { latch, turnover in
             if let successor {
-                latch.handOver(Int(ticket), to: successor, end, &turnover)
+                latch.handOver(Int(ticket), to: successor, staysInLine: staysInLine, end, &turnover)
             } else {
                 latch.remove(ticket, end, &turnover)
             }

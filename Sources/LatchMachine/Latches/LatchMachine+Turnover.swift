@@ -6,8 +6,8 @@ struct Turnover {
     let moment: Moment
     /// The cause with which terms have ended. The terms of the waiters that follow begin with it.
     var cause = Cause.joined
-    /// The waiter to which the command hands a slot.
-    var successor: (slot: Int, ticket: Queue.Ticket)?
+    /// The waiters to which a hand-over or a drain gives a slot that has become free.
+    var heirs: [(slot: Int, ticket: Queue.Ticket)] = []
     /// The participants that have come, in order. They enter the queue only if they must wait, so
     /// the grant of a free latch needs no memory.
     var newcomer: Participant?
@@ -19,6 +19,14 @@ struct Turnover {
     /// The waiters that have left at their turn: a term began within their minimum interval, or
     /// their lease is over.
     var skipped: [(key: ParticipantKey, reason: Departure)] = []
+    /// The members of groups that have got their latch.
+    var grantedMembers: [ParticipantKey] = []
+    /// The changes of ``ReplicatedState/alarms`` and ``ReplicatedState/asked``, in order.
+    var alarms: [(slot: Int, old: UInt64?, new: UInt64?)] = []
+    var asked: [(key: ParticipantKey, isAsked: Bool)] = []
+    /// The terms that have ended like a crash, and the lowest preemptor that has left the queue.
+    var failures: [Failure] = []
+    var lostPreemptor: Failure?
 
     fileprivate init(at moment: Moment) { self.moment = moment }
 }
@@ -57,6 +65,8 @@ extension LatchMachine {
         if let unusedSince {
             state.unused.insert(UnusedLatch(sinceMilliseconds: unusedSince, name: name))
         }
+        if !turnover.alarms.isEmpty { noteDrains(of: name, turnover, &step) }
+        for key in turnover.grantedMembers { noteGrant(toMember: key, &step) }
         if let (key, reason) = turnover.departure { noteDeparture(of: key, reason, &step) }
         if !turnover.skipped.isEmpty { step.skipped += turnover.skipped }
         if isLast, !step.skipped.isEmpty {

@@ -79,7 +79,7 @@ package struct LatchView: Sendable {
 
     /// Whether participants wait, and the newest term began at this log time or later.
     package func hasQueueThatMoved(since milliseconds: UInt64) -> Bool {
-        primitive.value.queue.count > slotCount
+        primitive.value.queue.hasWaiters
             && primitive.value.newestBeginningMilliseconds ?? 0 >= milliseconds
     }
 

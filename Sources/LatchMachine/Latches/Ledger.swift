@@ -53,13 +53,26 @@ struct Ledger: Sendable {
         open?.logTimeMilliseconds ?? closed.last?.began.logTimeMilliseconds
     }
 
+    /// The log times from which a new term's gap and overlap bound count.
+    struct Past {
+        /// Nil if the term has no gap.
+        var idleSinceMilliseconds: UInt64?
+        var believedUntilMilliseconds: UInt64 = 0
+    }
+
+    var past: Past {
+        Past(
+            idleSinceMilliseconds: closed.isEmpty ? nil : idleSinceMilliseconds,
+            believedUntilMilliseconds: believedUntilMilliseconds)
+    }
+
     /// Begins a term, and keeps `kept` records with it. The term before has ended.
-    mutating func begin(_ cause: Cause, at moment: Moment, keeping kept: Int) {
+    mutating func begin(_ cause: Cause, after past: Past, at moment: Moment, keeping kept: Int) {
         let now = moment.logTimeMilliseconds
         open = OpenTerm(
             moment.edge(cause),
-            gap: closed.isEmpty ? 0 : now.subtractingToZero(idleSinceMilliseconds),
-            overlapBound: believedUntilMilliseconds.subtractingToZero(now))
+            gap: now.subtractingToZero(past.idleSinceMilliseconds ?? now),
+            overlapBound: past.believedUntilMilliseconds.subtractingToZero(now))
         let excess = closed.count + 1 - kept
         if excess > 0 { closed.removeFirst(excess) }
     }
@@ -92,7 +105,8 @@ struct Ledger: Sendable {
             began: began, ended: ending.map { $0.moment.edge($0.end.cause) },
             endedBy: ending?.end.by ?? "", gapMilliseconds: open.gapMilliseconds,
             overlapBoundMilliseconds: open.overlapBoundMilliseconds, slot: slot,
-            exitStatus: ending?.end.exitStatus)
+            exitStatus: ending?.end.exitStatus, isShared: holder.mode.isShared,
+            drain: ending?.end.drain)
         record.chain = record.chained(after: closed.chain(before: closed.endIndex))
         return record
     }
@@ -117,6 +131,7 @@ struct TermEnd {
     var by = ""
     /// See ``TermRecord/exitStatus``.
     var exitStatus: UInt8?
+    var drain: DrainEnd?
 }
 
 /// The moment at which an entry is applied, for the ledger.
@@ -147,12 +162,13 @@ extension TermRecord {
         digest.write(holder)
         digest.write(self)
         if let exitStatus { digest.write(exitStatus) }
+        if isShared || drain != nil { digest.write(UInt16(marks) << 8) }
         return digest.value
     }
 }
 
 extension FieldSink {
-    /// Writes a record without its holder, its slot, its exit status and its chain value.
+    /// Writes a record without its holder, its slot, its exit status, its marks and its chain.
     mutating func write(_ record: TermRecord) {
         write(record.term)
         write(record.fencingToken)

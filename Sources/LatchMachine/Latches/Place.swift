@@ -23,6 +23,10 @@ package struct Place: Hashable, Sendable {
     package var participants = 0
     /// Whether the participant's session or lease is over.
     package var isOwnerOver = false
+    /// The grants of a group that holds all its latches, in the order of its request.
+    package var grants: [GroupGrant] = []
+    /// For a group that waits or finds a latch busy: the member that this place describes.
+    package var waitsFor = 0
 
     package init(_ standing: Standing) { self.standing = standing }
 }
@@ -57,7 +61,7 @@ extension Primitive {
 }
 
 extension LatchMachine {
-    /// The place of a participant.
+    /// The place of a participant. The first key of a group stands for the whole group.
     ///
     /// The ledger tells why a participant is out, so the cause is unknown for one that only waited.
     /// A hand-over is no such cause, because the old holder stays in line.
@@ -70,6 +74,8 @@ extension LatchMachine {
     ) -> Place {
         let primitive = state.primitives[name]?.value
         let end = state.endedLeases[key.owner]
+        if end == nil, let place = place(ofGroup: key) { return place }
+        if end == nil, isWithdrawnForGood(key) { return Place(.out(.evicted)) }
         let ticket = end == nil ? primitive?.queue.ticket(of: key, named: participant) : nil
         var place = primitive?.place(ticket) ?? Place(.out(.deleted))
         guard ticket == nil else { return place }

@@ -2,7 +2,7 @@
 struct Primitive: Sendable {
     private(set) var queue = Queue()
     private(set) var firstSlot = Slot()
-    /// Nil until a participant asks for several slots or a minimum interval.
+    /// Nil until a participant asks for several slots or a minimum interval, or a mode needs it.
     private(set) var extras: Boxed<Extras>?
     /// The index of the entry that last changed ``latch``; 0 before the first change.
     private(set) var changedAt: UInt64 = 0
@@ -88,15 +88,9 @@ struct Primitive: Sendable {
             return .unchanged
         }
         if let rejection = objection(toSlots: slots) { return .refused(rejection) }
-        guard queue.count < limit else {
-            return .refused(
-                .limit(
-                    "participants: the latch has \(limit), which is the "
-                        + "limit; wait until one leaves, or use several latches"))
-        }
-        if let slot = slotForNewcomer(among: slots), !mayGrant(slot, at: turnover.moment) {
-            return .refused(.grantLimit)
-        }
+        if let rejection = objection(toMoreThan: limit) { return .refused(rejection) }
+        let slot = slotForNewcomer(in: participant.mode, among: slots)
+        if let slot, !mayGrant(slot, at: turnover.moment) { return .refused(.grantLimit) }
         if slots != slotCount { changeExtras { $0.slotCount = slots } }
         if turnover.newcomer == nil {
             turnover.newcomer = participant
@@ -112,7 +106,21 @@ struct Primitive: Sendable {
         _ ticket: Queue.Ticket, _ end: TermEnd, _ turnover: inout Turnover
     ) -> Participant? {
         guard let participant = queue.remove(ticket) else { return nil }
-        guard let slot = Queue.slot(of: ticket) else { return participant }
+        let mode = participant.mode
+        guard let slot = Queue.slot(of: ticket) else {
+            if mode.preempts, mode.priority <= turnover.lostPreemptor?.mode.priority ?? .max {
+                let now = turnover.moment.logTimeMilliseconds
+                turnover.lostPreemptor = Failure(mode: mode, beganMilliseconds: now)
+            }
+            return participant
+        }
+        var end = end
+        if let drain = extras?.value.drains[slot] {
+            self.end(drain, in: slot, &end, &turnover)
+        } else {
+            noteFailure(of: mode, in: slot, end, &turnover)
+        }
+        if mode.isShared { noteEnd(ofReader: &end) }
         turnover.cause = end.cause
         change(slot, &turnover) { [moment = turnover.moment] in
             $0.ledger.end(
@@ -121,14 +129,15 @@ struct Primitive: Sendable {
         return participant
     }
 
-    /// Names the waiter that gets a slot. Its holder becomes the last in line.
+    /// Names the waiter that gets a slot. Its holder joins the line again, or leaves.
     mutating func handOver(
-        _ slot: Int, to ticket: Queue.Ticket, _ end: TermEnd, _ turnover: inout Turnover
+        _ slot: Int, to ticket: Queue.Ticket, staysInLine: Bool, _ end: TermEnd,
+        _ turnover: inout Turnover
     ) {
         guard var holder = remove(Queue.Ticket(slot), end, &turnover) else { return }
         holder.value = ""
-        queue.append(holder)
-        turnover.successor = (slot, ticket)
+        if staysInLine { queue.append(holder) }
+        turnover.heirs = [(slot, ticket)]
     }
 
     /// Sets the value that the holder of a slot publishes.
@@ -162,17 +171,23 @@ struct Primitive: Sendable {
 
     // MARK: Grants
 
-    /// Gives the free slots away, the lowest first: to the successor, then to the waiters whose
+    /// Gives the free slots away, the lowest first: to the heirs, then to the waiters whose
     /// minimum interval has passed, then to the newcomers. No other function grants.
     ///
     /// All removals of a command come before, so each slot passes on once (AS12). A waiter whose
     /// lease has `ended` leaves at its turn.
     mutating func settle(_ turnover: inout Turnover, passing ended: SortedTable<LeaseID, TermEnd>) {
-        if let (slot, ticket) = turnover.successor, let successor = queue.remove(ticket) {
-            grant(slot, to: successor, turnover.cause, &turnover)
+        if extras != nil || !turnover.failures.isEmpty { updatePause(&turnover) }
+        for (slot, ticket) in turnover.heirs {
+            guard let heir = queue[ticket], !heir.key.isOfLease || ended[heir.key.owner] == nil,
+                tooSoon(for: heir.intervalMilliseconds, at: turnover.moment) == nil
+            else { continue }
+            queue.remove(ticket)
+            grant(slot, to: heir, turnover.cause, &turnover)
         }
-        while queue.hasWaiters, let slot = queue.freeSlot(among: slotCount),
-            let ticket = queue.next?.key, let waiter = queue.remove(ticket)
+        while queue.hasWaiters, queue.holderCount < slotCount || queue.isShared,
+            let ticket = nextInTurn, let waiter = queue.remove(ticket),
+            let slot = seat(for: waiter.mode, among: slotCount)
         {
             if waiter.key.isOfLease, let end = ended[waiter.key.owner] {
                 turnover.skipped.append((waiter.key, .out(end.cause)))
@@ -184,7 +199,7 @@ struct Primitive: Sendable {
             }
         }
         while let newcomer = turnover.newcomer.take() {
-            if let slot = slotForNewcomer(among: slotCount) {
+            if let slot = slotForNewcomer(in: newcomer.mode, among: slotCount) {
                 grant(slot, to: newcomer, .joined, &turnover)
             } else {
                 queue.append(newcomer)
@@ -192,11 +207,16 @@ struct Primitive: Sendable {
             guard !turnover.laterNewcomers.isEmpty else { break }
             turnover.newcomer = turnover.laterNewcomers.removeFirst()
         }
+        if queue.hasPreemptors || extras?.value.drains.isEmpty == false {
+            updatePreemptions(&turnover)
+        }
+        queue.renumberIfWorn()
     }
 
     /// The slot that a newcomer gets if the latch has `count` slots; nil if it must wait.
-    func slotForNewcomer(among count: Int) -> Int? {
-        queue.hasWaiters ? nil : queue.freeSlot(among: count)
+    func slotForNewcomer(in mode: Mode, among count: Int) -> Int? {
+        guard let slot = seat(for: mode, among: count) else { return nil }
+        return queue.next.map { $0.value.mode.priority < mode.priority } ?? true ? slot : nil
     }
 
     /// The reason why this entry cannot remove a participant, or hand its slot to `successor`.
@@ -211,7 +231,7 @@ struct Primitive: Sendable {
 
     /// Whether this entry can still grant the slot. A token is the entry's index, so an entry
     /// grants a slot once. A second grant is needed only if the entry also applies early commands,
-    /// or ends a lease and a withdrawn grant of the same latch.
+    /// or ends a lease and a withdrawn grant or a group's member in the same latch.
     private func mayGrant(_ slot: Int, at moment: Moment) -> Bool {
         moment.token > self[slot: slot]?.fencingToken ?? .max
     }
@@ -222,12 +242,17 @@ struct Primitive: Sendable {
     ) {
         let moment = turnover.moment
         precondition(mayGrant(slot, at: moment), "I14: a fencing token only ever grows")
+        let isShared = holder.mode.isShared
+        let past =
+            extras == nil && !isShared ? firstSlot.ledger.past : past(of: slot, isShared: isShared)
         queue.seat(holder, in: slot)
-        let kept = min(moment.keptTerms, Limits.termsPerSlot(among: slotCount))
+        if holder.groupSize > 0 { turnover.grantedMembers.append(holder.key) }
+        let slots = isShared && slot > 0 ? ledgerCount : slotCount
+        let kept = min(moment.keptTerms, Limits.termsPerSlot(among: slots))
         change(slot, &turnover) {
             $0.term &+= 1
             $0.fencingToken = moment.token
-            $0.ledger.begin(cause, at: moment, keeping: kept)
+            $0.ledger.begin(cause, after: past, at: moment, keeping: kept)
         }
         if slot > 0 { changeExtras { $0.newestBeginningMilliseconds = moment.logTimeMilliseconds } }
         keep(for: holder.intervalMilliseconds)

@@ -31,18 +31,18 @@ struct Participant: Sendable {
     let name: String
     /// The text that is published while it holds the latch.
     var value = ""
-    /// See ``Acquisition/intervalMilliseconds``.
-    var intervalMilliseconds: UInt64 = 0
+    var wishes = Wishes.plain
 }
 
-/// The participants of one latch: the holders by slot, then the waiters in the order of their
-/// arrival.
+/// The participants of one latch: the holders by slot, then the waiters by priority, and in the
+/// order of their arrival.
 ///
 /// A change takes logarithmic time, and a copy constant time. A latch with one participant needs no
 /// memory beside this value.
 struct Queue: Sendable {
     /// A participant's place. A holder has the number of its slot. A waiter has a number above all
-    /// slots, and later arrivals have higher ones. Those are in no snapshot and no digest.
+    /// slots: its high half falls with the priority, and its low half counts the arrivals. Those
+    /// are in no snapshot and no digest, and last only until ``renumberIfWorn()``.
     typealias Ticket = UInt64
     static let holderTicket: Ticket = 0
     private static let firstWaiterTicket = Ticket(Limits.slotsPerLatch)
@@ -56,6 +56,14 @@ struct Queue: Sendable {
         var byKey = SortedChunks<Listing>()
         var lastTicket = Queue.firstWaiterTicket - 1
         var holders = 0
+        var waitingReaders = 0
+        /// The waiters that preempt.
+        var preemptors = SortedChunks<Ticket>()
+    }
+
+    /// The number below the tickets of all waiters with this priority.
+    private static func base(of priority: Int32) -> Ticket {
+        Ticket(Int64(Int32.max) - Int64(priority)) << 32
     }
 
     private struct Listing: Comparable {
@@ -77,16 +85,40 @@ struct Queue: Sendable {
     var holderCount: Int { (holder == nil ? 0 : 1) + (others?.value.holders ?? 0) }
     var hasWaiters: Bool { count > holderCount }
 
+    var hasPreemptors: Bool { others?.value.preemptors.isEmpty == false }
+    var waitingReaders: Int { others?.value.waitingReaders ?? 0 }
+    /// The readers that hold or wait.
+    var readerCount: Int { waitingReaders + (isShared ? holderCount : 0) }
+
+    /// Whether the holders are readers.
+    var isShared: Bool { holderCount > 0 && firstHolder?.mode.isShared == true }
+
+    /// The priority of the last waiter; nil if nobody waits.
+    var lowestPriority: Int32? {
+        hasWaiters ? others?.value.byTicket.last?.value.mode.priority : nil
+    }
+
+    /// The first waiter of a lower priority.
+    func firstWaiter(below priority: Int32) -> Ticket? {
+        var waiters = others?.value.byTicket.from(Self.base(of: priority) | Ticket(UInt32.max))
+        return waiters?.next()?.key
+    }
+
+    /// The first waiters that preempt, at most `limit`.
+    func preemptors(limit: Int) -> [Participant] {
+        others?.value.preemptors.prefix(limit).compactMap { self[$0] } ?? []
+    }
+
     /// The holder of the lowest slot that is held.
     var firstHolder: Participant? { holder ?? others?.value.byTicket.first?.value }
 
-    /// The participant that has waited longest.
+    /// The first waiter.
     var next: (key: Ticket, value: Participant)? {
         var waiters = others?.value.byTicket.from(Self.firstWaiterTicket)
         return waiters?.next()
     }
 
-    /// The participants that have waited longest, at most `limit`.
+    /// The first waiters, at most `limit`.
     func waiters(limit: Int) -> [Participant] {
         var rows = others?.value.byTicket.from(Self.firstWaiterTicket)
         var found: [Participant] = []
@@ -165,11 +197,29 @@ struct Queue: Sendable {
         others?.value.byTicket.first { $0.key >= Self.firstWaiterTicket && matches($0.value) }?.key
     }
 
-    /// Adds a waiter behind all others.
+    /// Adds a waiter behind all of its priority or a higher one.
     mutating func append(_ participant: Participant) {
         let ticket = (others?.value.lastTicket ?? Self.firstWaiterTicket - 1) + 1
-        insert(participant, ticket)
+        let mode = participant.mode
+        insert(participant, Self.base(of: mode.priority) | ticket)
         others?.value.lastTicket = ticket
+        if mode.isShared { others?.value.waitingReaders += 1 }
+        if mode.preempts { others?.value.preemptors.insert(Self.base(of: mode.priority) | ticket) }
+    }
+
+    /// Counts the arrivals from the start again, long before they fill their half of a ticket. It
+    /// happens so seldom that its cost does not count.
+    mutating func renumberIfWorn() {
+        guard let last = others?.value.lastTicket, last > 4_096 + 64 * Ticket(count),
+            let rows = others.take()?.value.byTicket
+        else { return }
+        for (ticket, participant) in rows {
+            if let slot = Self.slot(of: ticket) {
+                seat(participant, in: slot)
+            } else {
+                append(participant)
+            }
+        }
     }
 
     /// Makes a participant the holder of a free slot.
@@ -191,7 +241,13 @@ struct Queue: Sendable {
         guard ticket != Self.holderTicket else { return holder.take() }
         guard let participant = others?.value.byTicket.remove(ticket) else { return nil }
         others?.value.byKey.remove(Listing(key: participant.key, ticket: ticket))
-        if Self.slot(of: ticket) != nil { others?.value.holders -= 1 }
+        if Self.slot(of: ticket) != nil {
+            others?.value.holders -= 1
+        } else if participant.mode.isShared {
+            others?.value.waitingReaders -= 1
+        } else if participant.mode.preempts {
+            others?.value.preemptors.remove(ticket)
+        }
         if others?.value.byTicket.isEmpty == true { others = nil }
         return participant
     }

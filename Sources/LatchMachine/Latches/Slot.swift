@@ -10,7 +10,7 @@ struct Slot: Sendable {
     var ledger = Ledger()
 }
 
-/// The part of a latch that only slots and minimum intervals need.
+/// The part of a latch that only slots, minimum intervals and modes need.
 struct Extras: Sendable {
     /// The number of participants that may hold the latch at once.
     var slotCount = 1
@@ -21,6 +21,10 @@ struct Extras: Sendable {
     var newestBeginningMilliseconds: UInt64?
     /// The log time at which the last minimum interval ends. The latch is not forgotten before.
     var intervalEndMilliseconds: UInt64 = 0
+    var readers = ReaderMarks()
+    /// The drains, by the slot of their holder.
+    var drains = SortedTable<Int, Drain>()
+    var failures: Failures?
 }
 
 /// The holder of one slot.
@@ -82,6 +86,20 @@ extension Primitive {
         guard interval > 0, let began = newestBeginningMilliseconds else { return nil }
         let since = moment.logTimeMilliseconds.subtractingToZero(began)
         return since < interval ? since : nil
+    }
+
+    /// Whether the request only tries, and would have to wait.
+    func isBusy(for request: Acquisition) -> Bool {
+        request.waitMilliseconds == 0
+            && slotForNewcomer(in: request.mode, among: request.slots) == nil
+    }
+
+    /// The refusal of one more participant if the latch has `limit` of them.
+    func objection(toMoreThan limit: Int) -> Rejection? {
+        guard queue.count >= limit else { return nil }
+        return .limit(
+            "participants: the latch has \(limit), which is the "
+                + "limit; wait until one leaves, or use several latches")
     }
 
     /// The refusal of a participant that asks for another number of slots than the others have.

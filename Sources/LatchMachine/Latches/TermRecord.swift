@@ -25,6 +25,10 @@ package struct TermRecord: Hashable, Sendable {
     package let slot: Int
     /// How the holder's job ended, if its release told that.
     package internal(set) var exitStatus: UInt8?
+    /// Whether the holder was a reader.
+    package internal(set) var isShared = false
+    /// Nil unless a drain ran when the term ended.
+    package internal(set) var drain: DrainEnd?
 }
 
 /// The beginning or the end of a term.

@@ -19,6 +19,7 @@ extension LatchMachine {
     mutating func acquire(_ request: Acquisition, _ step: inout Step) -> Answer {
         let key = request.key
         guard request.isValid else { return .refused(.invalid) }
+        guard request.also.isEmpty else { return acquire(group: request, &step) }
         if isClosed(request.latch), state.isLiveLease(key.owner),
             state.leases[key.owner]?.hasUsed(key.requestID) == false
         {
@@ -32,7 +33,13 @@ extension LatchMachine {
         if let rejection = acquisitionLimit(inLease: count) ?? use(request.latch, &step) {
             return .refused(rejection)
         }
-        let answer = enqueue(request, &step)
+        return enter(request, groupSize: 0, &step)
+    }
+
+    /// Puts an acquisition into its latch, which is in use, and into its lease.
+    mutating func enter(_ request: Acquisition, groupSize: Int, _ step: inout Step) -> Answer {
+        let key = request.key
+        let answer = enqueue(request, groupSize: groupSize, &step)
         guard case .placed(let place) = answer, place.session != 0 else { return answer }
         state.leases.update(key.owner) { $0.latches.insert(request.latch, for: key.requestID) }
         state.acquisitions += 1
@@ -44,13 +51,15 @@ extension LatchMachine {
         return answer
     }
 
-    private mutating func enqueue(_ request: Acquisition, _ step: inout Step) -> Answer {
-        if request.slots > 1, let rejection = addSlot(for: request, &step) {
-            return .refused(rejection)
-        }
+    private mutating func enqueue(
+        _ request: Acquisition, groupSize: Int, _ step: inout Step
+    ) -> Answer {
+        if let rejection = addSlot(for: request, &step) { return .refused(rejection) }
+        let wishes = Wishes(
+            request.mode, intervalMilliseconds: request.intervalMilliseconds, groupSize: groupSize)
         let participant = Participant(
             key: request.key, session: state.entryNumber(at: step.index), name: request.participant,
-            value: request.value, intervalMilliseconds: request.intervalMilliseconds)
+            value: request.value, wishes: wishes)
         let limit = limits.contendersPerLatch
         var (since, place): (UInt64?, Place) = (nil, Place(.out(nil)))
         let effect = changeLatch(request.latch, &step) { latch, turnover in
@@ -59,9 +68,7 @@ extension LatchMachine {
             }
             latch.keep(for: request.intervalMilliseconds)
             since = latch.tooSoon(for: request.intervalMilliseconds, at: turnover.moment)
-            let isBusy =
-                request.waitMilliseconds == 0 && latch.slotForNewcomer(among: request.slots) == nil
-            guard since == nil, !isBusy else { return .unchanged }
+            guard since == nil, !latch.isBusy(for: request) else { return .unchanged }
             return latch.join(participant, slots: request.slots, limit: limit, &turnover)
         } settled: {
             place = $0.place($0.queue.ticket(of: request.key))
@@ -73,13 +80,13 @@ extension LatchMachine {
         return .placed(place)
     }
 
-    /// Gives the latch one more ledger if the request finds only a slot that was never held.
-    /// Returns the reason if it cannot.
-    private mutating func addSlot(for request: Acquisition, _ step: inout Step) -> Rejection? {
+    /// Gives the latch one more ledger if the request needs a slot that was never held. Returns
+    /// the reason if it cannot.
+    mutating func addSlot(for request: Acquisition, _ step: inout Step) -> Rejection? {
+        guard request.slots > 1 || request.mode.isShared else { return nil }
         let new = state.primitives[request.latch].flatMap { box -> Int? in
-            let latch = box.value
-            let isNew = latch.slotForNewcomer(among: request.slots) == latch.ledgerCount
-            return isNew && latch.objection(toSlots: request.slots) == nil ? latch.ledgerCount : nil
+            let isNew = box.value.needsLedger(for: request, limit: limits.contendersPerLatch)
+            return isNew ? box.value.ledgerCount : nil
         }
         guard let new else { return nil }
         if let rejection = makeRoom(&step) { return rejection }
@@ -94,33 +101,48 @@ extension LatchMachine {
         guard let lease = state.leases[key.owner], let name = lease.latches[key.requestID] else {
             return .placed(Place(.out(nil)))
         }
-        guard name == request.latch, let latch = state.primitives[name]?.value,
-            let ticket = latch.queue.ticket(of: key, named: request.participant)
+        guard let latch = state.primitives[name]?.value,
+            let ticket = ticket(repeatedBy: request, groupSize: 0)
         else { return .refused(.requestMismatch) }
+        guard !isWithdrawnForGood(key) else { return .placed(Place(.out(.evicted))) }
         // The node lets a repetition in only with the right to the latch, so that right is back.
         if lease.timeLimits[key.requestID]?.isWithdrawn == true { setTimeLimit(nil, of: key) }
         return .placed(latch.place(ticket))
     }
 
-    private func acquisitionLimit(inLease count: Int) -> Rejection? {
-        if count >= limits.acquisitionsPerLease {
+    /// The place of the acquisition that a request repeats; nil if its id belongs to another one.
+    /// It may hear drains only now, because the cluster was upgraded in between.
+    func ticket(repeatedBy request: Acquisition, groupSize: Int) -> Queue.Ticket? {
+        guard latch(of: request.key) == request.latch,
+            let queue = state.primitives[request.latch]?.value.queue,
+            let ticket = queue.ticket(of: request.key, named: request.participant),
+            let present = queue[ticket], present.groupSize == groupSize,
+            present.mode.isShared == request.mode.isShared,
+            present.mode.priority == request.mode.priority
+        else { return nil }
+        return ticket
+    }
+
+    func acquisitionLimit(inLease count: Int, adding more: Int = 1) -> Rejection? {
+        if count + more > limits.acquisitionsPerLease {
             return .limit(
                 "acquisitions: the lease has \(limits.acquisitionsPerLease), which is the limit; "
                     + "release some, or use another lease")
         }
-        guard state.acquisitions >= limits.acquisitions else { return nil }
+        guard state.acquisitions + more > limits.acquisitions else { return nil }
         return .limit(
             "acquisitions: all leases have \(limits.acquisitions), which is the limit; release "
                 + "those that nobody needs")
     }
 
-    /// Ends an acquisition. Its request id is used up even if the acquisition has not come yet.
+    /// Ends an acquisition or its group. The request id is used up even if it has not come yet.
     mutating func release(_ key: ParticipantKey, exitStatus: UInt8?, _ step: inout Step) -> Answer {
         guard key.isOfLease else { return .refused(.invalid) }
         let name = state.leases.update(key.owner) { lease in
             lease.use(key.requestID)
             return lease.latches[key.requestID]
         }
+        if endGroup(of: key, .closed, exitStatus: exitStatus, &step) { return .closed }
         if case let name?? = name {
             dismiss(key, from: name, .closed, exitStatus: exitStatus, &step)
         }
@@ -135,7 +157,8 @@ extension LatchMachine {
         for requestID in requestIDs {
             let key = ParticipantKey(lease: id, requestID: requestID)
             guard let name = state.leases[id]?.latches[requestID],
-                state.leases[id]?.timeLimits[requestID]?.isWithdrawn != true
+                state.leases[id]?.timeLimits[requestID]?.isWithdrawn != true,
+                !endGroup(of: key, .expired, &step)
             else { continue }
             if let token = token(of: key, in: name) {
                 noteLoss(of: key, token: token, .expired, &step)
@@ -146,7 +169,28 @@ extension LatchMachine {
         }
     }
 
+    /// Withdraws a grant that no repetition brings back. Its holder may still act until the present
+    /// deadline of its lease, so it goes then or with its release, and never overlaps the next one.
+    mutating func withdrawForGood(
+        _ key: ParticipantKey, from name: PrimitiveName, _ cause: Cause, _ step: inout Step
+    ) {
+        guard let session = state.sessions[key.owner], let token = token(of: key, in: name),
+            !isWithdrawnForGood(key)
+        else { return }
+        let earlier = timeLimit(of: key).flatMap { $0.isWithdrawn ? $0.milliseconds : nil }
+        let end = earlier ?? state.time.effectiveDeadline(of: session)
+        noteLoss(of: key, token: token, .expired, &step)
+        setTimeLimit(
+            Lease.TimeLimit(milliseconds: end, isWithdrawn: true, finalCause: cause), of: key)
+    }
+
+    func isWithdrawnForGood(_ key: ParticipantKey) -> Bool { timeLimit(of: key)?.finalCause != nil }
+
     // MARK: Time limits
+
+    private func timeLimit(of key: ParticipantKey) -> Lease.TimeLimit? {
+        state.limited.isEmpty ? nil : state.leases[key.owner]?.timeLimits[key.requestID]
+    }
 
     /// Ends the acquisitions whose time is over, up to the limit for one entry.
     mutating func endOverdueAcquisitions(_ step: inout Step) {
@@ -159,8 +203,11 @@ extension LatchMachine {
             if step.isPortioned, !portion.admit(crowd: crowd(around: key, in: name)) { return }
             if state.leases[key.owner]?.timeLimits[key.requestID]?.isWithdrawn == true {
                 // This entry may have granted the latch already. Then the next one goes on.
-                guard dismiss(key, from: name, .expired, &step) else { return }
-            } else if token(of: key, in: name) != nil {
+                let cause = timeLimit(of: key)?.finalCause ?? .expired
+                guard dismiss(key, from: name, cause, &step) else { return }
+            } else if token(of: key, in: name) != nil
+                || endGroup(of: key, .expired, hasTimedOut: true, &step)
+            {
                 setTimeLimit(nil, of: key)
             } else {
                 dismiss(key, from: name, .expired, as: .timedOut, &step)
@@ -193,7 +240,7 @@ extension LatchMachine {
 
     /// Takes an acquisition out of its latch. Returns false if that needs a second grant.
     @discardableResult
-    private mutating func dismiss(
+    mutating func dismiss(
         _ key: ParticipantKey, from name: PrimitiveName, _ cause: Cause,
         as departure: Departure? = nil, exitStatus: UInt8? = nil, _ step: inout Step
     ) -> Bool {
@@ -219,12 +266,13 @@ extension LatchMachine {
     ) {
         step.outcomes.append(.departed(key, departure))
         guard key.isOfLease else { return }
-        let limit = state.limited.isEmpty ? nil : state.leases[key.owner]?.timeLimits[key.requestID]
+        let limit = timeLimit(of: key)
         // A holder that waits again has had its grant, so its wait has no limit any more.
         if let limit, departure != .handedOver || !limit.isWithdrawn { setTimeLimit(nil, of: key) }
         guard departure != .handedOver else { return }
         state.leases.update(key.owner) { $0.latches.remove(key.requestID) }
         state.acquisitions -= 1
+        state.forgetEmptyGroup(of: key)
     }
 
     /// Notes that a holder loses its grant without its consent. Sessions need no note, because each
@@ -247,6 +295,7 @@ extension LatchMachine {
             state.limited.remove(LimitedAcquisition(milliseconds: limit.milliseconds, key: key))
         }
         state.acquisitions -= lease.latches.count
+        state.forgetGroups(of: id)
         return lease.latches
     }
 

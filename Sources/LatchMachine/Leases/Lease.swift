@@ -6,7 +6,7 @@ extension PrimitiveName {
     package static let lease = PrimitiveName(namespace: "", name: "")
 }
 
-/// The request for one latch under a lease.
+/// The request for one latch, or for a group of latches, under a lease.
 package struct Acquisition: Hashable, Sendable {
     /// The lease, and the client's number for this request. The number is never 0.
     package var key: ParticipantKey
@@ -21,13 +21,16 @@ package struct Acquisition: Hashable, Sendable {
     /// The log time that must have passed since the newest term of the latch began. Otherwise the
     /// acquisition is skipped, when it comes or at its turn.
     package let intervalMilliseconds: UInt64
+    package var mode: Mode
+    /// The further latches of a group. They use the request ids after that of `key`.
+    package let also: [PrimitiveName]
 
     package static let withoutLimit = UInt64.max
 
     package init(
         _ latch: PrimitiveName, lease: LeaseID, requestID: UInt64, participant: String,
         value: String = "", waitMilliseconds: UInt64 = withoutLimit, slots: Int = 1,
-        intervalMilliseconds: UInt64 = 0
+        intervalMilliseconds: UInt64 = 0, mode: Mode = Mode(), also: [PrimitiveName] = []
     ) {
         key = ParticipantKey(lease: lease, requestID: requestID)
         self.latch = latch
@@ -36,6 +39,8 @@ package struct Acquisition: Hashable, Sendable {
         self.waitMilliseconds = waitMilliseconds
         self.slots = slots
         self.intervalMilliseconds = intervalMilliseconds
+        self.mode = mode
+        self.also = also
     }
 
     /// Whether it asks for one slot and no interval.
@@ -43,15 +48,15 @@ package struct Acquisition: Hashable, Sendable {
 
     var isValid: Bool {
         key.isOfLease && !participant.isEmpty && (1...Limits.slotsPerLatch).contains(slots)
-            && intervalMilliseconds <= Limits.maximumIntervalMilliseconds
+            && intervalMilliseconds <= Limits.maximumIntervalMilliseconds && conflict == nil
     }
 }
 
-/// A grant of a lease that an operator has ended.
+/// A grant of a lease that the cluster has ended.
 package struct Loss: Hashable, Sendable {
     package let requestID: UInt64
     package let fencingToken: UInt64
-    /// `expired` stands for a withdrawn right.
+    /// `expired` stands for a withdrawn grant, which lasts until the present deadline.
     package let cause: Cause
     package let index: UInt64
 }
@@ -97,6 +102,8 @@ struct Lease: Sendable {
         let milliseconds: UInt64
         /// Whether it ends even if it holds the latch. Otherwise only its wait ends.
         let isWithdrawn: Bool
+        /// The cause with which a grant ends that is withdrawn for good. Nil if it can come back.
+        var finalCause: Cause?
     }
 
     func hasUsed(_ requestID: UInt64) -> Bool {

@@ -4,14 +4,17 @@ import HashTreeCollections
 /// proposes ``Command/sweep`` until it is done (Docs/Decisions/0016-leases.md).
 extension LatchMachine {
     /// Whether a ``Command/sweep`` would have work.
-    package var needsSweep: Bool { !state.endedLeases.isEmpty || !state.doomedLatches.isEmpty }
+    package var needsSweep: Bool {
+        !state.endedLeases.isEmpty || !state.doomedLatches.isEmpty || !state.endingGroups.isEmpty
+    }
 
-    /// Whether the answer to an applied command must wait, because its lease still has latches, or
-    /// one of its latches is not deleted yet.
+    /// Whether the answer to an applied command must wait, because its lease or group still has
+    /// latches, or one of its latches is not deleted yet.
     package func isUnfinished(_ command: Command) -> Bool {
         guard needsSweep else { return false }
         if case .by(_, let inner) = command { return isUnfinished(inner) }
         if case .closeSession(.lease, let lease) = command.whole { return state.hasEnded(lease) }
+        if case .release(let key, _) = command { return state.group(of: key)?.group.end != nil }
         guard case .delete(let names, _) = command.whole else { return false }
         return names.contains { state.doomedLatches[$0] != nil }
     }
@@ -20,6 +23,7 @@ extension LatchMachine {
     /// it does not wait for a large one.
     mutating func sweep(_ step: inout Step) {
         step.isPortioned = true
+        step.finishesGroups = true
         let smallest = state.endedLeases.prefix(limits.workPerEntry).min {
             acquisitionCount(of: $0.key) < acquisitionCount(of: $1.key)
         }

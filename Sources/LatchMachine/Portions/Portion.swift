@@ -30,9 +30,18 @@ struct Portion {
 
 extension LatchMachine {
     /// The further work of taking a participant out of its latch. Each stream gets a frame with the
-    /// whole queue, and the search for the next holder may pass every waiter.
+    /// whole queue, and the search for the next holder may pass every waiter. A writer may wake
+    /// readers.
     func crowd(around key: ParticipantKey, in name: PrimitiveName) -> Int {
         guard let latch = state.primitives[name]?.value else { return 0 }
+        let readers = min(latch.queue.waitingReaders, Limits.slotsPerLatch)
+        let wakes =
+            readers > 0
+            && latch.queue.ticket(of: key).flatMap { latch.queue[$0] }?.mode.isShared == false
+        return (wakes ? readers : 0) + passed(by: key, in: latch)
+    }
+
+    private func passed(by key: ParticipantKey, in latch: Primitive) -> Int {
         let (streams, queue) = (latch.cursors.count, latch.queue.count / limits.participantsPerWork)
         guard streams == 0, queue > 0 else { return streams + queue }
         return latch.queue.ticket(of: key).flatMap(Queue.slot(of:)) == nil ? 0 : queue

@@ -3,9 +3,7 @@ extension LatchMachine {
     /// caller only learns what has become of it.
     package func isRepetition(_ command: Command) -> Bool {
         if case .by(_, let inner) = command { return isRepetition(inner) }
-        if case .acquire(let request) = command {
-            return state.leases[request.key.owner]?.hasUsed(request.key.requestID) == true
-        }
+        if case .acquire(let request) = command { return hasUsedAnyID(of: request) }
         if case .sequenced(let name, let id, let requestID, .join(let participant)) = command {
             return hasJoined(name, id, requestID, as: participant.text)
         }

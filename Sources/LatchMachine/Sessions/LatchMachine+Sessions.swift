@@ -157,6 +157,7 @@ extension LatchMachine {
             noteLoss(of: holder.key, token: latch[slot: slot]?.fencingToken ?? 0, .deleted, &step)
         }
         for key in latch.queue.map(\.key) where key.isOfLease {
+            endGroup(of: key, .deleted, &step)
             noteDeparture(of: key, .out(.deleted), &step)
         }
         for id in latch.sessions { _ = remove(id, &step) }

@@ -14,7 +14,7 @@ extension ReplicatedState {
             writer.write(session.owner)
             writer.write(session.timeoutMilliseconds)
             writer.write(session.deadlineMilliseconds)
-            lease.write(to: &writer)
+            lease.write(to: &writer, hasModes: layout >= 9)
         }
         guard layout >= 9 else { return }
         writer.write(UInt32(endedLeases.count))
@@ -22,13 +22,14 @@ extension ReplicatedState {
             writer.write(id)
             writer.write(end.cause.rawValue)
             writer.write(end.idleSinceMilliseconds)
-            leases[id]?.write(to: &writer)
+            leases[id]?.write(to: &writer, hasModes: true)
         }
         writer.write(UInt32(doomedLatches.count))
         for (name, author) in doomedLatches {
             writer.write(name)
             writer.write(author)
         }
+        writeGroups(to: &writer)
     }
 
     /// Reads and checks the leases, and returns their deadlines.
@@ -56,7 +57,10 @@ extension ReplicatedState {
             deadlines.append(
                 Expiry(session: id, deadlineMilliseconds: session.deadlineMilliseconds))
         }
-        if layout >= 9 { try readUnfinished(from: &reader) }
+        if layout >= 9 {
+            try readUnfinished(from: &reader)
+            try readGroups(from: &reader)
+        }
         // In this order the tables of the leases are as dense as they can be.
         queued.sort { $0.key < $1.key }
         for (key, name) in queued {
@@ -64,13 +68,14 @@ extension ReplicatedState {
         }
         acquisitions = queued.count
         try checkLeases(limits)
+        try checkGroups()
         return deadlines
     }
 
     private mutating func readLease(
         _ id: LeaseID, from reader: inout ByteReader
     ) throws(DecodingFailure) {
-        let lease = try Lease(from: &reader)
+        let lease = try Lease(from: &reader, hasModes: layout >= 9)
         for (requestID, limit) in lease.timeLimits {
             let key = ParticipantKey(lease: id, requestID: requestID)
             limited.insert(LimitedAcquisition(milliseconds: limit.milliseconds, key: key))
@@ -134,6 +139,7 @@ extension ReplicatedState {
             && lease.timeLimits.allSatisfy { requestID, limit in
                 let key = ParticipantKey(lease: id, requestID: requestID)
                 return lease.latches[requestID] != nil
+                    && [nil, .expired, .evicted].contains(limit.finalCause)
                     && limited.contains(
                         LimitedAcquisition(milliseconds: limit.milliseconds, key: key))
             }
@@ -141,13 +147,16 @@ extension ReplicatedState {
 }
 
 extension Lease {
-    fileprivate func write(to writer: inout ByteWriter) {
+    fileprivate func write(to writer: inout ByteWriter, hasModes: Bool) {
         writer.write(used)
         writer.write(UInt32(timeLimits.count))
         for (requestID, limit) in timeLimits {
             writer.write(requestID)
             writer.write(limit.milliseconds)
             writer.write(limit.isWithdrawn)
+            guard hasModes, limit.isWithdrawn else { continue }
+            writer.write(limit.finalCause != nil)
+            if let cause = limit.finalCause { writer.write(cause.rawValue) }
         }
         writer.write(losses.count)
         for loss in losses.newest {
@@ -158,7 +167,7 @@ extension Lease {
         }
     }
 
-    fileprivate init(from reader: inout ByteReader) throws(DecodingFailure) {
+    fileprivate init(from reader: inout ByteReader, hasModes: Bool) throws(DecodingFailure) {
         used = try reader.readRanges("used request ids")
         var last: UInt64 = 0
         for _ in 0..<(try reader.readCount("time limits", minimumBytesEach: 17)) {
@@ -167,9 +176,12 @@ extension Lease {
                 throw .invalid(field: "time limits", reason: "they are not in order")
             }
             last = requestID
-            let limit = TimeLimit(
+            var limit = TimeLimit(
                 milliseconds: try reader.read(UInt64.self, "time limit"),
                 isWithdrawn: try reader.readBool("is withdrawn"))
+            if hasModes, limit.isWithdrawn, try reader.readBool("is final") {
+                limit.finalCause = try reader.readCause()
+            }
             timeLimits.insert(limit, for: requestID)
         }
         let count = try reader.read(UInt64.self, "losses")

@@ -99,9 +99,8 @@ extension Primitive {
     /// Checks that the holders fit the slots, that nobody waits for a free slot, and the intervals.
     func checkSlots(upTo state: ReplicatedState) throws(DecodingFailure) {
         guard let extras = extras?.value else { return }
-        let isFull = queue.holderCount == slotCount
-        guard queue.holders.allSatisfy({ $0.slot < min(slotCount, ledgerCount) }),
-            isFull || queue.next == nil,
+        let slots = queue.isShared ? ledgerCount : min(slotCount, ledgerCount)
+        guard queue.holders.allSatisfy({ $0.slot < slots }), nextInTurn == nil,
             slotCount == 1 || queue.map(\.key).allSatisfy(\.isOfLease)
         else { throw .invalid(field: "slots", reason: "they do not fit the participants") }
         let longest = Limits.maximumIntervalMilliseconds
@@ -153,7 +152,8 @@ extension Slot {
         let before = records[position - 1]
         guard let ended = before.ended, ended.precedes(record.began),
             record.term == before.term &+ 1, record.fencingToken > before.fencingToken,
-            record.began.cause == .joined
+            // With readers, the term that made room may have been in another slot.
+            record.began.cause == .joined || record.isShared || before.isShared
                 || record.began.cause == ended.cause && record.began.index == ended.index
         else { throw .invalid(field: "term record", reason: "\(record.term) does not follow") }
     }
@@ -163,7 +163,7 @@ extension TermRecord {
     /// Whether this record is the open term of the participant.
     fileprivate func isHeld(by current: Participant) -> Bool {
         holder.hasSameBytes(as: current.name) && session == current.session && endedBy.isEmpty
-            && exitStatus == nil
+            && exitStatus == nil && drain == nil && isShared == current.mode.isShared
     }
 }
 

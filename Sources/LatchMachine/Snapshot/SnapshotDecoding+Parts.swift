@@ -36,19 +36,20 @@ extension ByteReader {
             reader throws(DecodingFailure) in Int(try reader.read(UInt16.self, "slot"))
         }
         guard (1...Limits.slotsPerLatch).contains(extras.slotCount),
-            zip(held, held.dropFirst() + [extras.slotCount]).allSatisfy(<)
+            zip(held, held.dropFirst() + [Limits.slotsPerLatch]).allSatisfy(<)
         else { throw .invalid(field: "held slots", reason: "they are not in order, or too many") }
         return (extras, held)
     }
 
     mutating func readLedger(
-        of slot: Int, _ hasStatuses: Bool, _ texts: inout [String]
+        of slot: Int, layout: UInt16, _ texts: inout [String]
     ) throws(DecodingFailure) -> (Ledger, [TermRecord]) {
+        let hasStatuses = layout >= 8
         let idleSince = try read(UInt64.self, "idle since")
         let believedUntil = try read(UInt64.self, "believed until")
         let records = try readArray("term records", minimumBytesEach: 90, limit: Ledger.kept) {
             reader throws(DecodingFailure) in
-            TermRecord(
+            var record = TermRecord(
                 holder: try reader.readText(&texts), term: try reader.read(UInt64.self, "term"),
                 fencingToken: try reader.read(UInt64.self, "token"),
                 session: try reader.read(UInt64.self, "session"), began: try reader.readEdge(),
@@ -59,6 +60,8 @@ extension ByteReader {
                 chain: try reader.read(UInt64.self, "chain"), slot: slot,
                 exitStatus: (hasStatuses ? try reader.readBool("has exit status") : false)
                     ? try reader.read(UInt8.self, "exit status") : nil)
+            if layout >= 9 { try record.readMarks(from: &reader) }
+            return record
         }
         return (
             Ledger(records: records, idleSince: idleSince, believedUntil: believedUntil), records

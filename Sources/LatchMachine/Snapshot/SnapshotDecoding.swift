@@ -33,6 +33,7 @@ private struct SnapshotDecoder {
 
     private var hasLeases: Bool { state.layout >= 7 }
     private var hasSlots: Bool { state.layout >= 8 }
+    private var hasModes: Bool { state.layout >= 9 }
 
     mutating func readState(from reader: inout ByteReader) throws(DecodingFailure) {
         let magic = try reader.readRaw(count: SnapshotLayout.magic.count, "snapshot magic")
@@ -121,11 +122,13 @@ private struct SnapshotDecoder {
         try readLedger(of: 0, &slot, queue, &texts, from: &reader)
         if var read = extras {
             try readSlots(into: &read, queue, &texts, from: &reader)
+            if hasModes { try read.readModes(from: &reader, queue) }
             extras = read
         }
         var primitive = Primitive(
             queue: queue, firstSlot: slot, extras: extras.map(Boxed.init), changedAt: lastChange)
         try primitive.checkSlots(upTo: state)
+        try primitive.checkModes(upTo: state)
         if newestNumber > 0 { primitive.changeAudience { $0.ring = ring } }
         let unusedSince = try reader.read(UInt64.self, "unused since")
         try readSessions(of: name, &primitive, &texts, from: &reader)
@@ -145,6 +148,7 @@ private struct SnapshotDecoder {
             throw .invalid(field: "events", reason: "a stream needs the newest")
         }
         state.primitives.insert(Boxed(primitive), for: name)
+        state.list(drainsOf: primitive, name, isThere: true)
         state.holders += queue.holderCount
         state.extraSlots += primitive.ledgerCount - 1
         return name
@@ -156,7 +160,7 @@ private struct SnapshotDecoder {
         from reader: inout ByteReader
     ) throws(DecodingFailure) {
         let records: [TermRecord]
-        (slot.ledger, records) = try reader.readLedger(of: number, hasSlots, &texts)
+        (slot.ledger, records) = try reader.readLedger(of: number, layout: state.layout, &texts)
         try slot.check(records, heldBy: queue.holder(of: number), upTo: state)
     }
 
@@ -198,12 +202,13 @@ private struct SnapshotDecoder {
             let requestID = hasLeases ? try reader.read(UInt64.self, "acquisition") : 0
             var key = ParticipantKey(session: session)
             var value = slot == 0 ? latch.value : ""
-            var interval: UInt64 = 0
+            var wishes = Wishes.plain
             if requestID != 0 {
                 key = ParticipantKey(
                     lease: try reader.read(UInt64.self, "lease"), requestID: requestID)
                 if slot != 0 { value = try reader.readText(&texts) }
-                if hasExtras { interval = try reader.read(UInt64.self, "interval") }
+                let interval = hasExtras ? try reader.read(UInt64.self, "interval") : 0
+                wishes = try Wishes(from: &reader, interval: interval, hasModes: hasModes)
                 let index = ReplicatedState.index(ofEntryNumber:)
                 guard index(session) > index(key.owner), state.hasGivenOut(session) else {
                     throw .invalid(field: "acquisition", reason: "\(session) is out of its time")
@@ -211,8 +216,10 @@ private struct SnapshotDecoder {
                 acquisitions.append((key, name))
             }
             let read = Participant(
-                key: key, session: session, name: participant, value: value,
-                intervalMilliseconds: interval)
+                key: key, session: session, name: participant, value: value, wishes: wishes)
+            guard read.mode.priority <= queue.lowestPriority ?? .max else {
+                throw .invalid(field: "priority", reason: "the waiters are not in order")
+            }
             if let slot { queue.seat(read, in: slot) } else { queue.append(read) }
         }
         return queue

@@ -42,6 +42,7 @@ package struct SnapshotImage: Sendable {
 
     private var hasLeases: Bool { state.layout >= 7 }
     private var hasSlots: Bool { state.layout >= 8 }
+    private var hasModes: Bool { state.layout >= 9 }
 
     private func write(
         _ primitive: Primitive, _ name: PrimitiveName, _ names: inout NameNumbers,
@@ -67,6 +68,7 @@ package struct SnapshotImage: Sendable {
                 writer.write(participant.value, &names)
             }
             if primitive.extras != nil { writer.write(participant.intervalMilliseconds) }
+            if hasModes { writer.write(modeOf: participant) }
         }
         if hasLeases { writer.write(primitive.changedAt) }
         writer.write(primitive.ring.newestNumber)
@@ -75,14 +77,15 @@ package struct SnapshotImage: Sendable {
             writer.write(event.index)
             writer.write(event.state, &names)
         }
-        writer.write(primitive.firstSlot.ledger, primitive.terms(of: 0), hasSlots, &names)
+        writer.write(primitive.firstSlot.ledger, primitive.terms(of: 0), state.layout, &names)
         if let slots = primitive.extras?.value.slots {
             writer.write(UInt32(slots.count))
             for (number, slot) in slots {
                 writer.write(slot.term)
                 writer.write(slot.fencingToken)
-                writer.write(slot.ledger, primitive.terms(of: number), hasSlots, &names)
+                writer.write(slot.ledger, primitive.terms(of: number), state.layout, &names)
             }
+            if hasModes { primitive.extras?.value.writeModes(to: &writer) }
         }
         writer.write(primitive.unusedSinceMilliseconds ?? 0)
         writer.write(UInt32(primitive.sessions.count))
@@ -140,7 +143,7 @@ extension ByteWriter {
     }
 
     fileprivate mutating func write(
-        _ ledger: Ledger, _ records: [TermRecord], _ hasStatuses: Bool, _ names: inout NameNumbers
+        _ ledger: Ledger, _ records: [TermRecord], _ layout: UInt16, _ names: inout NameNumbers
     ) {
         write(ledger.idleSinceMilliseconds)
         write(ledger.believedUntilMilliseconds)
@@ -149,9 +152,10 @@ extension ByteWriter {
             write(record.holder, &names)
             write(record)
             write(record.chain)
-            guard hasStatuses else { continue }
+            guard layout >= 8 else { continue }
             write(record.exitStatus != nil)
             if let exitStatus = record.exitStatus { write(exitStatus) }
+            if layout >= 9 { write(record.marks) }
         }
     }
 

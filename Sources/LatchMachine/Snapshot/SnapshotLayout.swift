@@ -7,7 +7,8 @@
 /// In layout 6, integers are big-endian. Layout 7 writes them compactly (``ByteWriter/isCompact``),
 /// and adds leases, the owners and values of participants, and brief commands and answers.
 /// Layout 8 adds slots, minimum intervals, exit statuses, and the keys of etcd's API. Layout 9 adds
-/// the prefix of session ids, long TTLs, and the leases and latches whose end goes on in portions.
+/// the prefix of session ids, long TTLs, the leases and latches whose end goes on in portions, and
+/// the modes.
 enum SnapshotLayout {
     static let magic: [UInt8] = Array("LATCHSNP".utf8)
 
@@ -38,6 +39,7 @@ extension Rejection {
         case .invalid: (9, "")
         case .rulesMoved: (10, "")
         case .slotsMismatch(let text): (11, text)
+        case .wrongMode(let text): (17, text)
         case .onlyForKeys: (30, "")
         }
     }

@@ -1,0 +1,142 @@
+/// An operator's request that a holder finishes its work and releases its latch.
+package struct DrainOrder: Hashable, Sendable {
+    package let latch: PrimitiveName
+    package let fencingToken: UInt64
+    package let slot: Int
+    /// The waiter that is to hold next; nil for an eviction.
+    package let successor: String?
+    /// The log time after which the holder is handed over or evicted by force.
+    package let milliseconds: UInt64
+
+    package init(
+        _ latch: PrimitiveName, fencingToken: UInt64, slot: Int = 0, successor: String?,
+        milliseconds: UInt64
+    ) {
+        self.latch = latch
+        self.fencingToken = fencingToken
+        self.slot = slot
+        self.successor = successor
+        self.milliseconds = milliseconds
+    }
+}
+
+/// What happens when the time of a drain is over. Snapshots contain the numbers.
+package enum DrainKind: UInt8, Hashable, Sendable {
+    case handOver = 1
+    case eviction = 2
+    /// The grant is withdrawn, so the next holder never overlaps with it.
+    case preemption = 3
+}
+
+/// A running drain, as clients see it.
+package struct DrainView: Hashable, Sendable {
+    package let kind: DrainKind
+    /// The holder's acquisition; 0 for a session.
+    package let requestID: UInt64
+    package let fencingToken: UInt64
+    package let slot: Int
+    package let remainingMilliseconds: UInt64
+    /// The named waiter, or the preemptor. Empty if there is none, or if it no longer waits.
+    package let successor: String
+}
+
+/// The way in which a drain has ended a term.
+package struct DrainEnd: Hashable, Sendable {
+    /// Whether its time was over.
+    package let isForced: Bool
+    package let isPreemption: Bool
+
+    package init(isForced: Bool, isPreemption: Bool) {
+        self.isForced = isForced
+        self.isPreemption = isPreemption
+    }
+}
+
+/// The request to the holder of a slot. It ends with the term at the latest.
+struct Drain: Sendable {
+    static let times: ClosedRange<UInt64> = 1...Limits.maximumDrainMilliseconds
+
+    let kind: DrainKind
+    let holder: ParticipantKey
+    /// Nil for an eviction. A session may have several participants, so the key is not enough.
+    let successor: (key: ParticipantKey, name: String)?
+    let deadlineMilliseconds: UInt64
+    /// The operator. Empty for a preemption, and without certificates.
+    var author = ""
+    /// Whether the machine has acted on the deadline. Only a preemption lasts beyond that.
+    var isForced = false
+
+    var alarmMilliseconds: UInt64? { isForced ? nil : deadlineMilliseconds }
+}
+
+/// The log time after which a drain or a pause needs an entry. The earliest comes first.
+struct Alarm: Comparable, Sendable {
+    /// Stands for the pause, in the place of a drain's slot.
+    static let pause = Int.max
+
+    let milliseconds: UInt64
+    let name: PrimitiveName
+    let slot: Int
+
+    static func < (left: Self, right: Self) -> Bool {
+        (left.milliseconds, left.name, left.slot) < (right.milliseconds, right.name, right.slot)
+    }
+}
+
+extension Primitive {
+    var drains: SortedTable<Int, Drain> { extras?.value.drains ?? SortedTable() }
+
+    func alarms(as name: PrimitiveName) -> [Alarm] {
+        let times =
+            drains.map { ($0.key, $0.value.alarmMilliseconds) }
+            + [(Alarm.pause, pause?.endMilliseconds)]
+        return times.compactMap { slot, time in
+            time.map { Alarm(milliseconds: $0, name: name, slot: slot) }
+        }
+    }
+
+    /// Begins, replaces or ends the drain of a slot.
+    mutating func setDrain(_ drain: Drain?, in slot: Int, _ turnover: inout Turnover) {
+        let old = drains[slot]
+        guard let holder = (drain ?? old)?.holder else { return }
+        changeExtras { extras in
+            extras.drains.remove(slot)
+            if let drain { extras.drains.insert(drain, for: slot) }
+        }
+        turnover.alarms.append((slot, old?.alarmMilliseconds, drain?.alarmMilliseconds))
+        if holder.isOfLease { turnover.asked.append((holder, drain != nil)) }
+    }
+
+    /// The successor of a drain, if it still waits.
+    func successor(of drain: Drain) -> Queue.Ticket? {
+        guard let (key, name) = drain.successor, let ticket = queue.ticket(of: key, named: name),
+            Queue.slot(of: ticket) == nil, queue[ticket]?.mayInherit == true
+        else { return nil }
+        return ticket
+    }
+
+    /// Ends the drain of a slot whose term ends, and adds it to that end.
+    mutating func end(
+        _ drain: Drain, in slot: Int, _ end: inout TermEnd, _ turnover: inout Turnover
+    ) {
+        setDrain(nil, in: slot, &turnover)
+        if drain.kind == .handOver, let heir = successor(of: drain) {
+            turnover.heirs.append((slot, heir))
+        }
+        // An operator that throws the holder out earlier has not waited for the drain.
+        guard drain.isForced || end.believedUntilMilliseconds == 0 else { return }
+        end.drain = DrainEnd(isForced: drain.isForced, isPreemption: drain.kind == .preemption)
+        if end.by.isEmpty { end.by = drain.author }
+    }
+
+    func view(ofDrainIn slot: Int, at logTimeMilliseconds: UInt64) -> DrainView? {
+        guard let drain = drains[slot], let token = self[slot: slot]?.fencingToken else {
+            return nil
+        }
+        let remaining = drain.deadlineMilliseconds.subtractingToZero(logTimeMilliseconds)
+        return DrainView(
+            kind: drain.kind, requestID: drain.holder.requestID, fencingToken: token, slot: slot,
+            remainingMilliseconds: remaining,
+            successor: successor(of: drain).flatMap { queue[$0]?.name } ?? "")
+    }
+}

@@ -1,0 +1,135 @@
+/// The way in which a participant asks for a latch (Docs/Decisions/0019-modes.md).
+package struct Mode: Hashable, Sendable {
+    /// Whether it is a reader. Readers hold together, and anybody else holds without them.
+    package var isShared: Bool
+    /// Whether its client handles a drain. Only such a holder is preempted.
+    package var hearsDrain: Bool
+    /// It waits before all of lower priority, and behind all others.
+    package var priority: Int32
+    /// The time that it gives a holder of lower priority to drain; nil if it only waits.
+    package var preemptMilliseconds: UInt64?
+
+    package init(
+        isShared: Bool = false, priority: Int32 = 0, preemptMilliseconds: UInt64? = nil,
+        hearsDrain: Bool = false
+    ) {
+        self.isShared = isShared
+        self.priority = priority
+        self.preemptMilliseconds = preemptMilliseconds
+        self.hearsDrain = hearsDrain
+    }
+
+    var preempts: Bool { preemptMilliseconds != nil }
+
+    /// The reason why the mode does not go with these other wishes; nil if it does.
+    func conflict(slots: Int, interval: UInt64, isInGroup: Bool) -> String? {
+        if isShared || isInGroup {
+            let subject = isShared ? "a reader" : "a group of latches"
+            if slots != 1 { return "\(subject) cannot have several slots" }
+            if interval > 0 { return "\(subject) cannot have a minimum interval" }
+            if preempts { return "\(subject) cannot preempt" }
+            if priority != 0 { return "\(subject) cannot have a priority" }
+        }
+        guard let time = preemptMilliseconds else { return nil }
+        if interval > 0 { return "a participant with a minimum interval cannot preempt" }
+        return Drain.times.contains(time) ? nil : "the drain time must be from 1 ms to 24 h"
+    }
+}
+
+extension Acquisition {
+    /// The latches of the request, in the order of their request ids.
+    package var latches: [PrimitiveName] { [latch] + also }
+
+    /// Whether the request needs level 3.
+    package var hasMode: Bool { mode != Mode() || !also.isEmpty }
+
+    /// The reason why the parts of the request make no sense together; nil if they do.
+    package var conflict: String? {
+        let isGroup = !also.isEmpty
+        let own = mode.conflict(slots: slots, interval: intervalMilliseconds, isInGroup: isGroup)
+        if let own { return own }
+        if mode.preempts, waitMilliseconds == 0 { return "a try cannot preempt, as it never waits" }
+        guard isGroup else { return nil }
+        guard also.count < Limits.latchesPerGroup else {
+            return "a group has at most \(Limits.latchesPerGroup) latches, not \(also.count + 1)"
+        }
+        guard key.requestID <= .max - UInt64(also.count) else {
+            return "the request id leaves no ids for the other latches of the group"
+        }
+        var seen = SortedChunks<PrimitiveName>()
+        return latches.first { !seen.insert($0) }.map { "the group names the latch \($0) twice" }
+    }
+}
+
+/// What a participant has asked for. It takes eight bytes, and the usual cases no further memory.
+enum Wishes: Sendable {
+    case plain, hearing
+    indirect case other(Mode, intervalMilliseconds: UInt64, groupSize: Int)
+
+    init(_ mode: Mode, intervalMilliseconds: UInt64, groupSize: Int) {
+        if mode != Mode(hearsDrain: mode.hearsDrain) || intervalMilliseconds > 0 || groupSize > 0 {
+            self = .other(mode, intervalMilliseconds: intervalMilliseconds, groupSize: groupSize)
+        } else {
+            self = mode.hearsDrain ? .hearing : .plain
+        }
+    }
+}
+
+extension Participant {
+    var mode: Mode {
+        switch wishes {
+        case .plain: Mode()
+        case .hearing: Mode(hearsDrain: true)
+        case .other(let mode, _, _): mode
+        }
+    }
+
+    /// See ``Acquisition/intervalMilliseconds``.
+    var intervalMilliseconds: UInt64 {
+        if case .other(_, let interval, _) = wishes { interval } else { 0 }
+    }
+
+    /// The number of latches in its group; 0 if it is in none.
+    var groupSize: Int { if case .other(_, _, let size) = wishes { size } else { 0 } }
+
+    var hasMode: Bool { mode != Mode() || groupSize > 0 }
+
+    /// Whether a slot can be handed to it. A group that passed another one could deadlock with it.
+    var mayInherit: Bool { !mode.isShared && groupSize == 0 }
+}
+
+/// The mode of one participant, for people.
+package struct ParticipantMode: Hashable, Sendable {
+    /// The participant's index in ``LatchState/participants``.
+    package let position: Int
+    package let mode: Mode
+    /// The number of latches in its group; 0 if it is in none.
+    package let groupSize: Int
+}
+
+extension LatchView {
+    /// Whether readers hold the latch.
+    package var isShared: Bool { primitive.value.queue.isShared }
+
+    /// The participants that have a mode or a group. Takes linear time.
+    package func modes(onlyHolders: Bool = false) -> [ParticipantMode] {
+        let queue = primitive.value.queue
+        let participants = onlyHolders ? queue.holders.map(\.participant) : queue.map { $0 }
+        return participants.enumerated().compactMap { position, one in
+            guard one.hasMode else { return nil }
+            return ParticipantMode(position: position, mode: one.mode, groupSize: one.groupSize)
+        }
+    }
+
+    /// The running drains, by slot.
+    package var drains: [DrainView] {
+        primitive.value.drains.compactMap {
+            primitive.value.view(ofDrainIn: $0.key, at: logTimeMilliseconds)
+        }
+    }
+
+    /// The log time for which priorities and preemption are paused; 0 if they are not.
+    package var priorityPauseMilliseconds: UInt64 {
+        primitive.value.pause?.endMilliseconds.subtractingToZero(logTimeMilliseconds) ?? 0
+    }
+}

@@ -1,0 +1,204 @@
+import BinaryCoding
+
+// The parts of layout 9 that keep the modes, with their checks.
+
+extension TermRecord {
+    /// The reader's flag and the drain as one byte; 0 for a plain term.
+    var marks: UInt8 {
+        let shared: UInt8 = isShared ? 1 : 0
+        guard let drain else { return shared }
+        return shared | 2 | (drain.isForced ? 4 : 0) | (drain.isPreemption ? 8 : 0)
+    }
+
+    mutating func readMarks(from reader: inout ByteReader) throws(DecodingFailure) {
+        let read = try reader.read(UInt8.self, "marks")
+        isShared = read & 1 != 0
+        if read & 2 != 0 { drain = DrainEnd(isForced: read & 4 != 0, isPreemption: read & 8 != 0) }
+        guard marks == read else { throw .invalid(field: "marks", reason: "\(read) is not known") }
+    }
+}
+
+extension ByteWriter {
+    mutating func write(modeOf participant: Participant) {
+        write(participant.hasMode)
+        guard participant.hasMode else { return }
+        write(participant.mode)
+        write(UInt8(participant.groupSize))
+    }
+}
+
+extension Wishes {
+    init(from reader: inout ByteReader, interval: UInt64, hasModes: Bool) throws(DecodingFailure) {
+        var (mode, size) = (Mode(), 0)
+        if hasModes, try reader.readBool("has mode") {
+            (mode, size) = (try Mode(from: &reader), Int(try reader.read(UInt8.self, "group size")))
+            guard mode != Mode() || size > 0 else {
+                throw .invalid(field: "mode", reason: "a plain participant has none")
+            }
+        }
+        self.init(mode, intervalMilliseconds: interval, groupSize: size)
+    }
+}
+
+extension Extras {
+    func writeModes(to writer: inout ByteWriter) {
+        writer.write(readers.idleSinceMilliseconds)
+        writer.write(readers.readersBelievedUntilMilliseconds)
+        writer.write(readers.writersBelievedUntilMilliseconds)
+        writer.write(failures?.count ?? 0)
+        if let failures {
+            writer.write(UInt32(bitPattern: failures.priority))
+            writer.write(failures.endMilliseconds)
+            writer.write(failures.isPausing)
+        }
+        writer.write(UInt32(drains.count))
+        for (slot, drain) in drains {
+            writer.write(UInt16(slot))
+            writer.write(drain.kind.rawValue)
+            if let (key, name) = drain.successor {
+                writer.write(key)
+                writer.write(name)
+            }
+            writer.write(drain.deadlineMilliseconds)
+            writer.write(drain.author)
+            writer.write(drain.isForced)
+        }
+    }
+
+    mutating func readModes(from reader: inout ByteReader, _ queue: Queue) throws(DecodingFailure) {
+        readers = ReaderMarks(
+            idleSinceMilliseconds: try reader.read(UInt64.self, "idle since"),
+            readersBelievedUntilMilliseconds: try reader.read(UInt64.self, "believed until"),
+            writersBelievedUntilMilliseconds: try reader.read(UInt64.self, "believed until"))
+        let count = try reader.read(UInt8.self, "failures")
+        if count > 0 {
+            failures = Failures(
+                count: count, priority: Int32(bitPattern: try reader.read(UInt32.self, "priority")),
+                endMilliseconds: try reader.read(UInt64.self, "end of the pause"),
+                isPausing: try reader.readBool("is pausing"))
+        }
+        for _ in 0..<(try reader.readCount("drains", minimumBytesEach: 16)) {
+            let slot = Int(try reader.read(UInt16.self, "slot"))
+            guard let kind = DrainKind(rawValue: try reader.read(UInt8.self, "kind of drain")),
+                let holder = queue.holder(of: slot), slot > drains.last?.key ?? -1
+            else { throw .invalid(field: "drain", reason: "slot \(slot) cannot have it") }
+            let drain = Drain(
+                kind: kind, holder: holder.key,
+                successor: kind == .eviction
+                    ? nil : (try ParticipantKey(from: &reader), try reader.readName("successor")),
+                deadlineMilliseconds: try reader.read(UInt64.self, "end of the drain"),
+                author: try reader.readName("author"), isForced: try reader.readBool("is forced"))
+            drains.insert(drain, for: slot)
+        }
+    }
+}
+
+extension Primitive {
+    /// Checks that readers hold alone and have their ledgers, and the modes, drains and failures.
+    func checkModes(upTo state: ReplicatedState) throws(DecodingFailure) {
+        guard state.layout >= 9 else { return }
+        let conflicts = queue.map {
+            $0.mode.conflict(
+                slots: slotCount, interval: $0.intervalMilliseconds, isInGroup: $0.groupSize > 0)
+        }
+        for case let conflict? in conflicts { throw .invalid(field: "mode", reason: conflict) }
+        guard let extras = extras?.value else {
+            guard queue.readerCount <= 1 else {
+                throw .invalid(field: "readers", reason: "they have no ledgers")
+            }
+            return
+        }
+        guard queue.holders.allSatisfy({ $0.participant.mode.isShared == queue.isShared }),
+            min(queue.readerCount, Limits.slotsPerLatch) <= ledgerCount,
+            extras.readers.idleSinceMilliseconds <= state.time.nowMilliseconds
+        else { throw .invalid(field: "readers", reason: "they do not fit the latch") }
+        guard extras.failures?.count ?? 0 <= Failures.mostCounted else {
+            throw .invalid(field: "failures", reason: "they are too many")
+        }
+        let latest = state.time.deadline(timeout: Limits.maximumDrainMilliseconds)
+        for (slot, drain) in drains {
+            guard let holder = queue.holder(of: slot), holder.key == drain.holder,
+                drain.deadlineMilliseconds <= latest,
+                drain.kind == .preemption ? holder.mode.hearsDrain : !drain.isForced,
+                drain.kind != .handOver || !holder.mode.isShared
+            else { throw .invalid(field: "drain", reason: "it does not fit slot \(slot)") }
+        }
+    }
+}
+
+extension ReplicatedState {
+    func writeGroups(to writer: inout ByteWriter) {
+        writer.write(UInt32(groups.count))
+        for (first, group) in groups {
+            writer.write(first)
+            writer.write(UInt8(group.size))
+            writer.write(UInt8(clamping: group.waiting))
+            writer.write(group.end != nil)
+            guard let end = group.end else { continue }
+            writer.write(end.cause.rawValue)
+            writer.write(end.isAtOnce)
+            writer.write(end.hasTimedOut)
+            writer.write(end.exitStatus != nil)
+            if let exitStatus = end.exitStatus { writer.write(exitStatus) }
+            writer.write(endingGroups.contains(first))
+        }
+    }
+
+    mutating func readGroups(from reader: inout ByteReader) throws(DecodingFailure) {
+        for _ in 0..<(try reader.readCount("groups", minimumBytesEach: 19)) {
+            let first = try ParticipantKey(from: &reader)
+            var read = Group(
+                size: Int(try reader.read(UInt8.self, "group size")),
+                waiting: Int(try reader.read(UInt8.self, "waiting members")))
+            guard (2...Limits.latchesPerGroup).contains(read.size), first.isOfLease,
+                first.requestID <= .max - UInt64(read.size - 1), group(of: first) == nil,
+                groups.last.map({ $0.key < first }) ?? true
+            else { throw .invalid(field: "group", reason: "it is out of order, or of a bad size") }
+            if try reader.readBool("has ended") {
+                read.end = Group.End(
+                    cause: try reader.readCause(), isAtOnce: try reader.readBool("is at once"),
+                    hasTimedOut: try reader.readBool("has timed out"),
+                    exitStatus: try reader.readBool("has exit status")
+                        ? try reader.read(UInt8.self, "exit status") : nil)
+                if try reader.readBool("is ending") { endingGroups.insert(first) }
+            }
+            groups.insert(read, for: first)
+        }
+    }
+
+    /// Checks that groups and queues have the same members. A group is whole, or on its way out.
+    func checkGroups() throws(DecodingFailure) {
+        guard layout >= 9 else { return }
+        var unlisted = 0
+        for (_, latch) in primitives {
+            unlisted += latch.value.queue.map(\.groupSize).count { $0 > 0 }
+        }
+        for (first, group) in groups {
+            var (present, waiting, withdrawn) = (0, 0, 0)
+            let lease = leases[first.owner] ?? Lease()
+            for key in group.members(from: first) {
+                guard lease.hasUsed(key.requestID) else { throw Self.brokenGroup }
+                guard let name = lease.latches[key.requestID] else { continue }
+                guard let queue = primitives[name]?.value.queue, let ticket = queue.ticket(of: key),
+                    queue[ticket]?.groupSize == group.size
+                else { throw Self.brokenGroup }
+                present += 1
+                if Queue.slot(of: ticket) == nil { waiting += 1 }
+                if lease.timeLimits[key.requestID]?.finalCause != nil { withdrawn += 1 }
+            }
+            let isWhole = present == group.size && waiting == group.waiting && withdrawn == 0
+            let isGoing = endingGroups.contains(first) || withdrawn == present
+            guard present > 0, hasEnded(first.owner) || (group.end == nil ? isWhole : isGoing),
+                waiting == 0 || group.end?.isAtOnce != false
+            else { throw Self.brokenGroup }
+            unlisted -= present
+        }
+        guard unlisted == 0, endingGroups.allSatisfy({ groups[$0]?.end != nil }) else {
+            throw Self.brokenGroup
+        }
+    }
+
+    private static var brokenGroup: DecodingFailure {
+        .invalid(field: "groups", reason: "they disagree with the latches")
+    }
+}
