@@ -64,7 +64,7 @@ class Repeater:
 def reads(run: Run) -> None:
     clusters: dict[str, Latchd | Etcd] = {"latchd": Latchd(run.bin), "with TLS": SecureLatchd(run.bin)}
     for system in run.chosen("released", "etcd"):
-        clusters[SYSTEMS[system]] = Etcd() if system == "etcd" else run.latchd(system)
+        clusters[SYSTEMS[system]] = Etcd(run.etcd_program) if system == "etcd" else run.latchd(system)
     rows = []
     with ExitStack() as stack:
         for cluster in clusters.values():

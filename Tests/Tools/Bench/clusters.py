@@ -147,6 +147,10 @@ class SecureLatchd(Latchd):
 class Etcd(Cluster):
     scheme = "http"
 
+    def __init__(self, program: str = "etcd") -> None:
+        super().__init__()
+        self.program = program
+
     def start_all(self) -> None:
         for node in NODES:
             self.start(node)
@@ -155,7 +159,7 @@ class Etcd(Cluster):
         initial = ",".join(f"n{one}=http://127.0.0.1:{self.peer[one]}" for one in NODES)
         peer, client = f"http://127.0.0.1:{self.peer[node]}", f"{self.scheme}://127.0.0.1:{self.client[node]}"
         self.spawn(node, [
-            "etcd", "--name", f"n{node}", "--data-dir", f"{self.folder}/data{node}",
+            self.program, "--name", f"n{node}", "--data-dir", f"{self.folder}/data{node}",
             "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
             "--listen-client-urls", client, "--advertise-client-urls", client,
             "--initial-cluster", initial, "--initial-cluster-state", "new", "--log-level", "error", *flags])

@@ -2,8 +2,10 @@
 
 import os
 import statistics
+from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
+from typing import Any, Self
 
 from clusters import Cluster, Failure, cpu_seconds, limit
 from run import RELEASED, SYSTEMS, Run, figure, progress, ratio, running, table, verdict
@@ -17,8 +19,7 @@ class Shape:
     names: str
     # The least ratio to the rate of the best peer.
     goal: float | None = None
-    # The largest ratio to the CPU time a cycle of the most frugal peer.
-    cpu_goal: float | None = None
+    # Without it, each client has its own connection.
     connections: int | None = None
     # The least ratio of latchd to etcd, when etcd's client drives both.
     stock_goal: float | None = None
@@ -26,22 +27,31 @@ class Shape:
     watches: int = 0
     # All slots but one stay held.
     slots: int = 1
+    # Whether it also runs below the capacity.
+    is_paced: bool = False
 
 
 SHAPES = {
-    "single": Shape("1 client, its own latch", 1, "own", 1.5, stock_goal=1),
-    "own": Shape("256 clients, each its own", 256, "own", 3, cpu_goal=0.25, stock_goal=2),
-    "new": Shape("256 clients, a new name each time", 256, "new", 3),
-    "10": Shape("one latch, 10 contenders", 10, "one", 2.5, stock_goal=2),
-    "1000": Shape("one latch, 1,000 contenders", 1000, "one", 2.5, stock_goal=2),
+    "single": Shape("1 client", 1, "own", 1.5, stock_goal=1, is_paced=True),
+    "own": Shape("256 clients, each its own latch", 256, "own", stock_goal=2),
+    "new": Shape("256 clients, new names", 256, "new"),
+    "10": Shape("one latch, 10 contenders", 10, "one", 3, stock_goal=2, is_paced=True),
+    "1000": Shape("one latch, 1,000 contenders", 1000, "one", stock_goal=2),
     "10000": Shape("one latch, 10,000 contenders", 10_000, "one"),
+    "shared": Shape("256 clients on 12 connections, each its own latch", 256, "own", 3, 12, is_paced=True),
+    "shared-new": Shape("256 clients on 12 connections, new names", 256, "new", 3, 12),
+    "shared-1000": Shape("one latch, 1,000 contenders on 12 connections", 1000, "one", 3, 12),
     "slots": Shape("10 contenders for the last of 1,000 slots", 10, "one", slots=1000),
-    "shared": Shape("256 clients on 6 connections, each its own", 256, "own", connections=6),
     "watched": Shape("one latch, 10 contenders, 10,000 other watches", 10, "one", watches=10_000),
 }
+# The parts of its own capacity at which each system runs a paced shape.
+SHARES = {"a tenth": 0.1, "half": 0.5}
+# The least ratio of the hand-offs among 10 contenders to the limit.
+LIMIT_GOAL = 1 / 3
 # The largest ratio of the CPU time of a hand-off with many contenders, slots or watches to that with 10 contenders.
 LONG_QUEUE_GOAL = 1.3
 PEERS = ("etcd", "zookeeper")
+WAITS = "(median/99th percentile of an acquisition in ms)"
 
 
 @dataclass(frozen=True)
@@ -50,23 +60,48 @@ class Sample:
     # Microseconds of CPU time a cycle.
     servers: float | None = None
     load: float | None = None
+    # Milliseconds from a call to its grant.
+    median: float | None = None
+    p99: float | None = None
+
+    @classmethod
+    def of(cls, result: dict[str, Any], servers: float, load: float) -> Self:
+        """Takes the last line of a load program, and seconds of CPU time."""
+        cycles = result["cycles"]
+        return cls(
+            cycles / result["seconds"], servers / max(cycles, 1) * 1e6, load / max(cycles, 1) * 1e6,
+            result.get("p50_ms"), result.get("p99_ms") if cycles >= 100 else None)
+
+
+def mean(kind: str, samples: Sequence[Sample]) -> float | None:
+    values = [getattr(sample, kind) for sample in samples]
+    return statistics.fmean(values) if values and None not in values else None
+
+
+def rate_cell(samples: Sequence[Sample]) -> str:
+    """The rate, with the median and the 99th percentile of an acquisition."""
+    times = [mean(kind, samples) for kind in ("median", "p99")]
+    waits = "/".join(figure(one, 1 if one and one < 10 else 0) for one in times)
+    return figure(mean("rate", samples)) + (f" ({waits})" if times[0] else "")
 
 
 class Results:
-    """The means of the rounds, by shape and system."""
+    """The rounds, by shape and system."""
 
     def __init__(self) -> None:
         self.samples: dict[tuple[str, str], list[Sample]] = {}
+        # By shape, system and share.
+        self.paced: dict[tuple[str, str, str], list[Sample]] = {}
 
     def mean(self, kind: str, shape: str, system: str) -> float | None:
-        values = [getattr(sample, kind) for sample in self.samples.get((shape, system), [])]
-        return statistics.fmean(values) if values and None not in values else None
+        return mean(kind, self.samples.get((shape, system), []))
 
     def rate(self, shape: str, system: str) -> float | None:
         return self.mean("rate", shape, system)
 
-    def of_peers(self, kind: str, shape: str) -> list[float]:
-        return [value for peer in PEERS if (value := self.mean(kind, shape, peer))]
+    def lead(self, shape: str) -> float | None:
+        """The ratio of latchd's rate to that of the best peer."""
+        return ratio(self.rate(shape, "acquire"), max(self.rate(shape, peer) or 0 for peer in PEERS))
 
 
 def takes_part(system: str, shape: Shape) -> bool:
@@ -82,7 +117,9 @@ def takes_part(system: str, shape: Shape) -> bool:
     return system != "swift" or shape.connections is None
 
 
-def sample(run: Run, system: str, cluster: Cluster, shape: Shape, first: int, seconds: float) -> Sample:
+def sample(
+    run: Run, system: str, cluster: Cluster, shape: Shape, first: int, seconds: float, rate: float = 0,
+) -> Sample:
     endpoints, warm_up = cluster.endpoints(first), min(1, run.seconds / 2)
     if system == "swift":
         command = [
@@ -91,14 +128,13 @@ def sample(run: Run, system: str, cluster: Cluster, shape: Shape, first: int, se
         command = run.lockload(
             "cycles", system, endpoints, clients=shape.clients, names=shape.names, warm_up=f"{warm_up}s",
             connections=shape.connections or run.connections, duration=f"{seconds}s", watches=shape.watches,
-            slots=shape.slots)
+            slots=shape.slots, rate=rate)
     with running(command) as load:
         load.read()
         servers, own = cluster.cpu_seconds(), cpu_seconds(load.process.pid)
         result = load.read()
         servers, own = cluster.cpu_seconds() - servers, cpu_seconds(load.process.pid) - own
-    cycles = result["cycles"]
-    return Sample(cycles / result["seconds"], servers / cycles * 1e6, own / cycles * 1e6)
+    return Sample.of(result, servers, own)
 
 
 def limit_of(shape: Shape, seconds: float) -> Sample:
@@ -121,10 +157,26 @@ def measure_shape(run: Run, name: str, clusters: dict[str, Cluster], results: Re
                 continue
             results.samples.setdefault((name, system), []).append(one)
             progress(
-                f"{shape.title}, {SYSTEMS[system]}: {one.rate:,.0f} cycles/s; µs a cycle: "
+                f"{shape.title}, {SYSTEMS[system]}: {rate_cell([one])} cycles/s; µs a cycle: "
                 f"servers {figure(one.servers)}, load {figure(one.load)}")
     if "limit" in run.systems and takes_part("limit", shape):
         results.samples[name, "limit"] = [limit_of(shape, run.seconds)]
+
+
+def measure_paced(run: Run, name: str, clusters: dict[str, Cluster], results: Results) -> None:
+    """Few cycles end at a low rate, so one round gets the time of all."""
+    shape = SHAPES[name]
+    for title, share in SHARES.items():
+        for system in run.chosen("acquire", *PEERS):
+            if not (capacity := results.rate(name, system)):
+                continue
+            try:
+                one = sample(run, system, clusters[system], shape, 0, run.rounds * run.seconds, share * capacity)
+            except Failure as failure:
+                run.fault(f"{shape.title}, {SYSTEMS[system]} at {title}: {failure}")
+                continue
+            results.paced[name, system, title] = [one]
+            progress(f"{shape.title}, {SYSTEMS[system]} at {title}: {rate_cell([one])} cycles/s")
 
 
 def measure(run: Run) -> None:
@@ -139,6 +191,8 @@ def measure(run: Run) -> None:
         # Names that are used once stay in the stores, so that shape comes last.
         for name in sorted(run.shapes, key=lambda name: SHAPES[name].names == "new"):
             measure_shape(run, name, clusters, results)
+            if SHAPES[name].is_paced:
+                measure_paced(run, name, clusters, results)
     report(run, results)
     for name in run.shapes:
         for system in ("acquire", "join"):
@@ -146,55 +200,47 @@ def measure(run: Run) -> None:
             run.compare(what, results.rate(name, system), results.rate(name, "released"))
 
 
-def goal_cells(name: str, results: Results) -> list[str]:
-    """The ratio to the best peer, the goal, and whether it is met."""
-    shape, cpu = SHAPES[name], results.mean("servers", name, "acquire")
-    lead = ratio(results.rate(name, "acquire"), max(results.of_peers("rate", name), default=None))
-    if name in ("10000", "slots"):
-        growth = ratio(cpu, results.mean("servers", "10", "acquire"))
-        met = f"{verdict(growth <= LONG_QUEUE_GOAL)} ({growth:.2f})" if growth else "–"
-        return ["–", f"CPU ≤ {LONG_QUEUE_GOAL} × that with 10", met]
-    if shape.goal is None:
-        return [figure(lead, 2), "–", "–"]
-    goal, met = f"≥ {shape.goal}", verdict(lead >= shape.goal if lead else None)
-    if shape.cpu_goal:
-        share = ratio(cpu, min(results.of_peers("servers", name), default=None))
-        goal += f"; CPU ≤ {shape.cpu_goal} × the peer's"
-        met += f"; {verdict(share <= shape.cpu_goal)} ({share:.2f})" if share else ""
-    return [figure(lead, 2), goal, met]
+def goal_rows(name: str, results: Results) -> list[list[str]]:
+    shape, rows = SHAPES[name], []
 
+    def add(what: str, value: float | None, least: float | None = None, most: float | None = None) -> None:
+        if value and least:
+            rows.append([shape.title, what, figure(value, 2), f"≥ {least:.3g}", verdict(value >= least)])
+        elif value and most:
+            rows.append([shape.title, what, figure(value, 2), f"≤ {most:.3g}", verdict(value <= most)])
 
-def stock_row(name: str, results: Results) -> list[str]:
-    shape, rates = SHAPES[name], [results.rate(name, system) for system in ("stock", "etcd")]
-    lead, goals, met = ratio(*rates), [], []
-    if shape.stock_goal:
-        goals.append(f"≥ {shape.stock_goal}")
-        met.append(verdict(lead >= shape.stock_goal if lead else None))
-    if name in ("1000", "watched"):
-        growth = ratio(results.mean("servers", name, "stock"), results.mean("servers", "10", "stock"))
-        goals.append(f"CPU ≤ {LONG_QUEUE_GOAL} × that with 10")
-        met.append(f"{verdict(growth <= LONG_QUEUE_GOAL)} ({growth:.2f})" if growth else "–")
-    return [shape.title, *map(figure, rates), figure(lead, 2), "; ".join(goals) or "–", "; ".join(met) or "–"]
+    add("rate to the best peer", results.lead(name), shape.goal)
+    add("rate to etcd, with etcd's client", ratio(results.rate(name, "stock"), results.rate(name, "etcd")), shape.stock_goal)
+    if name == "10":
+        add("rate to the limit", ratio(results.rate(name, "acquire"), results.rate(name, "limit")), LIMIT_GOAL)
+    if system := {"10000": "acquire", "slots": "acquire", "1000": "stock", "watched": "stock"}.get(name):
+        growth = ratio(results.mean("servers", name, system), results.mean("servers", "10", system))
+        add(f"CPU time to that with 10 contenders ({SYSTEMS[system]})", growth, most=LONG_QUEUE_GOAL)
+    return rows
 
 
 def report(run: Run, results: Results) -> None:
     def titles(systems: list[str]) -> list[str]:
         return ["Shape", *(SYSTEMS[system] for system in systems)]
 
-    def cells(kind: str, name: str, systems: list[str]) -> list[str]:
-        return [SHAPES[name].title, *(figure(results.mean(kind, name, system)) for system in systems)]
+    def cells(name: str, systems: list[str]) -> list[str]:
+        return [SHAPES[name].title, *(rate_cell(results.samples.get((name, system), [])) for system in systems)]
 
     common = [name for name in run.shapes if not SHAPES[name].watches]
-    first = run.chosen("acquire", *PEERS, "limit")
-    table("Cycles a second", [*titles(first), "to the best peer", "goal", "met"], [
-        cells("rate", name, first) + goal_cells(name, results) for name in common if first])
-    table("Cycles a second with etcd's own client", ["Shape", "latchd", "etcd", "to etcd", "goal", "met"], [
-        stock_row(name, results) for name in run.shapes if results.rate(name, "stock")])
+    first, paced = run.chosen("acquire", *PEERS, "limit"), run.chosen("acquire", *PEERS)
+    table("Cycles a second " + WAITS, [*titles(first), "to the best peer"], [
+        [*cells(name, first), figure(results.lead(name), 2)] for name in common if first])
+    table("Cycles a second below each system's capacity " + WAITS, [*titles(paced), "load"], [
+        [SHAPES[name].title, *(rate_cell(results.paced.get((name, system, share), [])) for system in paced), share]
+        for name in run.shapes if SHAPES[name].is_paced and paced for share in SHARES])
+    table("Cycles a second with etcd's own client " + WAITS, ["Shape", "latchd", "etcd", "to etcd"], [
+        [*cells(name, ["stock", "etcd"]), figure(ratio(results.rate(name, "stock"), results.rate(name, "etcd")), 2)]
+        for name in run.shapes if results.rate(name, "stock")])
     ways, compared = run.chosen("acquire", "swift", "join", "released"), run.chosen("acquire", "join")
     if ways != run.chosen("acquire"):
         head = titles(ways) + [f"{SYSTEMS[system]} to {RELEASED}" for system in compared]
-        table("Cycles a second by each way into latchd", head, [
-            cells("rate", name, ways)
+        table("Cycles a second by each way into latchd " + WAITS, head, [
+            cells(name, ways)
             + [figure(ratio(results.rate(name, system), results.rate(name, "released")), 2) for system in compared]
             for name in common])
     served = [system for system in run.chosen(*SYSTEMS) if system != "limit"]
@@ -203,3 +249,5 @@ def report(run: Run, results: Results) -> None:
             f"{figure(cpu)} ({figure(results.mean('load', name, system))})"
             if (cpu := results.mean("servers", name, system)) else "–" for system in served]
         for name in run.shapes if served])
+    table("Goals", ["Shape", "Measure", "value", "goal", "met"], [
+        row for name in run.shapes for row in goal_rows(name, results)])

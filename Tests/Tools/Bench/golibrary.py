@@ -1,10 +1,9 @@
 """Lock cycles of one process with one client: the Go package beside etcd's `concurrency`."""
 
-import statistics
 from contextlib import ExitStack
 from dataclasses import replace
 
-from cycles import SHAPES, Sample, sample
+from cycles import SHAPES, WAITS, Sample, mean, rate_cell, sample
 from run import Run, figure, progress, ratio, table, verdict
 
 # The least ratio to etcd's rate, by shape.
@@ -13,11 +12,9 @@ TITLES = {"go": "Go package", "etcd": "etcd"}
 
 
 def row(name: str, ours: list[Sample], theirs: list[Sample]) -> list[str]:
-    rates = [statistics.fmean(one.rate for one in samples) for samples in (ours, theirs)]
-    cpu = [statistics.fmean(one.load or 0 for one in samples) for samples in (ours, theirs)]
-    lead, goal = ratio(*rates), GOALS[name]
+    lead, goal = ratio(mean("rate", ours), mean("rate", theirs)), GOALS[name]
     return [
-        SHAPES[name].title, *(f"{figure(rate)} ({figure(time)})" for rate, time in zip(rates, cpu)), figure(lead, 2),
+        SHAPES[name].title, *(f"{rate_cell(one)}; {figure(mean('load', one))}" for one in (ours, theirs)), figure(lead, 2),
         f"≥ {goal}" if goal else "–", verdict(lead >= goal if lead and goal else None)]
 
 
@@ -36,5 +33,5 @@ def measure(run: Run) -> None:
                     samples[system].append(sample(run, system, cluster, shape, turn, run.seconds))
                     progress(f"{shape.title}, {TITLES[system]}: {samples[system][-1].rate:,.0f} cycles/s")
             rows.append(row(name, samples["go"], samples["etcd"]))
-    table("Cycles a second of one Go client (its CPU time a cycle in µs)",
+    table(f"Cycles a second of one Go client {WAITS}; its CPU time a cycle in µs",
           ["Shape", *TITLES.values(), "to etcd", "goal", "met"], rows)

@@ -1,13 +1,12 @@
 """Lock cycles from one Python process: the package in Clients/python beside etcd3 and kazoo."""
 
 import os
-import statistics
-import subprocess
 from collections import defaultdict
 from contextlib import ExitStack
 
 from clusters import HERE, Cluster, Failure, cpu_seconds
-from run import Run, figure, progress, ratio, running, table, verdict
+from cycles import WAITS, Sample, mean, rate_cell
+from run import Run, figure, progress, python_with, ratio, running, table, verdict
 
 # The title, the system and the environment of each library of pyload.py.
 LIBRARIES = {
@@ -21,25 +20,22 @@ OWN, PEERS = ("latchd", "asyncio"), ("etcd3", "kazoo")
 SHAPES = {
     "1 worker": (1, "own"), "16 workers, each its own latch": (16, "own"),
     "256 workers, each its own latch": (256, "own"), "one latch, 10 contenders": (10, "one"),
+    "one latch, 10 readers": (10, "read"), "one latch, 9 readers and a writer": (10, "mixed"),
 }
 
 
-def sample(python: str, library: str, cluster: Cluster, shape: str, turn: int, seconds: float) -> tuple[float, float]:
-    """Returns the cycles a second, and the CPU time of the Python process for each cycle in µs."""
+def sample(python: str, library: str, cluster: Cluster, shape: str, turn: int, seconds: float) -> Sample:
     program = os.path.join(HERE, "pyload.py")
-    with running([python, program, library, cluster.endpoints(turn), *SHAPES[shape], 1, seconds]) as load:
+    with running([python, program, library, cluster.endpoints(turn), *SHAPES[shape], min(1, seconds / 2), seconds]) as load:
         load.read()
-        cpu = cpu_seconds(load.process.pid)
+        servers, own = cluster.cpu_seconds(), cpu_seconds(load.process.pid)
         result = load.read()
-        cpu = cpu_seconds(load.process.pid) - cpu
-    return result["cycles"] / result["seconds"], cpu / max(result["cycles"], 1) * 1e6
+        return Sample.of(result, cluster.cpu_seconds() - servers, cpu_seconds(load.process.pid) - own)
 
 
 def measure(run: Run) -> None:
-    pythons = {
-        library: subprocess.check_output([os.path.join(HERE, "..", "Python", "environment"), *needs], text=True).strip()
-        for library, (_, system, needs) in LIBRARIES.items() if system in run.systems}
-    samples: dict[tuple[str, str], list[tuple[float, float]]] = defaultdict(list)
+    pythons = {library: python_with(*needs) for library, (_, system, needs) in LIBRARIES.items() if system in run.systems}
+    samples: dict[tuple[str, str], list[Sample]] = defaultdict(list)
     with ExitStack() as stack:
         clusters = {one: stack.enter_context(run.cluster(one)) for one in run.chosen("acquire", "etcd", "zookeeper")}
         if "kazoo" in pythons:
@@ -49,21 +45,23 @@ def measure(run: Run) -> None:
             for turn in range(run.rounds):
                 for library, python in pythons.items():
                     title, system, _ = LIBRARIES[library]
+                    if library == "etcd3" and SHAPES[shape][1] in ("read", "mixed"):
+                        continue
                     try:
-                        rate, cpu = sample(python, library, clusters[system], shape, turn, run.seconds)
+                        found = sample(python, library, clusters[system], shape, turn, run.seconds)
                     except Failure as failure:
                         run.fault(f"Python, {shape}, {title}: {failure}")
                         continue
-                    samples[shape, library].append((rate, cpu))
-                    progress(f"Python, {shape}, {title}: {rate:,.0f} cycles/s; µs a cycle: {cpu:,.0f}")
+                    samples[shape, library].append(found)
+                    progress(f"Python, {shape}, {title}: {rate_cell([found])} cycles/s; µs a cycle: {figure(found.load)}")
 
     def row(shape: str) -> list[str]:
-        means = {one: [*map(statistics.fmean, zip(*samples[shape, one]))] for one in pythons if samples[shape, one]}
-        own, peers = ([means[one][0] for one in some if one in means] for some in (OWN, PEERS))
+        own, peers = ([rate for one in some if (rate := mean("rate", samples[shape, one]))] for some in (OWN, PEERS))
         lead = ratio(min(own, default=None), max(peers, default=None))
-        cells = [f"{figure(means[one][0])} ({figure(means[one][1])})" if one in means else "–" for one in pythons]
+        rounds = [samples[shape, one] for one in pythons]
+        cells = [f"{rate_cell(one)}; {figure(mean('load', one))}" if one else "–" for one in rounds]
         return [shape, *cells, figure(lead, 2), "≥ 2", verdict(lead >= 2 if lead else None)]
 
     head = ["Shape", *(LIBRARIES[one][0] for one in pythons), "the slower way to the best peer", "goal", "met"]
-    table("Cycles a second from one Python process (its CPU time a cycle in µs)", head, [
+    table(f"Cycles a second from one Python process {WAITS}; its CPU time a cycle in µs", head, [
         row(shape) for shape in SHAPES if pythons])

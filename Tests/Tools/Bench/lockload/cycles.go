@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"log"
+	"math/rand"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -35,8 +36,33 @@ type race struct {
 	work    atomic.Int64
 	done    atomic.Int64
 	stopped atomic.Bool
+	// Closed after stopped is set.
+	over chan struct{}
+	// The times from a call to its grant.
+	mutex sync.Mutex
+	waits []time.Duration
 	// Receives a value from each client that stops. Such a client keeps its lock.
 	parked chan struct{}
+}
+
+// takeWaits returns the times of the acquisitions since its last call.
+func (r *race) takeWaits() []time.Duration {
+	r.mutex.Lock()
+	defer r.mutex.Unlock()
+	waits := r.waits
+	r.waits = nil
+	return waits
+}
+
+// pause waits for a client's next cycle, and returns the moment at which that was due. The moments
+// are random, and do not depend on the answers. So a client that is late catches up.
+func (r *race) pause(last time.Time) time.Time {
+	due := last.Add(time.Duration(rand.ExpFloat64() * float64(*clients) / *rate * float64(time.Second)))
+	select {
+	case <-time.After(time.Until(due)):
+	case <-r.over:
+	}
+	return due
 }
 
 // run closes started when the client has queued or held for the first time.
@@ -48,11 +74,17 @@ func (r *race) run(number int, c client, started chan struct{}) {
 	if *names == "one" {
 		lock, resource = prefix+"order", &r.shared
 	}
-	for cycle := 0; ; cycle++ {
+	for cycle, due := 0, time.Now(); ; cycle++ {
+		if *rate > 0 {
+			queued()
+			due = r.pause(due)
+		}
 		if *names == "new" {
 			lock, resource = own+"-"+strconv.Itoa(cycle), &guard{}
 		}
+		called := time.Now()
 		token, err := c.acquire(lock, queued)
+		wait := time.Since(called)
 		check(err)
 		if r.stopped.Load() {
 			r.parked <- struct{}{}
@@ -62,6 +94,9 @@ func (r *race) run(number int, c client, started chan struct{}) {
 		check(resource.use(token, time.Duration(r.work.Load())))
 		check(c.release())
 		r.done.Add(1)
+		r.mutex.Lock()
+		r.waits = append(r.waits, wait)
+		r.mutex.Unlock()
 	}
 }
 
@@ -73,7 +108,7 @@ func cycles() {
 	watchOtherKeys(*watches)
 	holdSlots(*slots - 1)
 	all := connectClients()
-	r := race{parked: make(chan struct{}, len(all))}
+	r := race{parked: make(chan struct{}, len(all)), over: make(chan struct{})}
 	// Holders stay for a moment at first. Otherwise a second holder would hardly ever meet one.
 	r.work.Store(int64(time.Millisecond))
 	time.AfterFunc(*warmUp/2, func() { r.work.Store(0) })
@@ -93,14 +128,19 @@ func cycles() {
 	limit.Stop()
 	time.Sleep(*warmUp / 2)
 
+	r.takeWaits()
 	began, before := begin(), r.done.Load()
 	time.Sleep(*duration)
-	total, seconds := r.done.Load(), time.Since(began).Seconds()
+	total, seconds, waits := r.done.Load(), time.Since(began).Seconds(), r.takeWaits()
 	if total == before {
 		log.Fatal("no cycle has ended")
 	}
-	report(figures{"cycles": total - before, "seconds": seconds, "all_cycles": total})
+	report(figures{
+		"cycles": total - before, "seconds": seconds, "all_cycles": total,
+		"p50_ms": quantile(waits, 0.5), "p99_ms": quantile(waits, 0.99),
+	})
 	r.stopped.Store(true)
+	close(r.over)
 	<-r.parked
 	for count := 1; count < len(all) && *names != "one"; count++ {
 		<-r.parked

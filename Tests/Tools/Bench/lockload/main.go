@@ -37,7 +37,7 @@ var (
 	duration    = flag.Duration("duration", 2*time.Second, "the time of the measurement")
 	watches     = flag.Int("watches", 0, "cycles with etcd's client: idle watches of other keys")
 	slots       = flag.Int("slots", 1, "cycles of acquire on one latch: its slots; all but one stay held")
-	rate        = flag.Float64("rate", 0, "flood: calls a second; 0 keeps 64 calls open on each connection")
+	rate        = flag.Float64("rate", 0, "cycles or calls a second; with 0 cycles has no pauses, and flood keeps 64 calls open on each connection")
 )
 
 var modes = map[string]func(){
