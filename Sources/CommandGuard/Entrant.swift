@@ -44,6 +44,8 @@ struct Entrant: Sendable {
 
     /// Reads the terms of the latch.
     func history() async -> Result<OwnRequests.History, Refused> {
+        // A waiting group holds some latches without its command. It has no interval to use up.
+        guard rules.mode.also.isEmpty else { return .success(.init(terms: [])) }
         do {
             return .success(.init(try await cluster.history(name, namespace: namespace)))
         } catch let error as LatchError where error.code == .notFound {
@@ -55,15 +57,21 @@ struct Entrant: Sendable {
 
     /// Reads whether a request would get the latch at once.
     func isFree() async -> Result<Bool, Refused> {
-        do {
-            let latch = try await cluster.latch(name, namespace: namespace)
-            let hasRoom = latch.slots == rules.slots && latch.holders.count < latch.slots
-            return .success(latch.participants.isEmpty || hasRoom)
-        } catch let error as LatchError where error.code == .notFound {
-            return .success(true)
-        } catch {
-            return .failure(refusal(error))
+        for name in [name] + rules.mode.also {
+            do {
+                let latch = try await cluster.latch(name, namespace: namespace)
+                let fits =
+                    rules.mode.isShared
+                    ? latch.isShared : !latch.isShared && latch.slots == rules.slots
+                let hasRoom = fits && latch.waiting.isEmpty && latch.holders.count < latch.slots
+                guard latch.participants.isEmpty || hasRoom else { return .success(false) }
+            } catch let error as LatchError where error.code == .notFound {
+                continue
+            } catch {
+                return .failure(refusal(error))
+            }
         }
+        return .success(true)
     }
 
     private func refusal(_ error: any Error) -> Refused {
@@ -78,7 +86,8 @@ struct Entrant: Sendable {
             let hold = try await cluster.hold(
                 name, namespace: namespace, participant: participant, ttl: rules.budget.ttl,
                 isOnlyIfFree: rules.isOnlyIfFree, slots: rules.slots,
-                minimumInterval: replaced == nil ? rules.minimumInterval : .zero, value: value)
+                minimumInterval: replaced == nil ? rules.minimumInterval : .zero, value: value,
+                mode: rules.mode)
             held.set(hold)
             return hold
         } catch {
@@ -105,16 +114,23 @@ struct Entrant: Sendable {
             return false
         }
         var hasHeld = false
+        var listening: Task<Void, Never>?
+        defer { listening?.cancel() }
         for await state in hold.states {
             switch state {
             case .idle: continue
             case .queued(let position):
-                tell(.queued(position: position, holder: await hold.holderName()))
+                let latch = rules.mode.also.isEmpty ? nil : hold.awaitedLatch
+                tell(.queued(position: position, holder: await hold.holderName(), latch: latch))
             case .holding(let grant), .jeopardy(let grant):
                 if !hasHeld { try await confirmTakeover(by: hold) }
                 if !hasHeld, !value.isEmpty, !hold.publishesValue { publish(on: hold) }
                 hasHeld = true
+                // A grant that already drains starts no command.
+                if let drain = grant.drain { report(drain) }
                 tell(.holding(RunGrant(grant)))
+                listening =
+                    listening ?? Task { if let drain = await grant.draining() { report(drain) } }
             // A skip that came while the stream was broken has no cause. A new request shows it.
             case .lost(.removed) where !hasHeld && rules.minimumInterval > .zero && replaced == nil:
                 return true
@@ -124,6 +140,10 @@ struct Entrant: Sendable {
             }
         }
         return false
+    }
+
+    private func report(_ drain: Drain) {
+        tell(.draining(drain.words, until: .now + drain.remaining))
     }
 
     /// Publishes the value in a task, so that a slow node delays no report.

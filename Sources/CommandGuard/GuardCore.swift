@@ -50,6 +50,8 @@ struct GuardCore {
     /// Set once the command is being ended. `killAt` is the latest moment for SIGKILL.
     private var ending: (reason: GuardReason, killAt: BootTime)?
     private var end: ProcessEnd?
+    /// The end of a drain. It never delays the signals of the deadline.
+    private var drainEnd: BootTime?
     private var wasTerminated = false
     private var isOver = false
 
@@ -62,6 +64,12 @@ struct GuardCore {
     private var termAt: BootTime { killAt - timing.killGrace }
     private var jeopardyAt: BootTime { deadline - timing.jeopardyLead }
 
+    /// Whether the processes that the command has left may go on. At a drain a shell script dies
+    /// at once, and its children need the time.
+    private func isPatient(at now: BootTime) -> Bool {
+        drainEnd.map { now < $0 - timing.margin - timing.killGrace } ?? false
+    }
+
     /// From this moment on it is too late to start the command.
     var latestStart: BootTime { termAt }
 
@@ -70,7 +78,10 @@ struct GuardCore {
 
     /// Returns the latest moment for the next ``Input/tick``.
     func wake(after now: BootTime) -> BootTime {
-        guard let ending else { return isWarned ? termAt : min(jeopardyAt, termAt) }
+        guard let ending else {
+            let due = isWarned ? termAt : min(jeopardyAt, termAt)
+            return end == nil ? due : min(due, now + Self.lookingPeriod)
+        }
         if end == nil, now < ending.killAt { return ending.killAt }
         return now + Self.lookingPeriod
     }
@@ -84,6 +95,10 @@ struct GuardCore {
             isWarned = now >= jeopardyAt && isWarned
             return check(now)
         case .order(.end): return begin(.told, now) + check(now)
+        case .order(.drain(let moment)):
+            guard ending == nil, drainEnd == nil else { return check(now) }
+            drainEnd = moment
+            return [.signalAll(SIGTERM)] + check(now)
         case .order(.signal(let number)): return [.signalGroup(number)] + check(now)
         case .orphaned: return begin(.orphaned, now) + check(now)
         case .commandEnded(let how):
@@ -91,11 +106,16 @@ struct GuardCore {
             end = how
             let actions: [Action] = [.report(.exited(how))]
             // Look before sending signals: usually the command has left nothing behind.
-            if ending == nil { ending = (.finished, min(now + timing.killGrace, killAt)) }
+            noteFinish(now)
             return actions + [.lookForLeft]
         case .left(let isAnyLeft): return looked(isAnyLeft)
         case .tick: return check(now)
         }
+    }
+
+    private mutating func noteFinish(_ now: BootTime) {
+        guard ending == nil, end != nil, !isPatient(at: now) else { return }
+        ending = (.finished, min(now + timing.killGrace, killAt))
     }
 
     private mutating func begin(_ reason: GuardReason, _ now: BootTime) -> [Action] {
@@ -107,12 +127,13 @@ struct GuardCore {
 
     private mutating func check(_ now: BootTime) -> [Action] {
         var actions: [Action] = []
+        noteFinish(now)
         if ending == nil {
             if !isWarned, now >= jeopardyAt {
                 isWarned = true
                 actions += [.report(.jeopardy), .startJeopardyCommand]
             }
-            guard now >= termAt else { return actions }
+            guard now >= termAt else { return end == nil ? actions : actions + [.lookForLeft] }
             actions += begin(.deadline, now)
         }
         guard let ending else { return actions }
@@ -127,7 +148,7 @@ struct GuardCore {
             isOver = true
             return [.report(.gone), .finish]
         }
-        guard !wasTerminated else { return [] }
+        guard ending != nil, !wasTerminated else { return [] }
         wasTerminated = true
         return [.report(.ending(.finished)), .signalAll(SIGTERM)]
     }

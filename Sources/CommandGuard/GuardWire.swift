@@ -6,6 +6,8 @@ enum GuardOrder: Hashable, Sendable {
     case deadline(BootTime)
     /// End the command, because the latch is lost or no longer wanted.
     case end
+    /// Ask the command to end. The cluster ends the grant at this moment.
+    case drain(BootTime)
     /// Pass this signal on to the command's process group.
     case signal(Int32)
 
@@ -13,6 +15,7 @@ enum GuardOrder: Hashable, Sendable {
         switch self {
         case .deadline(let moment): "deadline \(moment.nanoseconds)"
         case .end: "end"
+        case .drain(let moment): "drain \(moment.nanoseconds)"
         case .signal(let number): "signal \(number)"
         }
     }
@@ -21,7 +24,7 @@ enum GuardOrder: Hashable, Sendable {
     init?(line: String) {
         let number = line.split(separator: " ").last.flatMap { Int64($0) } ?? 0
         let orders: [Self] = [
-            .deadline(BootTime(nanoseconds: number)), .end,
+            .deadline(BootTime(nanoseconds: number)), .end, .drain(BootTime(nanoseconds: number)),
             .signal(Int32(truncatingIfNeeded: number)),
         ]
         guard let order = orders.first(where: { $0.line == line }) else { return nil }

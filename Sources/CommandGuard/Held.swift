@@ -47,7 +47,8 @@ extension RunGrant {
     init(_ grant: Grant) {
         self.init(
             fencingToken: grant.fencingToken, term: grant.term,
-            deadline: BootTime(noLaterThan: grant.deadline), slot: grant.slot)
+            deadline: BootTime(noLaterThan: grant.deadline), slot: grant.slot,
+            also: Array(grant.parts.dropFirst()))
     }
 }
 

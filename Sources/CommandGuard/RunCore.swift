@@ -5,7 +5,8 @@ import LatchClient
 /// argument. The guard decides independently, and either of the two is enough to end the command.
 struct RunCore {
     enum Input: Hashable, Sendable {
-        case queued(position: Int, holder: String?)
+        /// `latch` is the one that a group waits for.
+        case queued(position: Int, holder: String?, latch: String? = nil)
         case holding(RunGrant)
         /// A renewal was acknowledged. The latch is certainly held until this moment.
         case renewed(BootTime)
@@ -13,6 +14,8 @@ struct RunCore {
         case heard
         /// Whether the servers renew nothing, because the right to the latch was withdrawn.
         case lacksRight(Bool)
+        /// The holder is asked to release the latch before this moment. It may be repeated.
+        case draining(String, until: BootTime)
         case lost(String)
         case skipped(sinceLastTerm: Duration)
         case refused(String, isWorthRetrying: Bool)
@@ -54,6 +57,8 @@ struct RunCore {
     private var phase = Phase.waiting
     private var loss: String?
     private var end: ProcessEnd?
+    /// The end of the drain that the command was told of.
+    private var drainEnd: BootTime?
     private var failure: String?
     /// The last SIGINT or SIGTERM for the command. After such a signal, a loss of the latch does
     /// not start the command again. SIGHUP and SIGQUIT do not count, because many commands survive
@@ -103,13 +108,17 @@ struct RunCore {
 
     private mutating func handleWaiting(_ input: Input, _ now: BootTime) -> [Action] {
         switch input {
-        case .queued(let position, let holder):
+        case .queued(let position, let holder, let latch):
             if rules.isOnlyIfFree { return finish(.busy(holder: holder)) }
-            return [.say(waitingText(position: position, holder: holder))] + checkWait(now)
+            let text = waitingText(position: position, holder: holder, latch: latch)
+            return [.say(text)] + checkWait(now)
         case .holding(let grant):
             wasGranted = true
             let actions = startIfFresh(grant, now)
             return actions.isEmpty ? [.say("granted; waiting for a renewal first")] : actions
+        case .draining:
+            wasGranted = true
+            return finish(.drained(nil))
         case .lost(let reason): return finish(.lost(reason))
         case .skipped(let since): return finish(.skipped(sinceLastTerm: since))
         case .refused(let reason, let isWorthRetrying):
@@ -152,7 +161,7 @@ struct RunCore {
             return startIfFresh(grant, now)
         case .queued, .skipped: return finish(.lost("the latch was handed over"))
         case .tick: return now < grant.deadline ? [] : finish(.lost(Self.lateness))
-        case .lost, .refused, .signal: return handleWaiting(input, now)
+        case .draining, .lost, .refused, .signal: return handleWaiting(input, now)
         case .heard, .lacksRight, .report, .notStarted, .guardVanished, .killed: return []
         }
     }
@@ -176,6 +185,7 @@ struct RunCore {
         case .lacksRight(let isLacking):
             lacksRight = isLacking
             return []
+        case .draining(let reason, let moment): return drain(reason, until: moment)
         case .queued, .skipped: return lose("the latch was handed over")
         case .lost(let reason), .refused(let reason, _): return lose(reason)
         case .signal(let number):
@@ -236,8 +246,16 @@ struct RunCore {
         return [.order(.deadline(deadline)), .publish(grant)]
     }
 
+    /// A command that already ends for another reason gets no further signal.
+    private mutating func drain(_ reason: String, until moment: BootTime) -> [Action] {
+        guard drainEnd == nil, loss == nil, end == nil, ending != SIGTERM else { return [] }
+        drainEnd = moment
+        return [.order(.drain(moment)), .say("DRAINING: \(reason); the command gets SIGTERM")]
+    }
+
     private mutating func lose(_ reason: String) -> [Action] {
-        guard loss == nil, end == nil else { return [] }
+        // During a drain, processes that the command has left still work.
+        guard loss == nil, end == nil || drainEnd != nil else { return [] }
         loss = reason
         return [.order(.end), .say("LOST: \(reason); ending the command")]
     }
@@ -275,7 +293,7 @@ struct RunCore {
         case .ending(.told), .ending(.orphaned): return []
         case .exited(let how):
             end = how
-            lingeringAt = now + rules.budget.killGrace + Silence.patience
+            lingeringAt = max(now, drainEnd ?? now) + rules.budget.killGrace + Silence.patience
             return []
         case .gone: return finish(conclusion)
         }
@@ -290,7 +308,8 @@ struct RunCore {
         if isKilling, end == nil || end == .signaled(SIGKILL) {
             return .lost("the deadline passed")
         }
-        return end.map(RunEnd.ended) ?? .failed("the command ended without a code")
+        guard let end else { return .failed("the command ended without a code") }
+        return drainEnd == nil || ending != nil ? .ended(end) : .drained(end)
     }
 
     private mutating func finish(_ end: RunEnd) -> [Action] {
@@ -307,4 +326,11 @@ struct RunGrant: Hashable, Sendable {
     /// The latch is certainly held until this moment.
     var deadline: BootTime
     var slot: Int = 0
+    /// The grants of the further latches of a group.
+    var also: [GrantPart] = []
+
+    /// The grants of all latches, in the order of the command line.
+    var parts: [GrantPart] {
+        [GrantPart(fencingToken: fencingToken, term: term, slot: slot)] + also
+    }
 }

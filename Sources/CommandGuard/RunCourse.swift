@@ -129,6 +129,7 @@ struct RunCourse {
         guard let pause = rules.pause(after: end, waited: now - waitsSince, isCutShort: hasRun)
         else { return .exit(end) }
         if case .lost = end { waitsSince = now + pause }
+        if case .drained = end { waitsSince = now + pause }
         request = .usual
         return .retry(end, after: pause)
     }
@@ -138,7 +139,7 @@ struct RunCourse {
         switch end {
         case .busy, .notInTime, .skipped: return true
         case .lost: return wasGranted || rules.minimumInterval > .zero
-        case .ended, .interrupted, .refused, .failed, .notExecuted: return false
+        case .ended, .drained, .interrupted, .refused, .failed, .notExecuted: return false
         }
     }
 }

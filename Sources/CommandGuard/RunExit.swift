@@ -1,6 +1,8 @@
 /// The exit codes of `latchctl run` itself. `timeout`, `env` and shells use the same numbers where
 /// they have one. Commands rarely use codes as high as these.
 package enum RunExit {
+    /// The holder was asked to drain, and released the latch in time.
+    static let drained: Int32 = 119
     /// `--min-interval`: a term began within the interval.
     static let skipped: Int32 = 120
     /// The latch was lost, so the command was ended.

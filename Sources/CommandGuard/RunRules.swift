@@ -1,9 +1,13 @@
+package import LatchClient
+
 /// The result of one attempt to run the command under the latch.
 enum RunEnd: Hashable, Sendable {
     /// The command ended by itself.
     case ended(ProcessEnd)
     /// The latch was lost. If the command ran, it was ended because of that.
     case lost(String)
+    /// The holder was asked to drain, and the command has ended. Nil: it had not started.
+    case drained(ProcessEnd?)
     /// Another participant holds the latch, and the user did not want to wait.
     case busy(holder: String?)
     /// The latch was not granted in time.
@@ -24,6 +28,7 @@ enum RunEnd: Hashable, Sendable {
         switch self {
         case .ended(let end): end.code
         case .lost: RunExit.lost
+        case .drained: RunExit.drained
         case .busy: RunExit.busy
         case .notInTime: RunExit.notInTime
         case .skipped: RunExit.skipped
@@ -32,6 +37,12 @@ enum RunEnd: Hashable, Sendable {
         case .failed: RunExit.failure
         case .notExecuted(let obstacle): obstacle.code
         }
+    }
+
+    /// The exit status for the history: that of the command, if it ran.
+    var status: UInt8 {
+        if case .drained(let end?) = self { return UInt8(clamping: end.code) }
+        return UInt8(clamping: code)
     }
 }
 
@@ -48,6 +59,8 @@ package struct RunRules: Sendable {
     package var slots: Int = 1
     /// `--min-interval`. Zero: none.
     package var minimumInterval: Duration = .zero
+    /// `--shared`, `--also`, `--priority` and `--preempt`.
+    package var mode: ParticipationMode = ParticipationMode()
     /// `--conflict-exit-code`. Nil: each conflict has its own code.
     package var conflictCode: Int32?
 
@@ -66,7 +79,7 @@ package struct RunRules: Sendable {
     /// - Parameters:
     ///   - end: The result of the last attempt.
     ///   - waited: The time since this wait for the latch began.
-    ///   - isCutShort: Whether a loss has ended the command in an earlier attempt.
+    ///   - isCutShort: Whether a loss or a drain has ended the command in an earlier attempt.
     func pause(after end: RunEnd, waited: Duration, isCutShort: Bool = false) -> Duration? {
         switch end {
         case .skipped(let sinceLastTerm):
@@ -74,7 +87,7 @@ package struct RunRules: Sendable {
             let rest = max(minimumInterval - sinceLastTerm, .milliseconds(100))
             return isCutShort && wait.map { waited + rest < $0 } != false ? rest : nil
         case .ended, .busy, .notInTime, .interrupted, .failed, .notExecuted: return nil
-        case .lost: return isRetried ? .milliseconds(100) : nil
+        case .lost, .drained: return isRetried ? .milliseconds(100) : nil
         case .refused(_, let isWorthRetrying):
             guard isWorthRetrying else { return nil }
             if let wait { return waited < wait ? .milliseconds(500) : nil }
@@ -88,7 +101,7 @@ package struct RunRules: Sendable {
         switch end {
         case .skipped where isCutShort: RunExit.lost
         case .busy, .notInTime, .skipped: isCutShort ? end.code : conflictCode ?? end.code
-        case .ended, .lost, .interrupted, .refused, .failed, .notExecuted: end.code
+        case .ended, .lost, .drained, .interrupted, .refused, .failed, .notExecuted: end.code
         }
     }
 }

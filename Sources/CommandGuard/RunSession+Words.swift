@@ -9,6 +9,12 @@ extension RunSession.Plan {
         case .ended(.signaled(let number)): say("the command was ended by signal \(number)")
         case .lost(let reason):
             warn("the latch was lost: \(reason)" + (next.map { "; \($0)" } ?? ""))
+        case .drained:
+            let text = "drained: the latch was given up on request"
+            if let next { say("\(text); \(next)") } else { warn(text) }
+        case .busy where rules.mode.isShared: say("a writer holds or waits, or 1,000 readers hold")
+        case .busy(let holder) where !rules.mode.also.isEmpty:
+            say("one of the latches is held by \(holder.map(printable) ?? "somebody else")")
         case .busy(let holder):
             let name = holder.map(printable) ?? "somebody else"
             let slots = rules.slots
@@ -35,14 +41,4 @@ extension RunSession.Plan {
 
     /// Reports something even with `--quiet`.
     func warn(_ text: String) { Console.mention("latchctl: \(text)") }
-}
-
-/// Returns the place of a waiting participant as one line.
-/// - Parameter position: The place among all participants, of which the holders come first.
-package func waitingText(position: Int, holder: String?) -> String {
-    guard let holder else {
-        return "waiting, behind \(counted(max(1, position - 1), "participant", "participants"))"
-    }
-    let others = position > 2 ? " and \(counted(position - 2, "other", "others"))" : ""
-    return "waiting, behind \(printable(holder))\(others)"
 }

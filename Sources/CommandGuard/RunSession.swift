@@ -156,13 +156,15 @@ package final class RunSession {
     }
 
     private func rehearse() async throws(Interruption) -> RunEnd? {
-        let grant = RunGrant(fencingToken: .max, term: 1, deadline: .now + Rehearsal.limit)
+        var grant = RunGrant(fencingToken: .max, term: 1, deadline: .now + Rehearsal.limit)
+        grant.also = plan.rules.mode.also.flatMap { [grant] _ in grant.parts }
         let link: GuardLink
         do {
             plan.inherited.closeOthersOnExec()
             link = try GuardLink(
                 timing: Rehearsal.timing, deadline: grant.deadline, terminalGroup: 0,
-                jeopardyCommand: [], command: plan.command, environment: environment(grant),
+                jeopardyCommand: [], command: plan.command,
+                environment: plan.variables(grant, deadlineFile: file?.path),
                 defaultSignals: signals.defaults, isRehearsal: true)
         } catch {
             return .failed(error.message)
@@ -288,14 +290,13 @@ package final class RunSession {
         guard BootTime.now < grant.deadline - timing.margin - timing.killGrace else {
             return [.report(.late), .report(.gone)]
         }
-        let slot = plan.rules.slots > 1 ? ", slot \(grant.slot)" : ""
-        plan.say("HOLDING token \(grant.fencingToken), term \(grant.term)\(slot)")
+        plan.say(holdingText(grant.parts, mode: plan.rules.mode, slots: plan.rules.slots))
         do {
             plan.inherited.closeOthersOnExec()
             let link = try GuardLink(
                 timing: timing, deadline: grant.deadline,
                 terminalGroup: Self.ownTerminalGroup(), jeopardyCommand: plan.jeopardyCommand,
-                command: plan.command, environment: environment(grant),
+                command: plan.command, environment: plan.variables(grant, deadlineFile: file?.path),
                 defaultSignals: signals.defaults)
             self.link = link
             let number = attempt
@@ -319,27 +320,9 @@ package final class RunSession {
         return isatty(0) == 1 && tcgetpgrp(0) == group ? group : 0
     }
 
-    private func environment(_ grant: RunGrant) -> [String: String] {
-        plan.environment.merging([
-            "LATCHD_LATCH": plan.name, "LATCHD_NAMESPACE": plan.namespace,
-            "LATCHD_PARTICIPANT": plan.participant,
-            "LATCHD_FENCING_TOKEN": String(grant.fencingToken), "LATCHD_TERM": String(grant.term),
-            "LATCHD_SLOT": String(grant.slot), "LATCHD_SLOTS": String(plan.rules.slots),
-            DeadlineFile.variable: file?.path ?? "",
-        ]) { $1 }
-    }
-
     private func publish(_ grant: RunGrant) {
         guard let file else { return }
-        let left = milliseconds(grant.deadline - .now)
-        let unix = Int64(Date().timeIntervalSince1970 * 1_000) + left
-        // `deadline_boottime_ns` is on CLOCK_BOOTTIME, which also runs while the machine sleeps.
-        // `deadline_unix_ms` is the same moment on the wall clock, which may be changed.
-        file.write([
-            "namespace": plan.namespace, "latch": plan.name, "participant": plan.participant,
-            "fencing_token": String(grant.fencingToken), "term": grant.term, "slot": grant.slot,
-            "deadline_boottime_ns": grant.deadline.nanoseconds, "deadline_unix_ms": unix,
-        ]) { [isQuiet = plan.isQuiet] in
+        file.write(plan.deadlineJSON(grant)) { [isQuiet = plan.isQuiet] in
             if !isQuiet { Console.mention("latchctl: WARNING: \($0)") }
         }
     }
@@ -359,7 +342,7 @@ package final class RunSession {
         guard let hold = held.take() else { return }
         // The servers end this term themselves. The history must not say that the holder left.
         if case .lost = end, hold.lacksRight { return }
-        hold.grant?.report(exitStatus: UInt8(clamping: end.code))
+        hold.grant?.report(exitStatus: end.status)
         do {
             try await hold.leave()
         } catch {

@@ -7,7 +7,7 @@ struct Get: AsyncParsableCommand {
         abstract: "Shows one latch: its holder, token, published text and waiting participants.",
         discussion: """
             The answer contains every change that was acknowledged before the question. A latch with several slots \
-            shows all its holders.
+            or with readers shows all its holders. Modes and running drains are shown too.
 
             Examples:
               latchctl get nightly-report
@@ -35,17 +35,20 @@ func latchText(_ latch: LatchInfo) -> String {
         "namespace  \(printable(latch.namespace))",
     ]
     if latch.slots > 1 {
-        lines.append("slots      \(latch.holders.count) of \(latch.slots) held")
+        if !latch.isShared {
+            lines.append("slots      \(latch.holders.count) of \(latch.slots) held")
+        }
         for (place, holder) in latch.holders.enumerated() {
             let value = holder.value.isEmpty ? "" : ", value \(printable(holder.value))"
+            let slot = latch.isShared ? "" : "slot \(holder.slot): "
             lines.append(
-                "\(place == 0 ? "holders" : "       ")    slot \(holder.slot): \(printable(holder.name)), "
+                "\(place == 0 ? "holders" : "       ")    \(slot)\(latch.label(at: place)), "
                     + "token \(holder.fencingToken), term \(holder.term)\(value)")
         }
         lines.append("index      \(latch.index)")
     } else {
         lines += [
-            "holder     \(latch.holder.map(printable) ?? "nobody")",
+            "holder     \(latch.holder == nil ? "nobody" : latch.label(at: 0))",
             "token      \(latch.fencingToken.map(String.init) ?? "unknown")",
             "term       \(latch.term)",
             "index      \(latch.index)",
@@ -55,14 +58,15 @@ func latchText(_ latch: LatchInfo) -> String {
         }
         if !latch.value.isEmpty { lines.append("value      \(printable(latch.value))") }
     }
-    let waiting = latch.waiting
+    let waiting = latch.waitingLabels
     if waiting.isEmpty {
         lines.append("waiting    nobody")
     } else {
         for (place, participant) in waiting.enumerated() {
             let title = place == 0 ? "waiting  " : "         "
-            lines.append("\(title)  \(place + 1). \(printable(participant))")
+            lines.append("\(title)  \(place + 1). \(participant)")
         }
     }
+    lines += latch.modeNotes.map { "note       \($0)" }
     return lines.joined(separator: "\n")
 }

@@ -15,12 +15,17 @@ struct Hold: AsyncParsableCommand {
             With --http, latchctl answers HTTP requests. / tells as JSON who holds the latch, and the token and \
             remaining time of its own grant. /leader gives 200 only while this process certainly holds, else 503.
 
+            At a drain, latchctl prints DRAINING: stop the work, and then end latchctl. With --http it answers 503, \
+            releases the latch within a TTL, and waits again unless it was evicted.
+
             Examples:
               latchctl hold nightly-report
               latchctl hold nightly-report --participant "$(hostname)" --ttl 5s
               latchctl hold nightly-report --publish "$(hostname):8080"
               latchctl hold database --http 127.0.0.1:4040
               latchctl hold shards --slots 3
+              latchctl hold database --priority 10 --preempt --drain 1m
+              latchctl hold accounts --also invoices --shared
               latchctl hold nightly-report | grep --line-buffered HOLDING
               latchctl hold nightly-report --json | jq --unbuffered -r .fencing_token
 
@@ -41,6 +46,7 @@ struct Hold: AsyncParsableCommand {
     var ttl: TimeSpan = TimeSpan(.seconds(10))
 
     @OptionGroup var holding: HoldingOptions
+    @OptionGroup var modes: ModeOptions
 
     @Option(
         help: ArgumentHelp(
@@ -55,6 +61,7 @@ struct Hold: AsyncParsableCommand {
         guard ttl.duration >= .milliseconds(10), ttl.duration <= .seconds(86_400) else {
             throw ValidationError("--ttl must be between 10ms and 24h, not \(ttl).")
         }
+        try modes.check(name: latch.name, slots: holding.slots)
     }
 
     func run() async throws {
@@ -64,29 +71,48 @@ struct Hold: AsyncParsableCommand {
         let site = try await listen()
         defer { Console.finishMentions(within: 1) }
         try await cluster.withCluster { cluster in
-            let hold = try await reportingSilence(of: nil) {
-                try await cluster.hold(
-                    latch.name, namespace: latch.namespace, participant: participant,
-                    ttl: ttl.duration, slots: holding.slots)
-            }
-            let showing = site?.show(hold, on: cluster)
-            defer { showing?.cancel() }
+            while try await takePart(in: cluster, as: participant, site, interrupts) {}
+        }
+    }
+
+    /// Joins the latch, and stays until a signal, a loss or a drain. Returns whether to join again.
+    private func takePart(
+        in cluster: LatchCluster, as participant: String, _ site: HoldSite?,
+        _ interrupts: Interrupts
+    ) async throws -> Bool {
+        let hold = try await reportingSilence(of: nil) {
+            try await cluster.hold(
+                latch.name, namespace: latch.namespace, participant: participant,
+                ttl: ttl.duration, isOnlyIfFree: false, slots: holding.slots, mode: modes.mode)
+        }
+        let showing = site?.show(hold, on: cluster)
+        defer { showing?.cancel() }
+        say(
+            "joined \(printable(latch.name)) as \(printable(participant)), TTL \(ttl)",
+            ["event": "joined", "participant": participant])
+        let end = try await reportingSilence(of: hold) {
+            try await interrupts.run { await report(hold) }
+        }
+        guard let (reason, grant) = end, reason != .resigned else {
+            try await leave(hold)
+            guard let drain = end?.grant?.drain else { return false }
+            guard drain.kind == .eviction else { return true }
             say(
-                "joined \(printable(latch.name)) as \(printable(participant)), TTL \(ttl)",
-                ["event": "joined", "participant": participant])
-            let reason = try await reportingSilence(of: hold) {
-                try await interrupts.run { await report(hold) }
-            }
-            guard let reason else { return try await leave(hold) }
-            say("LOST: \(reason)", ["event": "lost", "reason": "\(reason)"])
-            // The loss comes a little before the deadline. Readers may work until the deadline.
-            if reason == .deadlinePassed {
-                try? await Task.sleep(until: min(hold.deadline, .now + .milliseconds(250)))
-            }
-            // The lease of a lost hold ends after its TTL at the latest.
-            try? await hold.leave()
+                "LOST: \(LossReason.evicted)", ["event": "lost", "reason": "\(LossReason.evicted)"])
             throw Exit.lost
         }
+        say("LOST: \(reason)", ["event": "lost", "reason": "\(reason)"])
+        // The loss comes a little before the deadline. Readers may work until the deadline.
+        let deadline = hold.deadline
+        if reason == .deadlinePassed {
+            try? await Task.sleep(until: min(deadline, .now + .milliseconds(250)))
+        } else if grant != nil, reason == .preempted || !modes.also.isEmpty {
+            // The cluster keeps these latches closed until the release, to prevent an overlap.
+            try await interrupts.run { try? await Task.sleep(until: deadline) }
+        }
+        // The lease of a lost hold ends after its TTL at the latest.
+        try? await hold.leave()
+        throw Exit.lost
     }
 
     /// Reports a change without waiting for the reader.
@@ -115,15 +141,16 @@ struct Hold: AsyncParsableCommand {
     private func listen() async throws -> HoldSite? {
         guard let http else { return nil }
         do {
-            return try await HoldSite(listeningOn: http)
+            return try await HoldSite(listeningOn: http, names: [latch.name] + modes.also)
         } catch let failure as ListenFailure {
             Console.complain("latchctl: --http: cannot listen on \(http): \(failure.reason)")
             throw Exit.failure
         }
     }
 
-    /// Reports every state until the participation ends or the task is cancelled.
-    private func report(_ hold: LatchHold) async -> LossReason? {
+    /// Reports every state until the participation ends or the task is cancelled. Returns the
+    /// last loss and the last grant.
+    private func report(_ hold: LatchHold) async -> (reason: LossReason, grant: Grant?)? {
         await withTaskGroup(of: Void.self) { publishing in
             defer { publishing.cancelAll() }
             var (latest, reason): (Grant?, LossReason?)
@@ -131,16 +158,19 @@ struct Hold: AsyncParsableCommand {
                 switch state {
                 case .queued(let position):
                     let holder = await hold.holderName()
+                    let name = modes.also.isEmpty ? nil : hold.awaitedLatch
                     say(
-                        waitingText(position: position, holder: holder),
-                        ["event": "waiting", "position": position, "holder": holder])
+                        waitingText(position: position, holder: holder, latch: name),
+                        ["event": "waiting", "position": position, "holder": holder, "name": name])
                 case .holding(let grant), .jeopardy(let grant):
                     if grant == latest { continue }
                     latest = grant
-                    let slot = holding.slots > 1 ? ", slot \(grant.slot)" : ""
                     say(
-                        "HOLDING token \(grant.fencingToken), term \(grant.term)\(slot)",
-                        grant.json(hasSlots: holding.slots > 1))
+                        holdingText(grant.parts, mode: modes.mode, slots: holding.slots),
+                        grant.json(
+                            hasSlots: holding.slots > 1, isShared: modes.shared,
+                            names: [latch.name] + modes.also))
+                    publishing.addTask { await answerDrain(of: grant, hold) }
                     // Every grant empties the value. Publish it in a task, so that a slow node
                     // delays no report.
                     if let value = holding.publish {
@@ -154,8 +184,19 @@ struct Hold: AsyncParsableCommand {
                 case .idle: continue
                 }
             }
-            return reason
+            return reason.map { ($0, latest) }
         }
+    }
+
+    /// Reports a drain. Only with `--http` does latchctl know when the work is over, and leaves.
+    private func answerDrain(of grant: Grant, _ hold: LatchHold) async {
+        guard let drain = await grant.draining() else { return }
+        let next = http == nil ? "Ctrl-C or SIGTERM releases it" : "/leader answers 503"
+        say("DRAINING: \(drain.words); \(next)", drain.json(event: "draining"))
+        // No answer has promised more than the present deadline.
+        guard http != nil, (try? await Task.sleep(until: grant.deadline)) != nil, grant.isValid
+        else { return }
+        try? await hold.leave()
     }
 
     private func leave(_ hold: LatchHold) async throws {
@@ -184,10 +225,11 @@ struct Hold: AsyncParsableCommand {
 }
 
 extension Grant {
-    func json(hasSlots: Bool) -> JSONObject {
+    func json(hasSlots: Bool, isShared: Bool = false, names: [String] = []) -> JSONObject {
         [
             "event": "holding", "fencing_token": String(fencingToken), "term": term,
-            "slot": hasSlots ? slot : nil,
+            "slot": hasSlots || isShared ? slot : nil, "shared": isShared ? true : nil,
+            "latches": groupJSON(parts, names: names),
         ]
     }
 }

@@ -1,3 +1,4 @@
+import CommandGuard
 import ConsoleOutput
 import Foundation
 import LatchClient
@@ -27,12 +28,15 @@ final class HoldSite: Sendable {
     private static let patience: TimeAmount = .seconds(10)
 
     private let endpoint: Endpoint
+    /// The latches of the participant.
+    private let names: [String]
     private let state: Mutex<State> = Mutex(State())
 
     /// Listens until the process ends.
     /// - Throws: `ListenFailure`.
-    init(listeningOn endpoint: Endpoint) async throws {
+    init(listeningOn endpoint: Endpoint, names: [String]) async throws {
         self.endpoint = endpoint
+        self.names = names
         let group = Self.group
         _ = try await ServerBootstrap(group: group)
             .serverChannelOption(.socketOption(.so_reuseaddr), value: 1)
@@ -100,7 +104,10 @@ final class HoldSite: Sendable {
             return (.notFound, ["error": "the paths are / and /leader"])
         }
         let (hold, latch, failure) = state.withLock { ($0.hold, $0.latch, $0.failure) }
-        let grant = hold?.grant
+        // Read the time first: after the signal of a drain, no answer may promise a later deadline.
+        let own = hold?.grant
+        let remaining = own?.remaining ?? .zero
+        let grant = own?.isDraining == false ? own : nil
         let status: HTTPResponseStatus = path == "/" || grant != nil ? .ok : .serviceUnavailable
         guard let hold, !hasForeignHost(request) else { return (status, ["holding": grant != nil]) }
         // The observed state may still name this participant after the end of its grant.
@@ -111,7 +118,8 @@ final class HoldSite: Sendable {
                 "holding": grant != nil, "participant": hold.participant,
                 "holder": grant == nil ? other?.name : hold.participant,
                 "fencing_token": grant.map { String($0.fencingToken) }, "term": grant?.term,
-                "slot": grant?.slot, "remaining_ms": grant.map { milliseconds($0.remaining) },
+                "slot": grant?.slot, "remaining_ms": grant.map { _ in milliseconds(remaining) },
+                "latches": grant.flatMap { groupJSON($0.parts, names: names) },
                 "latch": latch?.json, "latch_error": failure?.message,
             ]
         )

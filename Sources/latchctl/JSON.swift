@@ -8,6 +8,8 @@ extension LatchInfo {
             "participants": participants, "fencing_token": fencingToken.map { String($0) },
             "value": value.isEmpty ? nil : value, "index": index,
             "slots": slots > 1 ? slots : nil, "holders": slots > 1 ? holders.map(\.json) : nil,
+            "shared": isShared ? true : nil, "modes": modesJSON, "drains": drainsJSON,
+            "priority_pause_ms": priorityPause > .zero ? milliseconds(priorityPause) : nil,
         ]
     }
 }

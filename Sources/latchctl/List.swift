@@ -7,7 +7,7 @@ struct List: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Lists latches with their holders and the number of waiting participants.",
         discussion: """
-            A latch with several slots has one line for each holder.
+            A latch with several slots or with readers has one line for each holder. MODE is the mode of the holder.
 
             Examples:
               latchctl list
@@ -43,25 +43,33 @@ func listText(_ latches: [LatchInfo], _ paint: Paint = .none) -> String {
         ("NAMESPACE", .left), ("NAME", .left), ("HOLDER", .left), ("WAITING", .right),
         ("TERM", .right), ("TOKEN", .right),
     ]
-    if latches.contains(where: { $0.slots > 1 && $0.holder != nil }) {
+    let hasModes = latches.contains { latch in
+        latch.holders.indices.contains { !latch.modeWords(at: $0).isEmpty }
+    }
+    if hasModes { columns.append(("MODE", .left)) }
+    if latches.contains(where: { $0.slots > 1 && $0.holder != nil && !$0.isShared }) {
         columns.append(("SLOT", .left))
     }
     var table = Table(columns)
     for latch in latches {
         let names = [latch.namespace.isEmpty ? "\"\"" : latch.namespace, latch.name]
         let waiting = String(latch.waiting.count)
+        func mode(_ place: Int) -> [String] {
+            hasModes ? [latch.modeWords(at: place).joined(separator: ", ")] : []
+        }
         guard latch.slots > 1, !latch.holders.isEmpty else {
             let token = latch.fencingToken.map { String($0) } ?? "-"
             let cells = [latch.holder ?? "-", waiting, String(latch.term), token]
-            table.add(names + cells, tones: latch.holder == nil ? [:] : [2: .good])
+            table.add(names + cells + mode(0), tones: latch.holder == nil ? [:] : [2: .good])
             continue
         }
         for (row, holder) in latch.holders.enumerated() {
             let cells = [
                 holder.name, row == 0 ? waiting : "", String(holder.term),
-                String(holder.fencingToken), "\(holder.slot) (of \(latch.slots) slots)",
+                String(holder.fencingToken),
             ]
-            table.add(names + cells, tones: [2: .good])
+            let slot = latch.isShared ? [] : ["\(holder.slot) (of \(latch.slots) slots)"]
+            table.add(names + cells + mode(row) + slot, tones: [2: .good])
         }
     }
     return table.rendered(paint)

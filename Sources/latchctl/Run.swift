@@ -17,8 +17,13 @@ struct Run: AsyncParsableCommand {
 
             The command gets these environment variables: LATCHD_LATCH, LATCHD_NAMESPACE, LATCHD_PARTICIPANT, \
             LATCHD_TERM, LATCHCTL_ENDPOINTS, LATCHD_FENCING_TOKEN (send it to the protected resource, which must \
-            refuse smaller ones), LATCHD_SLOT, LATCHD_SLOTS, and LATCHD_DEADLINE_FILE (a JSON file with the time until \
-            which the latch is certainly held; every renewal replaces it).
+            refuse smaller ones), LATCHD_FENCING_TOKENS (those of the latch and of each --also, with spaces between \
+            them), LATCHD_MODE (exclusive or shared), LATCHD_SLOT, LATCHD_SLOTS, and LATCHD_DEADLINE_FILE (a JSON file \
+            with the time until which the latch is certainly held; every renewal replaces it).
+
+            An operator (handover --drain, evict --drain) or a waiter with --preempt may ask the holder to drain. The \
+            command then gets SIGTERM, and latchctl keeps the latch until the command has ended. If that takes longer \
+            than the drain, the latch is lost.
 
             With --slots, that many commands run at once, each in its own slot from 0 up. Each slot has its own tokens.
 
@@ -38,13 +43,17 @@ struct Run: AsyncParsableCommand {
               latchctl run --if-free backup -- rsync -a /srv /backup
               latchctl run --if-free --min-interval 23h --conflict-exit-code 0 --quiet report -- ./report
               latchctl run --slots 3 shards -- sh -c './worker --shard "$LATCHD_SLOT"'
+              latchctl run --retry --priority 10 --preempt worker -- ./worker
+              latchctl run accounts --also invoices -- ./settle
+              latchctl run --shared catalog -- ./export
               latchctl run --wait 30s migrate -- sh -c './migrate --fence "$LATCHD_FENCING_TOKEN"'
               latchctl run --on-jeopardy 'pkill -USR1 -f ./worker' worker -- ./worker
 
             Exit codes: the code of the command, or 128 plus the number of the signal that ended the command or the \
-            wait; 120 --min-interval: skipped, 121 the latch was lost, 122 the cluster did not answer or refused, 123 \
-            --if-free, --once: another participant holds the latch, 124 --wait is over, 125 latchctl or its guard \
-            failed, 126 the command cannot be executed, 127 the command was not found, 64 wrong usage.
+            wait; 119 the latch was released at a drain, 120 --min-interval: skipped, 121 the latch was lost, 122 the \
+            cluster did not answer or refused, 123 --if-free, --once: another participant holds the latch, 124 --wait \
+            is over, 125 latchctl or its guard failed, 126 the command cannot be executed, 127 the command was not \
+            found, 64 wrong usage.
             """)
 
     @OptionGroup var latch: LatchOptions
@@ -57,6 +66,7 @@ struct Run: AsyncParsableCommand {
 
     @OptionGroup var participant: ParticipantOptions
     @OptionGroup var holding: HoldingOptions
+    @OptionGroup var modes: ModeOptions
 
     @Option(
         help: ArgumentHelp(
@@ -100,7 +110,7 @@ struct Run: AsyncParsableCommand {
 
     @Flag(
         help:
-            "Wait for the latch and run the command again after a loss, or if the cluster does not answer."
+            "Wait for the latch and run the command again after a loss or a drain, or if the cluster does not answer."
     )
     var retry = false
 
@@ -122,6 +132,7 @@ struct Run: AsyncParsableCommand {
             budget: budget, wait: isWaiting ? wait?.duration : nil,
             isOnlyIfFree: ifFree || !isWaiting, isRetried: retry)
         rules.slots = holding.slots
+        rules.mode = modes.mode
         rules.minimumInterval = minInterval?.duration ?? .zero
         rules.conflictCode = conflictExitCode
         return rules
@@ -146,6 +157,9 @@ struct Run: AsyncParsableCommand {
                 "--retry waits for the latch, and --if-free (--once, --wait 0s) does not. Use only one of them."
             )
         }
+        try modes.check(
+            name: latch.name, slots: holding.slots, hasInterval: rules.minimumInterval > .zero,
+            isTry: rules.isOnlyIfFree)
         if let onJeopardy, (commandWords(onJeopardy) ?? []).isEmpty {
             throw ValidationError("--on-jeopardy is empty, or a quote in it is not closed.")
         }

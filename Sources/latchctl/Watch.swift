@@ -68,21 +68,26 @@ func watchJSON(_ latch: LatchInfo) -> JSONObject { ["event": "state", "latch": l
 /// Returns the state of a watched latch as one line.
 func watchText(_ latch: LatchInfo, _ paint: Paint = .none) -> String {
     let token = latch.fencingToken.map { "token \($0)" } ?? "token unknown"
-    guard let holder = latch.holder else {
+    guard latch.holder != nil else {
         return "term \(latch.term)  " + paint("nobody holds it", .doubtful)
     }
-    let waiting = latch.waiting.map(printable)
-    let queue = waiting.isEmpty ? "nobody waits" : "waiting: " + waiting.joined(separator: ", ")
+    let waiting = latch.waitingLabels
+    let line = waiting.isEmpty ? "nobody waits" : "waiting: " + waiting.joined(separator: ", ")
+    let queue = ([line] + latch.modeNotes).joined(separator: "  ")
     guard latch.slots == 1 else {
-        let holders = latch.holders.map { holder in
+        let holders = latch.holders.enumerated().map { place, holder in
             let value = holder.value.isEmpty ? "" : ", published: \(printable(holder.value))"
-            return "slot \(holder.slot): \(paint(printable(holder.name), .good)) "
+            let slot = latch.isShared ? "" : "slot \(holder.slot): "
+            return "\(slot)\(paint(latch.label(at: place), .good)) "
                 + "(term \(holder.term), token \(holder.fencingToken)\(value))"
         }
-        return
-            "\(holders.count) of \(latch.slots) slots held  \(holders.joined(separator: "  "))  \(queue)"
+        let count =
+            latch.isShared
+            ? counted(holders.count, "reader", "readers")
+            : "\(holders.count) of \(latch.slots) slots held"
+        return "\(count)  \(holders.joined(separator: "  "))  \(queue)"
     }
-    let held = paint("held by \(printable(holder))", .good)
+    let held = paint("held by \(latch.label(at: 0))", .good)
     let value = latch.value.isEmpty ? "" : "  published: \(printable(latch.value))"
     return "term \(latch.term)  \(token)  \(held)  \(queue)\(value)"
 }

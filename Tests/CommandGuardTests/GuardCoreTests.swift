@@ -46,6 +46,38 @@ private struct Trial {
 
 @Suite("The guard's decisions, in virtual time")
 struct GuardCoreTests {
+    @Test("a drain sends one SIGTERM, and does not kill a command that needs longer")
+    func drain() {
+        var trial = Trial(deadline: 10_000)
+        trial.handle(.order(.drain(Trial.moment(2_000))), at: 10)
+        trial.handle(.order(.drain(Trial.moment(2_000))), at: 20)
+        trial.pass(from: 20, to: 9_000)
+        #expect(trial.log.map(\.action) == [.signalAll(SIGTERM)])
+    }
+
+    @Test("the children of a drained command get the time of the drain, and never more")
+    func drainedChildren() {
+        for (deadline, term, kill) in [(10_000, 1_650, 1_900), (1_000, 650, 900)] {
+            var trial = Trial(deadline: deadline)
+            trial.handle(.order(.drain(Trial.moment(2_000))), at: 10)
+            trial.handle(.commandEnded(.signaled(SIGTERM)), at: 20)
+            #expect(trial.handle(.left(true), at: 20).isEmpty)
+            trial.pass(from: 20, to: 2_000)
+            #expect(trial.times(of: .signalAll(SIGTERM)) == [10, term])
+            #expect(trial.times(of: .signalAll(SIGKILL)).first == kill)
+        }
+    }
+
+    @Test("a loss ends the children of a drained command at once")
+    func lossInDrain() {
+        var trial = Trial(deadline: 10_000)
+        trial.handle(.order(.drain(Trial.moment(5_000))), at: 10)
+        trial.handle(.commandEnded(.exited(0)), at: 20)
+        #expect(trial.handle(.order(.end), at: 30).contains(.signalAll(SIGTERM)))
+        trial.pass(from: 30, to: 1_000)
+        #expect(trial.times(of: .signalAll(SIGKILL)).first == 280)
+    }
+
     @Test("without a renewal jeopardy, SIGTERM and SIGKILL come at their moments")
     func silence() {
         var trial = Trial()

@@ -32,6 +32,53 @@ struct RunCoreTests {
             core.handle(.holding(grant()), at: moment(5)) == [.publish(grant()), .start(grant())])
     }
 
+    private let notice = RunCore.Input.draining("b asks", until: moment(30_000))
+
+    @Test("a drained command keeps the latch until it has ended; latchctl then exits with 119")
+    func drained() {
+        var core = running()
+        #expect(core.handle(notice, at: moment(20)).first == .order(.drain(moment(30_000))))
+        #expect(core.handle(notice, at: moment(30)).isEmpty)
+        let renewal = core.handle(.renewed(moment(1_400)), at: moment(400))
+        #expect(renewal.first == .order(.deadline(moment(1_400))))
+        #expect(core.handle(.report(.exited(.exited(3))), at: moment(500)).isEmpty)
+        let end = RunEnd.drained(.exited(3))
+        #expect(core.handle(.report(.gone), at: moment(510)) == [.finish(end)])
+        var rules = RunRules(budget: budget)
+        rules.conflictCode = 0
+        #expect(rules.code(after: end, isCutShort: true) == 119 && end.status == 3)
+        #expect(rules.pause(after: end, waited: .zero) == nil)
+        #expect(RunRules(budget: budget, isRetried: true).pause(after: end, waited: .zero) != nil)
+    }
+
+    @Test("a drain that runs out is a loss, also for the processes that the command has left")
+    func drainRunsOut() {
+        var core = running()
+        _ = core.handle(notice, at: moment(20))
+        _ = core.handle(.report(.exited(.signaled(SIGTERM))), at: moment(30))
+        #expect(core.handle(.lost("forced"), at: moment(40)).first == .order(.end))
+        #expect(core.handle(.report(.gone), at: moment(50)) == [.finish(.lost("forced"))])
+    }
+
+    @Test("a drain repeats no command that has ended by itself or that the user has stopped")
+    func drainComesSecond() {
+        let stop = RunCore.Input.signal(SIGTERM)
+        let exit = RunCore.Input.report(.exited(.exited(0)))
+        for inputs in [[exit, notice], [stop, notice, exit], [notice, stop, exit]] {
+            var core = running()
+            for input in inputs { _ = core.handle(input, at: moment(20)) }
+            #expect(core.handle(.report(.gone), at: moment(30)) == [.finish(.ended(.exited(0)))])
+        }
+    }
+
+    @Test("a grant that already drains starts no command")
+    func drainBeforeStart() {
+        var core = RunCore(rules: RunRules(budget: budget), waitUntil: nil)
+        #expect(core.handle(notice, at: moment(0)) == [.finish(.drained(nil))])
+        #expect(core.handle(.holding(grant()), at: moment(0)).isEmpty)
+        #expect(core.wasGranted && !core.didStart)
+    }
+
     @Test("renewals go to the guard first, then to the file")
     func renewal() {
         var core = running()

@@ -70,6 +70,7 @@ struct RunPartsTests {
     func wire() {
         let orders: [GuardOrder] = [
             .deadline(BootTime(nanoseconds: 123)), .end, .signal(SIGUSR1),
+            .drain(BootTime(nanoseconds: 45)),
         ]
         for order in orders { #expect(GuardOrder(line: order.line) == order) }
         let reports: [GuardReport] = [

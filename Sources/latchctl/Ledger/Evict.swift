@@ -9,12 +9,16 @@ struct Evict: AsyncParsableCommand {
         discussion: """
             If the participant holds the latch, the next one holds it at once. The former holder learns of this only \
             later. Until then both may act, and only the fencing token protects your data. So latchctl evicts a \
-            holder only with --force or --token. Afterwards latchctl why shows how long both may have acted.
+            holder only with --drain, --force or --token. Afterwards latchctl why shows how long both may have acted.
+
+            With --drain, latchctl asks the holder to release the latch, and waits. There is no overlap if the holder \
+            does so in time. Otherwise it is evicted when the time is over. A waiter is evicted at once.
 
             If several participants have this name, latchctl evicts the first one, or the one of --session.
 
             Examples:
               latchctl evict nightly-report worker-7
+              latchctl evict nightly-report worker-1 --drain 30s
               latchctl evict nightly-report worker-1 --token 65591
 
             Exit codes: 0 evicted, 4 no such latch or participant, 1 the cluster refused or did not answer, or an \
@@ -40,6 +44,7 @@ struct Evict: AsyncParsableCommand {
     @Flag(help: "Evict the participant even if it holds the latch.")
     var force = false
 
+    @OptionGroup var notice: DrainOptions
     @OptionGroup var change: ChangeOptions
 
     func run() async throws {
@@ -49,19 +54,29 @@ struct Evict: AsyncParsableCommand {
             // participant.
             let place = evictedPlace(in: before, participant, session: session, token: token)
             let holder = place.flatMap(before.holder(at:))
+            if let holder, let drain = notice.drain {
+                let asked = try await cluster.evict(
+                    holderOf: latch.name, namespace: latch.namespace, slot: holder.slot,
+                    fencingToken: token ?? holder.fencingToken, drain: drain.duration)
+                return try await DrainedChange(
+                    slot: holder.slot, token: token ?? holder.fencingToken, successor: nil
+                )
+                .follow(asked, on: cluster, telling: change.telling)
+            }
             if let holder, !force, token == nil {
-                let held = before.slots > 1 ? "slot \(holder.slot)" : "the latch"
+                let held =
+                    before.slots > 1 && !before.isShared ? "slot \(holder.slot)" : "the latch"
                 Console.complain(
                     """
                     latchctl: not evicted: \(printable(participant)) holds \(held), token \(holder.fencingToken).
                     It learns of an eviction only later, and may act at the same time as the next holder. \
-                    --token \(holder.fencingToken) or --force evicts it anyway.
+                    --drain 30s asks it first; --token \(holder.fencingToken) or --force evicts it anyway.
                     """)
                 throw Exit.failure
             }
             // Evict a waiting participant only while it waits: if it becomes the holder, the token
             // changes.
-            let guardToken = token ?? (force ? nil : before.fencingToken)
+            let guardToken = token ?? (force && notice.drain == nil ? nil : before.fencingToken)
             let after = try await cluster.evict(
                 participant, from: latch.name, namespace: latch.namespace,
                 sessionID: session ?? place.flatMap(before.session),
@@ -91,7 +106,8 @@ func evictedPlace(
 
 /// Returns the holder of one slot or of the whole latch, as a clause.
 func holdersText(_ latch: LatchInfo, slot: Int?) -> String {
-    if let slot {
+    if latch.isShared { return counted(latch.holders.count, "reader holds it", "readers hold it") }
+    if let slot, latch.slots > 1 {
         return
             "\(latch.holder(ofSlot: slot).map { printable($0.name) } ?? "nobody") holds slot \(slot)"
     }
@@ -101,10 +117,11 @@ func holdersText(_ latch: LatchInfo, slot: Int?) -> String {
 
 extension LatchInfo {
     /// Returns the report of an operator's change, which left the latch in this state.
-    func json(done: String, participant: String) -> JSONObject {
+    /// - Parameter term: The term that has ended during a drain.
+    func json(done: String, participant: String, drained term: LatchTerm? = nil) -> JSONObject {
         [
             "done": done, "namespace": namespace, "name": name, "participant": participant,
-            "latch": json,
+            "latch": json, "drain_end": term?.drainEnd?.json, "cause": term?.ended?.cause.json,
         ]
     }
 
@@ -125,15 +142,20 @@ struct Handover: AsyncParsableCommand {
         abstract: "Passes a latch from its holder to a waiting participant.",
         discussion: """
             The former holder becomes the last in line, and learns of this only later. Until then both may act, and \
-            only the fencing token protects your data. So let the holder's program hand the latch over if it can.
+            only the fencing token protects your data.
+
+            With --drain, latchctl asks the holder to release the latch, and waits. There is no overlap if the holder \
+            does so in time. Otherwise the latch is handed over when the time is over.
 
             Examples:
+              latchctl handover nightly-report worker-2 --drain 30s
               latchctl handover nightly-report worker-2
               latchctl handover nightly-report worker-2 --token 65591
               latchctl handover shards worker-4 --slot 2
 
             Exit codes: 0 handed over, 4 no such latch or no waiting participant of that name, 1 the cluster refused \
-            or did not answer, or an answer was lost and the outcome is unknown.
+            or did not answer, the participant stopped waiting during a drain, or an answer was lost and the outcome \
+            is unknown.
             """)
 
     @OptionGroup var latch: LatchOptions
@@ -151,6 +173,7 @@ struct Handover: AsyncParsableCommand {
     @Option(help: "The slot to hand over, if the latch has several. Default: the one with --token.")
     var slot: Int?
 
+    @OptionGroup var notice: DrainOptions
     @OptionGroup var change: ChangeOptions
 
     func run() async throws {
@@ -158,6 +181,15 @@ struct Handover: AsyncParsableCommand {
             let before = try await cluster.latch(latch.name, namespace: latch.namespace)
             let slot = try chosenSlot(of: before)
             let token = token ?? before.holder(ofSlot: slot)?.fencingToken ?? before.fencingToken
+            if let drain = notice.drain {
+                let asked = try await cluster.handOver(
+                    latch.name, namespace: latch.namespace, slot: slot, fencingToken: token ?? 0,
+                    to: participant, drain: drain.duration)
+                return try await DrainedChange(
+                    slot: slot, token: token ?? 0, successor: participant
+                )
+                .follow(asked, on: cluster, telling: change.telling)
+            }
             let after = try await cluster.handOver(
                 latch.name, namespace: latch.namespace, slot: slot, fencingToken: token ?? 0,
                 to: participant)
@@ -172,6 +204,12 @@ struct Handover: AsyncParsableCommand {
 
     /// Returns the slot that the options name.
     private func chosenSlot(of latch: LatchInfo) throws -> Int {
+        if latch.isShared {
+            Console.complain(
+                "latchctl: readers hold the latch, and cannot hand it over. latchctl evict --drain asks one to leave."
+            )
+            throw Exit.failure
+        }
         let slots = counted(latch.slots, "slot", "slots")
         if let slot {
             if (0..<latch.slots).contains(slot) { return slot }

@@ -15,6 +15,9 @@ struct History: AsyncParsableCommand {
             holder. OVERLAP is the longest time for which the previous holder may have continued to act. It is 0 \
             unless an operator removed that holder.
 
+            MODE tells readers from writers. DRAIN says whether a holder that was asked to drain was gone in time, or \
+            was forced. "preempted" means that a waiter of higher priority had asked.
+
             EXIT is the exit status of the holder's command, if it reported one, as latchctl run does. With several \
             slots, terms and tokens count within each SLOT.
 
@@ -62,18 +65,26 @@ func historyText(_ history: LatchHistory, hasSlots: Bool = false, now: Date) -> 
         ("FOR", .right), ("BEGAN", .left), ("ENDED", .left), ("GAP", .right), ("OVERLAP", .right),
     ]
     if hasSlots { columns.insert(("SLOT", .right), at: 0) }
+    let hasReaders = history.terms.contains(where: \.isShared)
+    let hasDrains = history.terms.contains { $0.drainEnd != nil }
+    if hasReaders { columns.append(("MODE", .left)) }
+    if hasDrains { columns.append(("DRAIN", .left)) }
     if history.terms.contains(where: { $0.exitStatus != nil }) { columns.append(("EXIT", .right)) }
     var table = Table(columns)
     for term in history.terms {
-        let cells: [String] = [
+        var cells: [String] = [
             String(term.term), String(term.fencingToken), term.holder,
             term.began.clock(seenAt: now) ?? "-",
             term.ended.map { $0.clock(seenAt: now) ?? "-" } ?? "now",
             readable(history.length(of: term)), causeWord(term.began.cause),
             term.ended.map { causeWord($0.cause) } ?? "", readable(term.gap),
             term.overlapBound == .zero ? "0" : "≤ " + readable(term.overlapBound),
-            term.exitStatus.map { String($0) } ?? "",
         ]
+        if hasReaders { cells.append(term.isShared ? "reader" : "writer") }
+        if hasDrains {
+            cells.append((term.drainEnd?.words ?? "") + (term.isPreempted ? ", preempted" : ""))
+        }
+        cells.append(term.exitStatus.map { String($0) } ?? "")
         table.add(hasSlots ? [String(term.slot)] + cells : cells)
     }
     let note = history.isTruncated ? "(older terms are not shown)\n" : ""
@@ -83,6 +94,10 @@ func historyText(_ history: LatchHistory, hasSlots: Bool = false, now: Date) -> 
 /// Returns a cause in one or two words.
 func causeWord(_ cause: LatchTerm.Cause) -> String {
     [.handedOver: "handed over", .closed: "released"][cause] ?? cause.rawValue
+}
+
+extension LatchTerm.Cause {
+    var json: String { self == .handedOver ? "handed-over" : rawValue }
 }
 
 extension LatchHistory {
@@ -104,7 +119,8 @@ extension LatchTerm {
             "session_id": String(sessionID), "began": began.json, "ended": ended?.json,
             "ended_by": endedBy, "slot": hasSlots ? slot : nil, "exit_status": exitStatus,
             "gap_ms": milliseconds(gap), "overlap_bound_ms": milliseconds(overlapBound),
-            "chain": hexadecimal(chain),
+            "chain": hexadecimal(chain), "shared": isShared ? true : nil,
+            "drain_end": drainEnd?.json, "preempted": isPreempted ? true : nil,
         ]
     }
 }
@@ -131,7 +147,7 @@ extension LatchTerm.Edge {
 
     fileprivate var json: JSONObject {
         [
-            "cause": cause == .handedOver ? "handed-over" : cause.rawValue, "index": index,
+            "cause": cause.json, "index": index,
             "raft_term": raftTerm, "log_time_ms": milliseconds(logTime),
             "wall_time_ms": wallTime.map(milliseconds),
         ]

@@ -36,12 +36,13 @@ func queueText(_ latch: LatchInfo, _ paint: Paint = .none) -> String {
         let session = latch.session(at: place).map(String.init) ?? "-"
         let holder = latch.holder(at: place)
         let state = holder.map {
-            "holds\(latch.slots > 1 ? " slot \($0.slot)" : ""), token \($0.fencingToken)"
+            "holds\(latch.slots > 1 && !latch.isShared ? " slot \($0.slot)" : ""), token \($0.fencingToken)"
         }
+        let words = ([state ?? "waits"] + latch.modeWords(at: place)).joined(separator: ", ")
         table.add(
             [
                 holder == nil ? String(place + 1 - latch.holders.count) : "-", participant, session,
-                state ?? "waits",
+                words,
             ],
             tones: holder == nil ? [:] : [3: .good])
     }
@@ -60,5 +61,6 @@ func queueJSON(_ latch: LatchInfo) -> JSONObject {
     return [
         "namespace": latch.namespace, "name": latch.name, "index": latch.index,
         "participants": participants, "slots": latch.slots > 1 ? latch.slots : nil,
+        "shared": latch.isShared ? true : nil, "modes": latch.modesJSON, "drains": latch.drainsJSON,
     ]
 }

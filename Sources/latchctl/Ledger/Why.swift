@@ -46,9 +46,14 @@ func whyText(
     let slots = latch?.slots ?? 1
     let queue = latch.flatMap { latch -> String? in
         guard history.terms.contains(where: { $0.ended == nil }) else { return nil }
-        return latch.waiting.isEmpty
-            ? "Nobody waits."
-            : "Next in line: " + latch.waiting.map(printable).joined(separator: ", ") + "."
+        let line =
+            latch.waiting.isEmpty
+            ? "Nobody waits." : "Next in line: " + latch.waitingLabels.joined(separator: ", ") + "."
+        return (modeSentences(latch) + [line]).joined(separator: "\n")
+    }
+    if history.terms.contains(where: \.isShared), slots == 1 || latch?.isShared == true {
+        return [readersText(title, history, now: now), queue].compactMap { $0 }
+            .joined(separator: "\n")
     }
     // The ledger may still have the terms of slots that the latch had earlier.
     let isHeld = latch?.holder != nil
@@ -69,10 +74,40 @@ func whyText(
         .joined(separator: "\n\n")
 }
 
+/// Returns sentences about the modes of the holders, and about running drains.
+private func modeSentences(_ latch: LatchInfo) -> [String] {
+    let holders = latch.holders.enumerated().compactMap { place, holder -> String? in
+        let (name, mode) = (printable(holder.name), latch.mode(at: place))
+        if mode.groupSize > 0 {
+            return
+                "\(name) takes it in a group of \(mode.groupSize) latches, and may still wait for another one."
+        }
+        return mode.priority == 0 ? nil : "\(name) has priority \(mode.priority)."
+    }
+    return holders + latch.modeNotes.map { "Note: \($0)." }
+}
+
+/// Returns sentences about a latch that has had readers. Their slots mean nothing to people.
+private func readersText(_ title: String, _ history: LatchHistory, now: Date) -> String {
+    let open = history.terms.filter { $0.ended == nil }
+    guard open.first?.isShared != true else {
+        let lines = open.map {
+            "  \(printable($0.holder))\(since($0.began, now)), token \($0.fencingToken)"
+        }
+        return (["\(counted(open.count, "reader holds", "readers hold")) \(title):"] + lines)
+            .joined(separator: "\n")
+    }
+    let ended = history.terms.filter { $0.ended != nil }
+        .sorted { $0.ended?.index ?? 0 < $1.ended?.index ?? 0 }
+    return slotText(title, history, terms: ended + open, now: now)
+}
+
 /// Returns sentences about the holder of one slot.
-/// - Parameter history: The terms of that slot.
-private func slotText(_ title: String, _ history: LatchHistory, now: Date) -> String {
-    let terms = history.terms
+/// - Parameter terms: The terms in the order of their ends. Nil: all terms of `history`.
+private func slotText(
+    _ title: String, _ history: LatchHistory, terms: [LatchTerm]? = nil, now: Date
+) -> String {
+    let terms = terms ?? history.terms
     let before = terms.dropLast().last
     var sentences: [String] = []
     if before == nil, let deleter = history.deletedBy {
@@ -98,8 +133,10 @@ private func slotText(_ title: String, _ history: LatchHistory, now: Date) -> St
             "Before that, nobody held it for \(readable(last.gap)) of the cluster's time.")
     }
     if last.overlapBound > .zero, let before {
+        // The reader that was removed need not be the last one that has left.
+        let former = before.isShared ? "A holder that was removed" : printable(before.holder)
         sentences.append(
-            "\(printable(before.holder)) learned of this only later: it may have continued to act for up to "
+            "\(former) learned of this only later: it may have continued to act for up to "
                 + "\(readable(last.overlapBound)). Only the fencing token protects your data in that time."
         )
     }
@@ -152,6 +189,9 @@ private func since(_ edge: LatchTerm.Edge, _ now: Date) -> String {
 }
 
 private func explanation(_ term: LatchTerm, after before: LatchTerm) -> String? {
+    if let ended = before.ended, before.drainEnd != nil, ended.index == term.began.index {
+        return reason(ended.cause, of: before)
+    }
     switch term.began.cause {
     case .joined:
         guard let ended = before.ended else { return nil }
@@ -173,10 +213,24 @@ private func beginning(_ term: LatchTerm) -> String {
 
 /// Returns the reason for the end of a holder's term.
 private func reason(_ cause: LatchTerm.Cause, of term: LatchTerm) -> String {
-    let status = term.exitStatus.map {
-        " (its command \($0 == 0 ? "succeeded" : "FAILED"), exit status \($0))"
+    let status = term.exitStatus.map { status in
+        let isAsked = term.drainEnd != nil && Int32(status) == 128 + SIGTERM
+        let how = status == 0 ? "succeeded" : isAsked ? "ended at SIGTERM" : "FAILED"
+        return " (its command \(how), exit status \(status))"
     }
-    return reason(cause, ofHolder: term.holder, by: term.endedBy) + (status ?? "")
+    let plain = reason(cause, ofHolder: term.holder, by: term.endedBy)
+    guard let end = term.drainEnd else { return plain + (status ?? "") }
+    let name = printable(term.holder)
+    let author = term.endedBy.map(printable) ?? "an operator"
+    let asked =
+        "\(term.isPreempted ? "a waiter of higher priority" : author) asked \(name) to drain"
+    let result =
+        if end == .forced {
+            "the time ran out, so the change was forced"
+        } else {
+            cause == .closed || cause == .resigned ? "\(name) released it in time" : plain
+        }
+    return "\(asked), and \(result)" + (status ?? "")
 }
 
 /// - Parameter author: The name of the operator that ended the term. Nil if it is not known.

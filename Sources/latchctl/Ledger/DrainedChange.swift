@@ -1,0 +1,101 @@
+import ArgumentParser
+import ConsoleOutput
+import LatchClient
+
+/// The option that makes `evict` and `handover` ask the holder first.
+struct DrainOptions: ParsableArguments {
+    @Option(
+        help: ArgumentHelp(
+            "Ask the holder to release the latch, and force the change only after this time: 1ms to 24h.",
+            valueName: "duration"),
+        transform: TimeSpan.parse)
+    var drain: TimeSpan?
+
+    mutating func validate() throws { try checkDrain(drain) }
+}
+
+/// An operator's change for which the holder was asked to drain.
+struct DrainedChange {
+    /// The slot and the token of the holder's grant.
+    let slot: Int
+    let token: UInt64
+    /// The participant that is to hold next. Nil for an eviction.
+    let successor: String?
+
+    /// Waits until the drain is over, and reports how it has ended.
+    /// - Parameter asked: The latch just after the request.
+    func follow(_ asked: LatchInfo, on cluster: LatchCluster, telling: TellingOptions) async throws
+    {
+        if let drain = drain(in: asked),
+            let place = asked.holders.firstIndex(where: { $0.slot == slot })
+        {
+            let (name, time) = (printable(asked.holders[place].name), readable(drain.remaining))
+            if !asked.mode(at: place).hearsDrain {
+                Console.complain(
+                    """
+                    latchctl: WARNING: \(name) cannot hear the request: it is an older library, or a client of \
+                    Atomix. Unless it releases the latch by itself, the change is forced in \(time).
+                    """)
+            } else if !telling.quiet {
+                Console.complain("latchctl: asked \(name) to drain within \(time)")
+            }
+        }
+        // Reads fail in an outage, whereas a watch would wait for ever.
+        var (latch, pause) = (asked, Duration.milliseconds(10))
+        while drain(in: latch) != nil {
+            try await Task.sleep(for: pause)
+            pause = min(pause * 5 / 4, .milliseconds(500))
+            latch = try await cluster.latch(asked.name, namespace: asked.namespace)
+        }
+        let history = try await cluster.history(asked.name, namespace: asked.namespace)
+        let (line, term, isDone) = result(in: history, latch)
+        guard isDone, let term else {
+            Console.complain("latchctl: \(line)")
+            throw Exit.failure
+        }
+        telling.say(
+            line,
+            latch.json(
+                done: successor == nil ? "evicted" : "handed-over",
+                participant: successor ?? term.holder, drained: term))
+    }
+
+    private func drain(in latch: LatchInfo) -> Drain? {
+        latch.drains.first { ($0.slot, $0.fencingToken) == (slot, token) }
+    }
+
+    /// Returns a sentence about the end of the drain, the holder's term, and whether the change
+    /// has happened as the operator wanted.
+    func result(
+        in history: LatchHistory, _ latch: LatchInfo
+    ) -> (line: String, term: LatchTerm?, isDone: Bool) {
+        let terms = history.only(slot: slot).terms
+        guard let place = terms.firstIndex(where: { $0.fencingToken == token }) else {
+            return ("the history no longer shows how the drain has ended", nil, false)
+        }
+        let term = terms[place]
+        let (name, title) = (printable(term.holder), printable(latch.name))
+        guard let ended = term.ended else {
+            return (
+                "\(successor.map(printable) ?? "the successor") no longer waits, so \(name) still holds \(title)",
+                term, false
+            )
+        }
+        let how =
+            if term.drainEnd == .forced {
+                "\(name) did not release \(title) in time, so the change was forced, and it may still act"
+            } else if ended.cause == .closed || ended.cause == .resigned {
+                "\(name) released \(title) in time, with no overlap"
+            } else {
+                "the term of \(name) ended during the drain (\(causeWord(ended.cause)))"
+            }
+        let now = holdersText(latch, slot: slot)
+        guard let successor else { return ("\(how); \(now) now", term, true) }
+        guard let next = terms.dropFirst(place + 1).first,
+            next.holder.utf8.elementsEqual(successor.utf8)
+        else {
+            return ("\(how), but \(printable(successor)) did not get it; \(now) now", term, false)
+        }
+        return ("\(how); \(printable(successor)) got it, token \(next.fencingToken)", term, true)
+    }
+}

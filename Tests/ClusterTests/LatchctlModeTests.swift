@@ -1,0 +1,87 @@
+import ClusterHarness
+import Foundation
+import Testing
+
+@Suite("The modes of latchctl run as processes", .waiting)
+struct LatchctlModeTests {
+    /// A command that keeps a lock of the kernel. After SIGTERM it ends once the file `go` exists.
+    private static let worker = [
+        "--", "sh", "-c",
+        """
+        exec 9>>"$LATCHD_LATCH.lock"; flock -n 9 || exit 77
+        trap 'echo finishing; until [ -e go ]; do sleep 0.02; done; exit 5' TERM
+        echo "works $LATCHD_MODE $LATCHD_FENCING_TOKENS."; while :; do sleep 0.02; done
+        """,
+    ]
+
+    private func start(_ tool: Tool, _ line: String, until text: String) async throws -> NodeProcess
+    {
+        let words = line.split(separator: " ").map(String.init)
+        let process = try tool.start(
+            words + (words[0] == "run" ? ["--ttl", "5m"] + Self.worker : []))
+        try await process.wait(for: text)
+        return process
+    }
+
+    @Test("a drain, a preemption, a group and readers pass a latch on without overlap")
+    func modes() async throws {
+        try await TestCluster.withCluster(timing: .quick) { cluster in
+            let tool = Tool(cluster)
+            try await drain(tool)
+            try await preempt(tool)
+            try await groupAndReaders(tool)
+        }
+    }
+
+    private func drain(_ tool: Tool) async throws {
+        let old = try await start(tool, "run job --participant old", until: "works exclusive")
+        let new = try await start(tool, "run job --participant new", until: "waiting, behind old")
+        let asking = try await start(tool, "handover job new --drain 1h", until: "asked old")
+        try await old.wait(for: "finishing")
+        let during = try await tool.run(["get", "job"]).text
+        #expect(during.contains("old (draining)"), "\(during)")
+        try Data().write(to: tool.cluster.folder.appendingPathComponent("go"))
+        try await #expect(old.exit() == 119, "\(old.output)")
+        try await #expect(asking.exit() == 0 && asking.output.contains("no overlap; new got it"))
+        try await new.wait(for: "works")
+        let why = try await tool.run(["why", "job"]).text
+        #expect(why.contains("old released it in time") && why.contains("exit status 5"), "\(why)")
+        try await #expect(tool.run(["evict", "job", "new", "--drain", "1h"]).code == 0)
+        try await #expect(new.exit() == 119)
+
+        // `hold` only shows the request, so its time runs out.
+        let slow = try await start(tool, "hold job --participant slow --ttl 5m", until: "HOLDING")
+        let forced = try await tool.run(["evict", "job", "slow", "--drain", "50ms", "--json"])
+        #expect(forced.text.contains(#""drain_end":"forced""#), "\(forced.text)")
+        try await #expect(slow.exit() == 3)
+    }
+
+    private func preempt(_ tool: Tool) async throws {
+        let spare = try await start(tool, "run lead --retry --participant spare", until: "works")
+        let main = try await start(
+            tool, "run lead --priority 1 --preempt --drain 1h --participant main", until: "works")
+        try await spare.wait(for: "waiting, behind main")
+        spare.send(SIGTERM)
+        main.send(SIGTERM)
+        try await #expect(main.exit() == 5)
+        _ = try await spare.exit()
+    }
+
+    private func groupAndReaders(_ tool: Tool) async throws {
+        let reader = try await start(tool, "hold b --shared --ttl 5m", until: "as a reader")
+        let mode = ["--shared", "--once", "--", "sh", "-c", "echo is $LATCHD_MODE"]
+        try await #expect(tool.run(["run", "b"] + mode).text.contains("is shared"))
+        // The group holds a while it waits, and that is no unused term.
+        let late = try await tool.run(["run", "a", "--also", "b", "--wait", "300ms", "--", "true"])
+        #expect(late.code == 124, "\(late.text)")
+        let group = try await start(tool, "run a --also b --participant both", until: " in b")
+        try await #expect(tool.run(["run", "b"] + mode).code == 123)
+        reader.send(SIGTERM)
+        try await group.wait(for: "works")
+        let token = try await tool.run(["get", "b"]).text.firstMatch(of: #/token +(\d+)/#)
+        #expect(group.output.contains(" \(try #require(token).1)."), "\(group.output)")
+        try await #expect(tool.run(["evict", "b", "both", "--force"]).code == 0)
+        try await #expect(group.exit() == 121)
+        try await #expect(tool.run(["run", "a", "--once", "--", "true"]).code == 0)
+    }
+}
