@@ -151,6 +151,7 @@ let package = Package(
                 product("ServiceLifecycle", "swift-service-lifecycle"),
             ],
             swiftSettings: strict),
+        .target(name: "CProgram"),
         .systemLibrary(name: "CProcess"),
         .target(
             name: "CommandGuard",
@@ -160,7 +161,7 @@ let package = Package(
             name: "latchctl",
             dependencies: [
                 "LatchClient", "CommandGuard", "CertificateAuthority", "ConsoleOutput", "Files",
-                arguments, nioCore, nioPosix, nioHTTP1,
+                "CProgram", arguments, nioCore, nioPosix, nioHTTP1,
             ],
             swiftSettings: strict),
         .executableTarget(
@@ -168,7 +169,7 @@ let package = Package(
             dependencies: [
                 "RaftCore", "RaftStorage", "PeerTransport", "LatchMachine", "LatchNode",
                 "LatchService", "EtcdService", "GRPCEdge", "StatusSite", "Sockets", "Files",
-                arguments, logging, nioCore, nioPosix,
+                "CProgram", arguments, logging, nioCore, nioPosix,
                 product("Yams", "Yams"), product("ServiceLifecycle", "swift-service-lifecycle"),
                 product("UnixSignals", "swift-service-lifecycle"),
             ],

@@ -1,4 +1,5 @@
 import ArgumentParser
+import CProgram
 import LatchClient
 
 /// The command `latchctl` with all its verbs.
@@ -80,7 +81,7 @@ extension Latchctl {
 }
 
 /// The version of the program. It is the same as that of latchd.
-let latchctlVersion = "0.1.0-dev"
+let latchctlVersion: String = LATCHD_VERSION
 
 /// The exit codes of latchctl.
 enum Exit {

@@ -1,2 +1,4 @@
-/// The version of this program for `--version`, the logs and `latchctl status`.
-let latchdVersion = "0.1.0-dev"
+import CProgram
+
+/// The version that `latchd --version` and the cluster API report.
+let latchdVersion: String = LATCHD_VERSION

@@ -79,6 +79,7 @@ enum TargetRules {
                 "GRPCCore", "GRPCProtobuf", "SwiftProtobuf", "NIOCore", "NIOPosix", "NIOHTTP2",
                 "ServiceLifecycle", "Logging", "HeapModule",
             ]),
+        TargetRule(name: "CProgram", targets: []),
         TargetRule(name: "CProcess", targets: []),
         TargetRule(
             name: "CommandGuard", targets: ["ConsoleOutput", "Files", "LatchClient", "CProcess"]),
@@ -86,6 +87,7 @@ enum TargetRules {
             name: "latchctl",
             targets: [
                 "ConsoleOutput", "Files", "CertificateAuthority", "LatchClient", "CommandGuard",
+                "CProgram",
             ],
             products: ["ArgumentParser", "NIOCore", "NIOPosix", "NIOHTTP1"]),
         TargetRule(
@@ -93,7 +95,7 @@ enum TargetRules {
             targets: [
                 "Files", "RaftCore", "RaftStorage", "PeerTransport", "LatchMachine", "LatchNode",
                 "LatchService", "EtcdService",
-                "GRPCEdge", "StatusSite", "Sockets",
+                "GRPCEdge", "StatusSite", "Sockets", "CProgram",
             ],
             products: [
                 "ArgumentParser", "Logging", "NIOCore", "NIOPosix", "Yams", "ServiceLifecycle",

@@ -1,0 +1,7 @@
+#ifndef CPROGRAM_H
+#define CPROGRAM_H
+
+/// The version of both programs and of all packages. Change it with `Packaging/version`.
+#define LATCHD_VERSION "0.3.0"
+
+#endif
