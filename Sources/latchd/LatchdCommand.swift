@@ -1,4 +1,5 @@
 import ArgumentParser
+import Files
 import Foundation
 import Logging
 import RaftCore
@@ -13,6 +14,8 @@ struct LatchdCommand: AsyncParsableCommand {
             "One node of a latch cluster: decides who holds a named latch, and tells everybody.",
         discussion: """
             EXAMPLES
+              A single node for a laptop or a test, without a file:
+                latchd --dev
               The very first start of a node, once, with an empty data directory:
                 latchd --config Config/node1.yaml --bootstrap
               A node that joins a running cluster, or replaces a dead one under its number:
@@ -71,11 +74,14 @@ struct LatchdCommand: AsyncParsableCommand {
     @Flag(help: "With --join: put existing data aside first, and join as a new node.")
     var setAside = false
 
+    @OptionGroup(title: "Development and tests")
+    var development: DevelopmentOptions
+
     @Flag(help: .hidden)
     var members = false
 
     #if DEBUG
-    /// For the tests of upgrades: the node knows one level more, like the next release.
+    /// For the tests of upgrades: the node knows one cluster version more, like the next release.
     @Flag(help: .hidden)
     var nextRelease = false
     #else
@@ -88,7 +94,7 @@ struct LatchdCommand: AsyncParsableCommand {
     ]
 
     static func main() async {
-        guard CommandLine.argc > 0 else {
+        guard !OwnArguments.texts.isEmpty else {
             Terminal.complain(
                 """
                 latchd: cannot read its own command line: /proc must be mounted, and /proc/self/cmdline readable. \
@@ -96,7 +102,7 @@ struct LatchdCommand: AsyncParsableCommand {
                 """)
             Foundation.exit(ExitStatus.systemError.rawValue)
         }
-        let arguments = CommandLine.arguments.dropFirst()
+        let arguments = OwnArguments.texts.dropFirst()
         let tool = arguments.first.flatMap { word in
             tools.first { $0.configuration.commandName == "latchd \(word)" }
         }
@@ -105,6 +111,7 @@ struct LatchdCommand: AsyncParsableCommand {
     }
 
     mutating func validate() throws {
+        guard !development.dev else { return try refuseOptionsOfFiles() }
         guard !check || !bootstrap else {
             throw ValidationError("--check starts nothing, so --bootstrap has no meaning with it.")
         }
@@ -121,11 +128,25 @@ struct LatchdCommand: AsyncParsableCommand {
                 "Name the node's file after --config; only --check takes several.")
         }
         guard config != nil || !files.isEmpty else {
-            throw ValidationError("Name the node's file, as in: latchd --config FILE")
+            throw ValidationError(
+                "Name the node's file, as in: latchd --config FILE. To try latchd out: latchd --dev"
+            )
         }
     }
 
+    private func refuseOptionsOfFiles() throws {
+        let given: KeyValuePairs<String, Bool> = [
+            "--config": config != nil, "a file": !files.isEmpty, "--check": check,
+            "--bootstrap": bootstrap, "--join": join, "--observer": observer,
+            "--set-aside": setAside, "--members": members,
+        ]
+        guard let option = given.first(where: { $0.value }) else { return }
+        throw ValidationError(
+            "--dev runs a new single node without a file, so \(option.key) has no meaning with it.")
+    }
+
     mutating func run() async throws {
+        guard !development.dev else { return try await DevelopmentNode.run(development) }
         let all = [config].compactMap(\.self) + files
         guard all.count == 1, let config = all.first else { return try check(all) }
         var loaded = try accept { () throws(ConfigurationFailure) in

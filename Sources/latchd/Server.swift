@@ -33,6 +33,8 @@ struct Server: Service {
     /// The newest level that this node knows.
     var level = ClusterConfiguration.newestLevel
     let logger: Logger
+    /// Nil unless the node runs with `--dev`.
+    var development: DevelopmentNode?
     /// One element for each SIGHUP, except that several may be one.
     private(set) var hangups = AsyncStream<Void> { $0.finish() }
 
@@ -41,7 +43,7 @@ struct Server: Service {
     /// - Throws: `StartFailure` with the exit status of the process.
     func runUntilSignal() async throws {
         var server = self
-        server.hangups = Signals.ignoreAllButEnding(logger)
+        if development == nil { server.hangups = Signals.ignoreAllButEnding(logger) }
         DescriptorLimit.raise(toServe: configuration.tuning.limits.clientConnections, logger)
         let group = ServiceGroup(
             configuration: .init(
@@ -60,6 +62,7 @@ struct Server: Service {
         } catch is CancellationError {
             return logger.info("stopped before it has joined")
         }
+        development?.unlinkData()
         // Two threads: one for the node and its peers, one for clients. So a flood of client bytes
         // never delays a heartbeat.
         let nodeGroup = MultiThreadedEventLoopGroup(numberOfThreads: 1)
@@ -121,6 +124,7 @@ struct Server: Service {
         defer { reloads.cancel() }
         let manager = ServiceManager()
         manager?.attend(node)
+        development?.announce(node)
         try? await gracefulShutdown()
         manager?.stopping()
         await shutDown(node, etcd, edge)
@@ -256,8 +260,8 @@ struct Server: Service {
                 return member
             })
         settings.level = level
-        // A rival that runs connects at least once a second.
-        settings.lookoutMilliseconds = 1_100
+        // A rival that runs connects at least once a second. None knows the port of `--dev`.
+        settings.lookoutMilliseconds = development == nil ? 1_100 : 0
         settings.tuning.addresses = addresses
         settings.introduction = introduction(of: storage.identity)
         let tuning = configuration.tuning
