@@ -1,0 +1,62 @@
+"""`latchd --dev` and `latchd.testing`, under pytest. LATCHD_PROGRAM names the program."""
+import json
+import os
+import socket
+import subprocess
+import sys
+
+import latchd
+import pytest
+from latchd.testing import Server
+
+LATCHD = os.environ["LATCHD_PROGRAM"]
+
+
+def test_a_drain_leaves_the_grant_valid_until_its_time_is_over(latchd_server):
+    with latchd_server.client(namespace="shop").latch("a & b", ttl=60) as grant:
+        latchd_server.drain("a & b", 3600, namespace="shop")
+        assert grant.draining.wait(60) and grant.valid
+        latchd_server.drain("a & b", 0.01, namespace="shop")
+        assert grant.lost.wait(60)
+
+
+def test_an_expiry_is_one_in_the_history(latchd_server):
+    with latchd_server.client().latch("job", ttl=1.5) as grant:
+        latchd_server.expire("job")
+        assert not grant.valid
+    assert latchd_server._terms("job", "default")[0]["ended"]["cause"] == "expired"
+
+
+def test_a_stopped_cluster_answers_nothing_and_keeps_its_data(latchd_server):
+    with latchd_server.client().latch("job", ttl=60) as grant:
+        latchd_server.stop()
+        with pytest.raises(latchd.Unavailable):
+            latchd_server.client(call_timeout=0.2).get("job")
+        latchd_server.resume()
+        assert latchd_server.client().get("job").holder.token == grant.token
+
+
+def test_a_wrong_program_is_named():
+    with pytest.raises(FileNotFoundError, match="LATCHD_PROGRAM"):
+        Server("no-such-latchd")
+    with pytest.raises(RuntimeError, match="did not start"):
+        Server(sys.executable)
+
+
+def test_the_node_leaves_no_file_and_ends_with_its_input(tmp_path):
+    with subprocess.Popen([LATCHD, "--dev", "--free-ports", "--json", "--until-eof"], stdin=subprocess.PIPE,
+                          stdout=subprocess.PIPE, env=dict(os.environ, TMPDIR=str(tmp_path))) as node:
+        told = json.loads(node.stdout.readline())
+        assert (told["pid"], told["version"]) == (node.pid, latchd.__version__)
+        # Its first call may need the newest cluster version.
+        with latchd.Client(told["endpoint"], tls="") as client, client.latch("a", shared=True):
+            assert list(tmp_path.iterdir()) == []
+        node.stdin.close()
+        assert node.wait(60) == 0
+
+
+def test_a_port_in_use_is_named():
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        done = subprocess.run([LATCHD, "--dev", "--free-ports", "--listen", f"127.0.0.1:{other.getsockname()[1]}"],
+                              capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 69 and "the address is in use" in done.stderr and not done.stdout
