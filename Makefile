@@ -23,7 +23,7 @@ ETCD ?=
 TEST_FLAGS ?=
 
 .PHONY: package examples site help setup build release test verify lint fix demo bench sim soak mutants chaos fuzz proto up down containers service clean
-.PHONY: upgrade clients etcd
+.PHONY: upgrade clients etcd dist fresh
 
 help: ## Print this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -58,7 +58,7 @@ demo: setup ## Three real nodes, three participants, two kill -9: who holds the 
 	@.ci/build --product latchctl
 	@Tests/Tools/Demo/demo.sh .build/debug
 
-bench: release ## Lock cycles beside etcd, ZooKeeper and f88f290; BENCH='cycles --seconds 1' selects
+bench: release ## Lock cycles beside etcd, ZooKeeper and latchd 0.1; BENCH='cycles --seconds 1' selects
 	@.ci/setup bench
 	@$(if $(RELEASED),,.ci/build-released f88f290 release)
 	@.ci/build -c release --product latchbench
@@ -96,6 +96,7 @@ upgrade: release ## From each release to this tree and back, under load; FROM=25
 
 clients: build ## The libraries for Swift, Go and Python in every scenario, with real nodes
 	Tests/Tools/Clients/run .build/debug
+	Tests/Tools/Testing/run .build/debug
 
 etcd: setup ## etcd's real clients against etcd and latchd; ETCD='failover --system latchd' selects
 	@.ci/build --product latchd
@@ -105,6 +106,14 @@ etcd: setup ## etcd's real clients against etcd and latchd; ETCD='failover --sys
 package: release ## Build a Debian package: .build/package
 	@.ci/setup package
 	Packaging/build-deb .build/release
+
+dist: release ## Build all files of a release: .build/dist
+	@.ci/setup dist
+	Packaging/build-dist .build/release
+
+fresh: dist ## From those files to a tested program, in a Debian without Swift (needs root)
+	@.ci/setup fresh
+	@[ "$$(id -u)" -eq 0 ] || sudo=sudo; $$sudo Tests/Tools/Dist/run
 
 examples: release ## Run every example against a real cluster, and kill what they rely on
 	@.ci/setup examples

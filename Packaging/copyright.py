@@ -7,6 +7,7 @@ Package.resolved names the libraries; .build/checkouts has their licences.
 """
 import json
 import pathlib
+import subprocess
 import sys
 
 HEAD = """latchd: a replicated latch service.
@@ -17,6 +18,12 @@ The programs contain, linked statically, the libraries below and the Swift
 runtime and standard libraries (Apache License 2.0 with Runtime Library
 Exception, Copyright Apple Inc. and the Swift project authors). On Debian the
 text of the Apache License 2.0 is /usr/share/common-licenses/Apache-2.0.
+
+The runtime is that of %s. Its Foundation contains ICU, without ICU's data
+(Unicode License v3, Copyright Unicode, Inc., https://www.unicode.org/license.txt).
+Yams contains libyaml (MIT License, Copyright Ingy döt Net and Kirill Simonov).
+The list names all packages of the build; the programs do not use all of them.
+SQLite, OpenSSL, libnghttp2, zlib and the C and C++ libraries are the system's.
 """
 
 
@@ -30,7 +37,8 @@ def read(folder, stem):
 def main():
     root = pathlib.Path(sys.argv[1])
     own = read(root, "LICENSE")
-    print(HEAD % (own or "No licence has been granted."))
+    swift = subprocess.run(["swift", "--version"], capture_output=True, text=True, check=True).stdout
+    print(HEAD % (own or "No licence has been granted.", swift.splitlines()[0].split(" (")[0]))
     pins = json.loads((root / "Package.resolved").read_text())["pins"]
     for pin in sorted(pins, key=lambda pin: pin["identity"]):
         name = pin["location"].rstrip("/").rsplit("/", 1)[-1].removesuffix(".git")
@@ -47,6 +55,9 @@ def main():
         if notice:
             print("\n" + notice)
         print()
+    # Other systems than Debian do not have the text.
+    print("-" * 72)
+    print(read(root / ".build" / "checkouts" / "swift-nio", "LICENSE"))
 
 
 if __name__ == "__main__":
