@@ -36,6 +36,29 @@ package enum TextFile {
         return text
     }
 
+    /// Names what has come into a line on its way through a chat, a terminal, a browser or a merge.
+    /// It explains an error: a file that is understood may have such a line.
+    package static func leftover(in line: Substring.UnicodeScalarView) -> String? {
+        if line.contains("\u{1B}") {
+            return
+                "colour codes of a terminal. Remove them, or save the text again without colours."
+        }
+        let start = String(line.drop { $0.properties.isWhitespace }.prefix(14)).lowercased()
+        return leftovers.first { $0.starts.contains { start.utf8.starts(with: $0.utf8) } }?.message
+    }
+
+    private static let leftovers: [(starts: [String], message: String)] = [
+        (["```", "~~~"], "a Markdown fence. Remove this line, and the one that closes it."),
+        (
+            ["<<<<<<<", "=======", ">>>>>>>"],
+            "the mark of a merge conflict. Keep one side, and remove the marks."
+        ),
+        (["diff --git ", "@@ -"], "this is a diff, not the file. Apply it."),
+        (["<!doctype html", "<html"], "this is a web page. Download the raw file."),
+        (["{\\rtf"], "this is rich text. Save the file as plain text."),
+        (["$ "], "a command with its prompt. Remove this line."),
+    ]
+
     /// Returns the scalars up to the first mistake, and that mistake.
     private static func decoded(_ bytes: [UInt8]) -> ([Unicode.Scalar], problem: String?) {
         // Without a byte order mark the zeros of the first character tell the encoding, as in YAML.

@@ -53,7 +53,8 @@ enum RuleFile {
             do {
                 if let rule = try rule(words(in: line)) { rules.append(rule) }
             } catch {
-                throw Mistake(description: "line \(number): \(error)")
+                let cause: String = TextFile.leftover(in: line) ?? "\(error)"
+                throw Mistake(description: "line \(number): \(cause)")
             }
         }
         guard !rules.isEmpty else {
@@ -118,9 +119,9 @@ enum RuleFile {
                 throw Mistake(
                     description: "the quotes of \(name) would be a part of the name. "
                         + "Write none, or straight double quotes")
-            } else if [first, word.last].contains(where: {
-                $0?.properties.generalCategory == .format
-            }) {
+            } else if word.contains("\u{1B}")
+                || [first, word.last].contains(where: { $0?.properties.generalCategory == .format })
+            {
                 throw Mistake(
                     description: "\(quoted(String(word))) has an invisible character. Remove it")
             } else {

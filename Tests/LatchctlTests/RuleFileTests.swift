@@ -92,6 +92,19 @@ struct RuleFileTests {
         #expect(!states[0].shows(states[1]) && states[0] != states[1] && states[0] == states[2])
     }
 
+    @Test(
+        "what a terminal, a chat or a merge has left in the file is named",
+        arguments: [
+            ("\u{1B}[1m# IDENTITY RIGHT\u{1B}[0m", "colour codes"),
+            ("web hold default a\u{1B}[0m", "colour codes"), ("```text", "a Markdown fence"),
+            ("<<<<<<< HEAD", "the mark of a merge conflict"), ("$ cat rules", "a command"),
+        ])
+    func leftovers(line: String, cause: String) {
+        #expect {
+            try rules("web hold default b\n\(line)\n")
+        } throws: { "\($0)".hasPrefix("line 2: \(cause)") }
+    }
+
     private func rules(_ text: String) throws -> [AccessRules.Rule] {
         try RuleFile.rules(Array(text.utf8))
     }

@@ -96,4 +96,20 @@ struct ConfigurationFormTests {
             problems(smallest + wide + levels)
                 == ["1:1: more than 5000 values; a configuration needs a few."])
     }
+
+    @Test(
+        "what a chat, a terminal, a browser or a merge has left in the file is the only problem",
+        arguments: [
+            ("```yaml\n\(smallest)```\n", "1:1: a Markdown fence."),
+            ("Try this:\n\n  ~~~\n\(smallest)", "3:1: a Markdown fence."),
+            ("\(smallest)\u{1B}[36mtls\u{1B}[0m: tls\n", "6:1: colour codes"),
+            ("\(smallest)<<<<<<< HEAD\ntls: a\n=======\n", "6:1: the mark of a merge conflict."),
+            ("<!DOCTYPE html>\n<p>a: b</p>\n", "1:1: this is a web page."),
+            ("{\\rtf1\\ansi cluster: demo}", "1:1: this is rich text."),
+            ("$ cat node1.yaml\n\(smallest)", "1:1: a command with its prompt."),
+        ] as [(String, String)])
+    func leftovers(text: String, start: String) {
+        let found = problems(text)
+        #expect(found.count == 1 && found[0].hasPrefix(start), "\(found)")
+    }
 }

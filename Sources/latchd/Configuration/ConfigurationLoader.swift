@@ -63,7 +63,9 @@ enum ConfigurationLoader {
         let draft = draft(bytes, directory: directory, problems: problems)
         let loaded = draft.flatMap(configuration)
         guard problems.problems.isEmpty, let draft, let loaded else {
-            throw ConfigurationFailure(file: file, problems: sorted(problems.problems))
+            // The other problems would only follow from a leftover.
+            let found = ConfigurationText.leftover(in: bytes).map { [$0] } ?? problems.problems
+            throw ConfigurationFailure(file: file, problems: sorted(found))
         }
         return LoadedConfiguration(
             configuration: loaded, warnings: sorted(problems.warnings), places: draft.places)

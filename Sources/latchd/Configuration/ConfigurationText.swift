@@ -33,6 +33,17 @@ enum ConfigurationText {
         return problems.problems.count == before ? text : nil
     }
 
+    /// Returns the first line that a chat, a terminal or a merge has left in the file.
+    static func leftover(in bytes: [UInt8]) -> ConfigurationProblem? {
+        guard let text = try? TextFile.text(of: bytes, atMost: maximumBytes) else { return nil }
+        for (number, line) in zip(1..., lines(of: text)) {
+            guard let message = TextFile.leftover(in: line) else { continue }
+            return ConfigurationProblem(
+                position: Position(line: number, column: 1), path: "", message: message)
+        }
+        return nil
+    }
+
     static func lines(of text: String) -> [Substring.UnicodeScalarView] {
         text.unicodeScalars.split(separator: "\n", omittingEmptySubsequences: false)
     }
