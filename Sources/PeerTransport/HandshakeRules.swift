@@ -120,7 +120,7 @@ package struct HandshakeRules: Sendable {
     private func objection(toLevel level: UInt8, of server: ServerID) -> String? {
         level >= clusterLevel
             ? nil
-            : "node \(server.number) knows only level \(level), and cluster \(clusterName) is at level "
+            : "node \(server.number) knows only cluster version \(level), and cluster \(clusterName) is at version "
                 + "\(clusterLevel). Install the newer latchd there"
     }
 

@@ -36,7 +36,7 @@ enum Schema {
         }
         guard stored >= firstLevel else {
             throw StorageFailure.foreignDatabase(
-                path: database.path, reason: "there is no level \(stored)")
+                path: database.path, reason: "there is no cluster version \(stored)")
         }
         let found = try database.rows("SELECT name, sql FROM sqlite_master ORDER BY name")
         guard found == tables.map({ [.text($0.name), .text($0.definition)] }) else {

@@ -35,7 +35,7 @@ extension StorageFailure: CustomStringConvertible {
         case .foreignServer(let path, let stored, let configured):
             "\(path) belongs to server \(stored), the configuration says server \(configured)"
         case .newerLevel(let path, let stored, let known):
-            "\(path) was written by a newer version (level \(stored), this latchd knows \(known))"
+            "\(path) was written by a newer version (cluster version \(stored), this latchd knows \(known))"
         case .foreignDatabase(let path, let reason):
             "\(path) is not a database of latchd: \(reason)"
         case .notADatabase(let path, let detail): "\(path) is not an SQLite database: \(detail)"

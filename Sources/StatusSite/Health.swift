@@ -73,7 +73,7 @@ package struct Health: Sendable, Equatable {
                 {
                     stuck.text
                 } else if status.raft.role == .leader, !status.raft.isReadyToServe {
-                    "elected, but nothing is committed in its term yet"
+                    "elected, but nothing is committed in its Raft term yet"
                 } else if status.raft.role == .leader {
                     "elected, but has applied \(grouped(status.lastApplied)) of "
                         + entries(status.raft.commitIndex.rawValue)

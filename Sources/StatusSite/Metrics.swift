@@ -21,7 +21,7 @@ enum Metrics {
             "1 if the health check passes: alive, ready, quorum or progress.",
             health.checks.map { (["check": $0.name.rawValue], $0.passes ? 1 : 0) })
         page.gauge(
-            "latchd_known_level", "The newest level that the node's version knows.",
+            "latchd_known_level", "The newest cluster version that the node knows.",
             UInt64(node.level))
         let members = reading.node?.status.members ?? node.members
         page.gauges(
@@ -68,14 +68,14 @@ enum Metrics {
     ) {
         let (raft, meters) = (read.status.raft, read.meters)
         page.gauge(
-            "latchd_level", "The level of the cluster; it rises at the end of an upgrade.",
+            "latchd_level", "The cluster version; it rises at the end of an upgrade.",
             UInt64(raft.configuration.level))
         page.gauge("latchd_raft_term", "The Raft term.", raft.currentTerm.rawValue)
         page.gauges(
             "latchd_raft_role", "1 for the role that the node has.",
             Role.allCases.map { (["role": "\($0)"], $0 == raft.role ? 1 : 0) })
         page.gauge(
-            "latchd_raft_leader_known", "1 if the node knows a leader of its term.",
+            "latchd_raft_leader_known", "1 if the node knows a leader of its Raft term.",
             raft.leader == nil ? 0 : 1)
         page.gauge(
             "latchd_raft_leader_id", "The leader's id; 0 if none is known.",

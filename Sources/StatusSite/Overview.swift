@@ -116,11 +116,11 @@ extension Overview.Event {
         case .leadership(let role, let term, let leader):
             text =
                 if role == .leader {
-                    "this node leads in term \(term)"
+                    "this node leads in Raft term \(term)"
                 } else if let leader {
-                    "node \(leader) leads in term \(term)"
+                    "node \(leader) leads in Raft term \(term)"
                 } else {
-                    "nobody leads in term \(term); this node is a \(role)"
+                    "nobody leads in Raft term \(term); this node is a \(role)"
                 }
         case .linkUp(let peer): text = "link to node \(peer) is up"
         case .linkDown(let peer): text = "link to node \(peer) is down"
@@ -172,12 +172,12 @@ extension Cause {
         switch self {
         case .joined: "joined"
         case .resigned: "resigned"
-        case .closed: "closed its session"
-        case .expired: "was not heard in time"
+        case .closed: "released it"
+        case .expired: "did not renew in time"
         case .evicted: "was evicted"
         case .handedOver: "handed over"
         case .deleted: "lost the latch, which was deleted"
-        case .restored: "lost its session in a restore"
+        case .restored: "lost it in a restore"
         }
     }
 }

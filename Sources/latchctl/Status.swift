@@ -11,9 +11,9 @@ struct Status: AsyncParsableCommand {
             latchctl shows what the other nodes report about it. It also writes one entry that changes nothing, and \
             names every node that does not store it.
 
-            LAG is the number of committed entries that a node has not applied yet. MATCH is the last entry that the \
-            leader knows to be on the node's disk. HEARD is the time since the leader last heard the node. CONFIG \
-            is the time since the node last read its configuration file.
+            TERM is the Raft term. LAG is the number of committed entries that a node has not applied yet. MATCH is \
+            the last entry that the leader knows to be on the node's disk. HEARD is the time since the leader last \
+            heard the node. CONFIG is the time since the node last read its configuration file.
 
             Examples:
               latchctl status
@@ -54,7 +54,8 @@ func statusText(_ status: ClusterStatus, _ paint: Paint = .none) -> String {
     let warnings = status.nodes.compactMap(\.status).flatMap(warnings).map { paint($0, .doubtful) }
     let troubles = status.troubles.map { paint($0.text, $0.tone) }
     let lines = [paint(verdict(status), tone), "", table.rendered(paint)] + troubles + warnings
-    return (lines + [status.upgradeNote].compactMap(\.self)).joined(separator: "\n")
+    return (lines + [status.majorityAdvice, status.upgradeNote].compactMap(\.self)).joined(
+        separator: "\n")
 }
 
 /// Returns a sentence for each certificate of the node that ends soon or cannot be used.
@@ -92,6 +93,30 @@ private func warnings(_ node: NodeStatus) -> [String] {
 }
 
 extension ClusterStatus {
+    /// Whether no node that answers has a log yet, as before the first election.
+    var isNew: Bool { nodes.allSatisfy { ($0.status?.lastLogIndex ?? 0) == 0 } }
+
+    /// What to do if too few voters are up. Nil if a majority is, or if no node answers.
+    var majorityAdvice: String? {
+        if case .healthy = health { return nil }
+        let answers = nodes.compactMap(\.status)
+        guard let newest = answers.max(by: { $0.lastLogIndex < $1.lastLogIndex }) else {
+            return nil
+        }
+        let voters = newest.members.filter { $0.standing == .voter }
+        let up = voters.count { voter in
+            nodes.contains { $0.id == voter.id && ($0.status != nil || !links(to: $0).isEmpty) }
+        }
+        guard !voters.isEmpty, 2 * up <= voters.count else { return nil }
+        guard !isNew else {
+            return "The cluster is new, and waits for its other nodes. Start them."
+        }
+        return """
+            Start the missing nodes: then nothing is lost. If they are lost for ever, stop the others, and run on \
+            node \(newest.id): latchd recover --config FILE
+            """
+    }
+
     /// Returns the leader's record of a node. Nil for the leader itself, or without a leader.
     func replication(of node: Node) -> MemberStatus.Replication? {
         leader?.members.first { $0.id == node.id }?.replication
@@ -197,15 +222,15 @@ private func verdict(_ status: ClusterStatus) -> String {
                 ", \(counted($0.latches, "latch", "latches")), \(counted($0.sessions, "session", "sessions"))"
             } ?? ""
         let place = status.leader == nil ? " (not reachable from here)" : ""
-        return "\(name)node \(leader) leads in term \(status.currentTerm)\(place)\(counts)."
+        return "\(name)node \(leader) leads in Raft term \(status.currentTerm)\(place)\(counts)."
     case .noQuorum(let leader, let followers, let needed):
         if let failure = status.trial?.failure {
             return
-                "\(name)CANNOT COMMIT: node \(leader) leads in term \(status.currentTerm), but a write "
+                "\(name)CANNOT COMMIT: node \(leader) leads in Raft term \(status.currentTerm), but a write "
                 + "failed: \(printable(failure))"
         }
         return
-            "\(name)NO QUORUM: node \(leader) claims to lead term \(status.currentTerm), but only \(followers) of "
+            "\(name)NO QUORUM: node \(leader) claims to lead Raft term \(status.currentTerm), but only \(followers) of "
             + "the \(counted(needed, "node", "nodes")) it needs follow it and store its entries."
     case .noLeader:
         let knowing = names(status.nodes.compactMap(\.status?.id))

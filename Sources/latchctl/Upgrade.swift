@@ -7,9 +7,10 @@ struct Upgrade: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Shows how far an upgrade is, and finishes it.",
         discussion: """
-            Install the new version on one node after the other. A new version may know a new level: what the log may \
-            contain. The cluster stays at its level, so each node can still go back to the version before. --finish \
-            raises the level, if every node is up and knows it. Then there is no way back but a backup.
+            Install the new release on one node after the other. It may know a new cluster version, which says what \
+            the log may contain. The cluster stays at its version, so each node can still go back to the release \
+            before. --finish raises the cluster version, if every node is up and knows it. Then there is no way back \
+            but a backup.
 
             Examples:
               latchctl upgrade
@@ -18,7 +19,7 @@ struct Upgrade: AsyncParsableCommand {
             Exit codes: 0 done, 1 the cluster refused or did not answer.
             """)
 
-    @Flag(help: "Raise the level of the cluster. No node can go back afterwards.")
+    @Flag(help: "Raise the cluster version. No node can go back afterwards.")
     var finish = false
 
     @OptionGroup var cluster: ClusterOptions
@@ -59,19 +60,27 @@ extension ClusterStatus {
 
     /// The text that says what is left to do in an upgrade. Nil if nothing is left.
     var upgradeNote: String? {
-        guard let newest = newestLevel else { return nil }
+        // A new cluster gets its version at its first election.
+        guard let newest = newestLevel, !isNew else { return nil }
         // A node that does not answer may know anything.
         let late = nodes.filter { ($0.status?.knownLevel ?? level) < newest }
         guard late.isEmpty else {
-            let names = late.map { $0.id.map(String.init) ?? "?" }.joined(separator: ", ")
-            return
-                "An upgrade is not complete: level \(newest) is not known on node \(names). The cluster is at "
-                + "level \(level)."
+            let (old, silent) = (late.filter { $0.status != nil }, late.filter { $0.status == nil })
+            let reasons: [String?] = [
+                names(old).map { "cluster version \(newest) is not known on node \($0)" },
+                names(silent).map { "there is no answer from node \($0)" },
+            ]
+            let reason = reasons.compactMap(\.self).joined(separator: ", and ")
+            return "An upgrade is not complete: \(reason). The cluster is at version \(level)."
         }
         guard newest > level else { return nil }
         return
-            "All nodes know level \(newest), and the cluster is at level \(level). Each node can go back to the "
-            + "version before, until you say: latchctl upgrade --finish"
+            "All nodes know cluster version \(newest), and the cluster is at version \(level). Each node can go "
+            + "back to the release before, until you say: latchctl upgrade --finish"
+    }
+
+    private func names(_ nodes: [Node]) -> String? {
+        nodes.isEmpty ? nil : nodes.map { $0.id.map(String.init) ?? "?" }.joined(separator: ", ")
     }
 }
 
@@ -81,10 +90,12 @@ func upgradeText(_ status: ClusterStatus) -> String {
     for node in status.nodes {
         table.add([
             node.id.map(String.init) ?? "?", node.status.map { printable($0.version) } ?? "-",
-            node.status.map { "level \($0.knownLevel)" } ?? node.failure ?? "no answer",
+            node.status.map { "cluster version \($0.knownLevel)" } ?? node.failure ?? "no answer",
         ])
     }
     let rest =
-        status.upgradeNote ?? "The cluster is at level \(status.level). Nothing is left to do."
+        status.isNew
+        ? "The cluster is new, and gets its version at its first election."
+        : status.upgradeNote ?? "The cluster is at version \(status.level). Nothing is left to do."
     return table.rendered() + "\n\n" + rest
 }

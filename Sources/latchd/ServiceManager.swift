@@ -112,7 +112,7 @@ final class ServiceManager: Sendable {
     /// Returns the line for `systemctl status`. It contains no numbers that change all the time.
     static func line(_ status: NodeStatus, members: Int) -> String {
         let links = members > 1 ? "; \(status.connectedPeers.count) of \(members - 1) links up" : ""
-        let term = "term \(status.raft.currentTerm)\(links)"
+        let term = "Raft term \(status.raft.currentTerm)\(links)"
         if let problem = status.problems.first, status.readiness != .ready {
             return "not ready: a problem with \(problem.kind.rawValue), \(term)"
         }

@@ -28,15 +28,16 @@ struct UpgradeTests {
                 // One node after the other gets the next release.
                 for id in [3, 2] { try await cluster.restart(id, arguments: Self.nextRelease) }
                 let half = try await tool.run(["upgrade"])
-                #expect(half.text.contains("level \(new) is not known on node 1"), "\(half.text)")
-                try await expectRefusal("node 1 knows only level \(old), not \(new).")
+                #expect(half.text.contains("version \(new) is not known on node 1"), "\(half.text)")
+                try await expectRefusal("node 1 knows only cluster version \(old), not \(new).")
                 try await cluster.restart(1, arguments: Self.nextRelease)
                 let whole = try await tool.run(["status"])
-                #expect(whole.text.contains("All nodes know level \(new)"), "\(whole.text)")
+                #expect(
+                    whole.text.contains("All nodes know cluster version \(new)"), "\(whole.text)")
 
                 // Second thoughts: node 3 goes back, and works.
                 try await cluster.restart(3)
-                try await expectRefusal("node 3 knows only level \(old), not \(new).")
+                try await expectRefusal("node 3 knows only cluster version \(old), not \(new).")
                 try await cluster.restart(3, arguments: Self.nextRelease)
 
                 // Nobody knows the version of a node that is down.
@@ -46,7 +47,7 @@ struct UpgradeTests {
                 try await cluster.start(2, arguments: Self.nextRelease)
                 try await cluster.catchUp(2)
                 let end = try await tool.run(["upgrade", "--finish"])
-                #expect(end.code == 0 && end.text.contains("is at level \(new)."), "\(end.text)")
+                #expect(end.code == 0 && end.text.contains("is at version \(new)."), "\(end.text)")
                 try await load.progress()
                 try await #expect(load.verdict() == [])
             }
@@ -61,7 +62,7 @@ struct UpgradeTests {
             let words = await cluster.log(of: 3)
             #expect(
                 words.contains(
-                    "written by a newer version (level \(new), this latchd knows \(old))"),
+                    "written by a newer version (cluster version \(new), this latchd knows \(old))"),
                 "\(words)")
             try await cluster.start(3, arguments: Self.nextRelease)
             try await cluster.catchUp(3)

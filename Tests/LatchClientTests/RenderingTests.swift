@@ -70,7 +70,7 @@ struct RenderingTests {
                 Sample.node(2, applied: 118, links: [1]),
             ]))
         let lines = text.split(separator: "\n", omittingEmptySubsequences: false)
-        #expect(lines[0] == "Cluster test: node 1 leads in term 5, 1 latch, 2 sessions.")
+        #expect(lines[0] == "Cluster test: node 1 leads in Raft term 5, 1 latch, 2 sessions.")
         #expect(lines.count == 7)
         #expect(lines[4].contains("follower"))
         #expect(lines[4].contains("12 ms"))
@@ -86,15 +86,32 @@ struct RenderingTests {
         nodes[1].knownLevel = 2
         #expect(
             Sample.status(nodes).upgradeNote
-                == "An upgrade is not complete: level 2 is not known on node 3. The cluster is at level 1."
+                == "An upgrade is not complete: cluster version 2 is not known on node 3. The cluster is at version 1."
         )
         nodes[2].knownLevel = 2
         let whole = upgradeText(Sample.status(nodes))
-        #expect(whole.contains("3  1        level 2"), "\(whole)")
+        #expect(whole.contains("3  1        cluster version 2"), "\(whole)")
         #expect(whole.hasSuffix("until you say: latchctl upgrade --finish"), "\(whole)")
         for place in nodes.indices { nodes[place].level = 2 }
         let done = upgradeText(Sample.status(nodes))
-        #expect(done.hasSuffix("The cluster is at level 2. Nothing is left to do."), "\(done)")
+        #expect(done.hasSuffix("The cluster is at version 2. Nothing is left to do."), "\(done)")
+    }
+
+    @Test("without a majority the status names recover, and for a new cluster only the start")
+    func majorityAdvice() {
+        var last = Sample.node(2, leader: nil)
+        let lost = statusText(Sample.status([last]))
+        #expect(lost.hasSuffix("run on node 2: latchd recover --config FILE"), "\(lost)")
+        #expect(!lost.contains("--join"), "\(lost)")
+        #expect(Sample.status([Sample.node(2, leader: nil, links: [3])]).majorityAdvice == nil)
+
+        last.knownLevel = 3
+        #expect(Sample.status([last]).upgradeNote?.contains("no answer from node 1, 3") == true)
+        var first = Sample.node(1, term: 0, leader: nil, applied: 0)
+        first.knownLevel = 3
+        let new = statusText(Sample.status([first]))
+        #expect(new.hasSuffix("waits for its other nodes. Start them."), "\(new)")
+        #expect(upgradeText(Sample.status([first])).hasSuffix("at its first election."))
     }
 
     @Test("the status warns of certificates that end or do not fit, and of open nodes")
@@ -124,7 +141,7 @@ struct RenderingTests {
     func behindPortForward() {
         let text = statusText(Sample.status([Sample.node(2, links: [1])]))
         let lines = text.split(separator: "\n", omittingEmptySubsequences: false)
-        #expect(lines[0].contains("node 1 leads in term 5 (not reachable from here)"), "\(text)")
+        #expect(lines[0].contains("node 1 leads in Raft term 5 (not reachable from here)"), "\(text)")
         #expect(lines[3].contains("up, as node 2 says; not reachable from here: "), "\(text)")
         #expect(lines[5].contains("UNREACHABLE from here and from node 2: "), "\(text)")
     }

@@ -84,7 +84,8 @@ struct LevelTests {
         }
         #expect(
             "\(refusal)"
-                == "node 1 knows only level 3, not 4. Install the newer latchd there first")
+                == "node 1 knows only cluster version 3, not 4. Install the newer latchd there first"
+        )
         _ = stage.ask { (reply: Reply<MemberAnswer>) in .changeMembers(.raise(to: 2), reply) }
         _ = stage.ask { (reply: Reply<MemberAnswer>) in .changeMembers(.raise(to: 1), reply) }
         #expect(stage.node.raft.configuration.level == 2)

@@ -68,7 +68,7 @@ struct ServiceManagerTests {
         let receiver = try node.attend(patience: .hours(1))
         let told = (0..<100).flatMap { _ in node.beat(receiver) }
         #expect(told.filter { $0 == "READY=1" } == ["READY=1"])
-        #expect(told.last { $0.hasPrefix("STATUS=") } == "STATUS=ready: leads in term 1")
+        #expect(told.last { $0.hasPrefix("STATUS=") } == "STATUS=ready: leads in Raft term 1")
         for _ in 0..<5 { #expect(node.beat(receiver) == ["WATCHDOG=1"]) }
     }
 
@@ -77,7 +77,9 @@ struct ServiceManagerTests {
         let node = try OneNode(members: 3)
         let receiver = try node.attend(patience: .milliseconds(65))
         let first = node.beat(receiver)
-        #expect(first.contains("STATUS=not ready: no leader within reach, term 0; 0 of 2 links up"))
+        #expect(
+            first.contains("STATUS=not ready: no leader within reach, Raft term 0; 0 of 2 links up")
+        )
         #expect(!first.contains("READY=1"))
         for _ in 0..<5 { #expect(node.beat(receiver) == ["WATCHDOG=1"]) }
         #expect(node.beat(receiver) == ["WATCHDOG=1", "READY=1"])

@@ -96,7 +96,7 @@ struct HandshakeTests {
             #expect(known == 3)
             try await one.onLoop { $0.connect(to: $0.peers, level: 4) }
             let objection =
-                "node 2 knows only level 3, and cluster test is at level 4. Install the newer latchd there"
+                "node 2 knows only cluster version 3, and cluster test is at version 4. Install the newer latchd there"
             #expect(await eventually { one.refusals.contains { $0.hasSuffix(": \(objection)") } })
             #expect(
                 await eventually {
@@ -125,7 +125,7 @@ struct HandshakeTests {
             #expect(await raw.waitForClose())
             let again = try await RawPeer.connect(toPort: port)
             #expect(try await again.shakeHands(hello()) == nil)
-            #expect(one.refusals.contains { $0.contains("node 2 knows only level 3") })
+            #expect(one.refusals.contains { $0.contains("node 2 knows only cluster version 3") })
         }
     }
 

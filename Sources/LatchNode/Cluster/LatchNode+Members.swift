@@ -52,7 +52,7 @@ extension MemberRefusal: CustomStringConvertible {
         case .unsafe(.fragile(let voters, let silent)): Self.fragility(voters, silent)
         case .unsafe(let objection): "\(objection)"
         case .outdated(let number, let level?, let wanted):
-            "node \(number) knows only level \(level), not \(wanted). Install the newer latchd there first"
+            "node \(number) knows only cluster version \(level), not \(wanted). Install the newer latchd there first"
         case .outdated(let number, nil, _):
             "node \(number) has no link to the leader, so its version is not known. Start it, or remove "
                 + "it: latchctl members remove \(number)"

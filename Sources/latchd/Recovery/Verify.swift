@@ -40,14 +40,14 @@ struct Verify: AsyncParsableCommand {
         return """
             sound: a backup of \(printable(backup.cluster)), \(time), by latchd \(printable(backup.version))
             \(description(of: machine, at: backup.position))
-            members: \(backup.snapshot.configuration)
+            members: \(words(backup.snapshot.configuration))
             """
     }
 
     private static func directory(_ path: String) throws(StartFailure) -> String {
         let (identity, state) = try StoredState.read(path)
         let members =
-            state.configuration?.description ?? identity.members.joined(separator: " ")
+            state.configuration.map(words) ?? identity.members.joined(separator: " ")
         return """
             sound: the data of node \(identity.serverID) of \(identity.clusterName)
             \(description(of: state.machine, at: state.position))
@@ -55,10 +55,17 @@ struct Verify: AsyncParsableCommand {
             """
     }
 
+    private static func words(_ configuration: ClusterConfiguration) -> String {
+        var members = configuration
+        // The description then has only the members.
+        members.level = 1
+        return "\(members), cluster version \(configuration.level)"
+    }
+
     private static func description(
         of machine: LatchMachine, at position: LogPosition
     ) -> String {
-        "index \(grouped(position.index.rawValue)), term \(position.term), "
+        "index \(grouped(position.index.rawValue)), Raft term \(position.term), "
             + "\(counted(machine.primitiveCount, "latch", "latches")), "
             + "\(counted(machine.sessionCount, "session", "sessions")), "
             + "digest \(shortDigest(machine.digest))"

@@ -6,6 +6,7 @@ step every holder must still have its token. The nodes tell which levels they kn
 """
 import argparse
 import os
+import re
 import shutil
 import sys
 import time
@@ -23,6 +24,11 @@ def keys(value):
     if isinstance(value, dict):
         return {(key, *path) for key, item in value.items() for path in keys(item) | {()}}
     return set()
+
+
+def knows_only(version, answer):
+    """Whether a refusal names the cluster version. A released node calls it a level."""
+    return re.search(rf"knows only (level|cluster version) {version}\b", answer)
 
 
 class Story:
@@ -93,7 +99,7 @@ class Story:
                 expect(f"there is nothing to finish: {answer}", "Nothing is left to do" in answer)
             else:
                 answer = self.cluster.latchctl(kind, "upgrade", "--finish", code=1)
-                expect(f"the refusal names the level: {answer}", f"knows only level {self.old_level}" in answer)
+                expect(f"the refusal names the level: {answer}", knows_only(self.old_level, answer))
 
     def back_up(self, kind, name):
         file = f"{self.cluster.folder}/{name}.latch"
@@ -154,7 +160,7 @@ class Story:
         file = Path(cluster.folder, "empty.yaml")
         file.write_text(Path(cluster.folder, "node3.yaml").read_text().replace("data3\n", "empty\n"))
         answer = cluster.latchd("old", "--config", str(file), "--join", code=67)
-        expect(f"the cluster names the reason: {answer}", f"knows only level {self.old_level}" in answer)
+        expect(f"the cluster names the reason: {answer}", knows_only(self.old_level, answer))
         cluster.resume(3)
         answer = cluster.latchd("old", "verify", self.back_up("old", "finished"), code=65)
         expect(f"the old latchd names the remedy: {answer}", "newer latchd" in answer)
