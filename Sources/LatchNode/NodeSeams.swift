@@ -99,11 +99,14 @@ package protocol TermObserver: AnyObject, Sendable {
     /// Called when this node has applied the entry that ended a term and left the latch without a
     /// holder.
     func termEnded(_ record: TermRecord, of name: PrimitiveName)
+    /// Called after `termBegan` if the same entry ended the term before.
+    func termPassedOn(_ record: TermRecord, of name: PrimitiveName, to next: TermRecord)
     /// Called when this node has applied the entry that deleted a latch.
     func latchDeleted(_ deleted: DeletedLatch)
 }
 
 extension TermObserver {
     package func termEnded(_ record: TermRecord, of name: PrimitiveName) {}
+    package func termPassedOn(_ record: TermRecord, of name: PrimitiveName, to next: TermRecord) {}
     package func latchDeleted(_ deleted: DeletedLatch) {}
 }

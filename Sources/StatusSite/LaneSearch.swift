@@ -40,11 +40,15 @@ final class LaneSearch: Sendable {
         guard count <= Self.mostWaiting else { return nil }
         let read = await Reading.inTime(patience) { [node, terms] in
             let state = try await node.localState()
-            return (state, try await terms.read(on: node.loop).deletions.map(\.deleted))
+            return (state, try await terms.read(on: node.loop))
         }
-        guard let (state, deleted) = read else { return nil }
+        guard let (state, seen) = read else { return nil }
         return await withCheckedContinuation { continuation in
-            queue.async { continuation.resume(returning: Self.lanes(question, state, deleted)) }
+            queue.async {
+                var lanes = Self.lanes(question, state, seen.deletions.map(\.deleted))
+                lanes.incidents = seen.incidents.rows(for: question)
+                continuation.resume(returning: lanes)
+            }
         }
     }
 

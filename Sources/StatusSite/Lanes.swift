@@ -23,6 +23,8 @@ struct Lanes: Codable, Sendable {
     var next: Int?
     /// Oldest first.
     var raftTerms: [RaftTerm]
+    /// The expiries, evictions and failed jobs of all latches that match, newest first.
+    var incidents: [Incidents.Row] = []
 
     init(_ state: LocalState) {
         time = state.wallMilliseconds
@@ -53,6 +55,8 @@ struct Lane: Codable, Sendable {
         var ttlMs: UInt64?
         var silentMs: UInt64?
         var identity: String?
+        var mode: Mode?
+        var drain: Drain?
     }
 
     struct Deletion: Codable, Sendable {
@@ -77,6 +81,12 @@ struct Lane: Codable, Sendable {
     var holderCount: Int
     var waiting: [String]
     var waitingCount: Int
+    /// One for each of `waiting`. Nil if none has a mode.
+    var waitingModes: [Mode?]?
+    /// True while readers hold, else nil.
+    var shared: Bool?
+    /// The rest of a pause of priorities. Nil if none runs.
+    var priorityPauseMs: UInt64?
     /// The rest of a minimum interval. Nil if none runs.
     var intervalMs: UInt64?
     var tracks: [Track] = []
@@ -118,6 +128,7 @@ struct Lane: Codable, Sendable {
                 isComplete: kept.count == terms.count && first?.beginsLedger != false,
                 holder: latch.flatMap { Holder(of: slot, $0, machine) })
         }
+        if let latch { addModes(of: latch) }
     }
 
     private static func terms(

@@ -16,7 +16,7 @@ struct LatchPage: Codable, Sendable {
         /// The participants that wait, the next holder first. At most 20.
         var waiting: [String]
         var waitingCount: Int
-        /// These three are nil unless the latch has several slots. `holders` has at most 20.
+        /// These three are nil without slots or readers. `holders` has at most 20.
         var slots: Int?
         var holders: [String]?
         var holderCount: Int?
@@ -46,6 +46,12 @@ struct LatchDetail: Codable, Sendable {
         var endedBy: String?
         /// The time from the last sign of life to the expiry. Only `/api/lanes` sets it.
         var silentMs: UInt64?
+        /// True for a reader, else nil.
+        var shared: Bool?
+        /// `in_time` or `forced` if a drain ran at the end, else nil.
+        var drain: String?
+        /// True if a waiter of higher priority had asked for that drain, else nil.
+        var preempted: Bool?
     }
 
     struct Holder: Codable, Sendable {
@@ -69,7 +75,7 @@ struct LatchDetail: Codable, Sendable {
     var value: String?
     /// The holders, and the first waiters.
     var participants: [String] = []
-    /// These two are nil unless the latch has several slots.
+    /// These two are nil without slots or readers.
     var slots: Int?
     var holders: [Holder]?
     /// The terms, newest first.
@@ -142,7 +148,7 @@ extension LatchPage.Row {
             namespace: latch.name.namespace, name: latch.name.name, holder: head.holder,
             term: head.term, token: "\(head.fencingToken)", waiting: latch.waiters(limit: 20),
             waitingCount: latch.waiterCount)
-        guard latch.slotCount > 1 else { return }
+        guard latch.slotCount > 1 || latch.isShared else { return }
         (slots, holderCount) = (latch.slotCount, latch.holderCount)
         holders = latch.holders.prefix(20).map(\.name)
     }
@@ -154,8 +160,9 @@ extension LatchDetail {
             namespace: name.namespace, name: name.name, exists: view != nil, ageMs: age)
         guard let view else { return }
         value = view.state.value
-        participants = Array(view.state.participants.prefix(199 + view.slotCount))
-        if view.slotCount > 1 {
+        participants = Array(
+            view.state.participants.prefix(199 + max(view.slotCount, view.holderCount)))
+        if view.slotCount > 1 || view.isShared {
             slots = view.slotCount
             holders = view.holders.map {
                 Holder(slot: $0.slot, name: $0.name, token: "\($0.fencingToken)", value: $0.value)
@@ -175,6 +182,9 @@ extension LatchDetail.Term {
             ended: record.ended.map(LatchDetail.Edge.init), gapMs: record.gapMilliseconds,
             overlapBoundMs: record.overlapBoundMilliseconds, slot: hasSlots ? record.slot : nil,
             exitStatus: record.exitStatus, endedBy: record.endedBy.unlessEmpty)
+        if record.isShared { shared = true }
+        drain = record.drain.map { $0.isForced ? "forced" : "in_time" }
+        if record.drain?.isPreemption == true { preempted = true }
     }
 }
 

@@ -34,6 +34,7 @@ package final class TermMeter: TermObserver, @unchecked Sendable {
         var changes: [Change] = []
         /// The newest deleted latches, oldest first. Their numbers count with those of `changes`.
         var deletions: [(number: UInt64, deleted: DeletedLatch)] = []
+        var incidents = Incidents()
     }
 
     private let lastOldIndex: UInt64
@@ -62,12 +63,20 @@ package final class TermMeter: TermObserver, @unchecked Sendable {
 
     package func termEnded(_ record: TermRecord, of name: PrimitiveName) {
         append(Change(number: count + 1, name: name, record: record, isEnd: true))
+        reading.incidents.note(record, of: name)
+    }
+
+    package func termPassedOn(_ record: TermRecord, of name: PrimitiveName, to next: TermRecord) {
+        reading.incidents.note(record, of: name, overlap: next.overlapBoundMilliseconds)
     }
 
     package func latchDeleted(_ deleted: DeletedLatch) {
         count += 1
         if reading.deletions.count == Self.deletionsKept { reading.deletions.removeFirst() }
         reading.deletions.append((count, deleted))
+        if let slot = deleted.latch.holders.first?.slot, let last = deleted.ledger(of: slot).last {
+            reading.incidents.note(last, of: deleted.latch.name)
+        }
     }
 
     private static let changesKept = 512

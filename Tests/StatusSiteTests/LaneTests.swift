@@ -50,6 +50,50 @@ struct LaneTests {
         return try await queue(ttl: 3 * ttl)
     }
 
+    @Test("an eviction stays in the answer beside many latches, and beside a flood of evictions")
+    func incidents() async throws {
+        let node = try await RealNode.atNewestLevel()
+        let lease = try await node.lease(600_000, of: "alice")
+        let name = PrimitiveName(namespace: "app", name: "pay")
+        await node.acquire("pay", lease, 1, as: "victim")
+        await node.acquire("pay", lease, 2, as: "next")
+        for participant in ["victim", "next"] {
+            _ = await node.apply(
+                .by("eve", .evict(name, participant: participant, session: 0, fencingToken: 0)))
+        }
+        let noisy = PrimitiveName(namespace: "app", name: "noisy")
+        for number in UInt64(10)..<120 {
+            await node.acquire("noisy", lease, number, as: "n")
+            _ = await node.apply(.evict(noisy, participant: "n", session: 0, fencingToken: 0))
+        }
+        for number in UInt64(200)..<230 { await node.acquire("l\(number)", lease, number, as: "p") }
+        let answer = try await node.lanes("q=")
+        #expect(!answer.lanes.contains { $0.name == "pay" })
+        #expect(answer.incidents.map(\.term.holder) == ["n", "n", "n", "next", "victim"])
+        #expect(answer.incidents.last?.term.endedBy == "eve")
+        #expect(try await node.lanes("q=VICTIM").incidents.map(\.kind) == ["forced"])
+        await node.stop()
+    }
+
+    @Test("a lane tells of readers, priorities and a running drain")
+    func modes() async throws {
+        let node = try await RealNode.atNewestLevel()
+        let lease = try await node.lease(600_000, of: "alice")
+        let name = PrimitiveName(namespace: "app", name: "pay")
+        let reader = Mode(isShared: true, hearsDrain: true)
+        let modes = [reader, reader, Mode(priority: 5, preemptMilliseconds: 600_000)]
+        for (number, mode) in zip(UInt64(1)..., modes) {
+            let request = Acquisition(
+                name, lease: lease, requestID: number, participant: "p\(number)", mode: mode)
+            _ = await node.apply(.acquire(request))
+        }
+        let lane = try #require(try await node.lanes("namespace=app&name=pay").lanes.first)
+        #expect(lane.shared == true && lane.tracks.map(\.terms.last?.shared) == [true, true])
+        #expect(lane.waitingModes?.map { $0?.priority } == [5])
+        #expect(lane.tracks.map(\.holder?.drain?.kind) == ["preemption", "preemption"])
+        await node.stop()
+    }
+
     @Test("a lane tells of an expiry, an eviction and a deletion, with their authors")
     func story() async throws {
         let (node, lasting, ttl) = try await queue(ttl: 1_000)

@@ -65,13 +65,24 @@ class Painter {
     return element("div", "track", shown, shapes);
   }
 
+  // Bars that are too thin to be told apart would hide each other. One band covers each run of them.
+  bands(bars) {
+    const runs = [];
+    for (const bar of bars.filter(({ from, to }) => to >= this.from && from <= this.to && this.pixels(from, to) < 6)) {
+      const run = runs.at(-1);
+      if (run && this.pixels(run.to, bar.from) < 3) Object.assign(run, { to: bar.to, count: run.count + 1 }); else runs.push({ ...bar, count: 1 });
+    }
+    return runs.filter(({ count }) => count > 1).map(({ key, term, from, to }) => tinted(term.holder, this.shape("dense", key, from, to)));
+  }
+
   track(lane, track) {
     const { bars } = track;
     const buttons = bars.map((bar, position) => {
-      const { holder, exitStatus, ended } = bar.term;
+      const { holder, exitStatus, ended, shared } = bar.term;
       hue(holder, [track.terms[position - 1], track.terms[position + 1]]);
-      return this.button(bar, exitStatus ? "failed" : ended ? "" : "open",
-        [brief(lane, holder, this.pixels(bar.from, bar.to)), exitStatus > 0 && " · exit " + exitStatus], holder + (ended ? " held " : " holds ") + lane.name);
+      return this.button(bar, hasFailed(bar.term) ? "failed" : ended ? "" : "open",
+        [brief(lane, holder, this.pixels(bar.from, bar.to)), shared && " · reads", hasFailed(bar.term) && " · exit " + exitStatus,
+          !ended && track.holder?.drain && " · asked to finish"], holder + (ended ? " held " : " holds ") + lane.name);
     });
     const free = (key, from, to) => this.pixels(from, to) > 4 && this.shape("free", key, from, to);
     const marks = bars.map(({ key, term, next, from, to }, position) => [
@@ -80,16 +91,20 @@ class Painter {
       term.overlapBoundMs > 0 && this.shape("overlap", key, from, Math.min(from + term.overlapBoundMs, this.known)),
       term.ended?.cause === "expired" && this.shape("pin expired", key, to),
       isForced(term, next) && this.shape("pin forced", key, to),
+      (term.ended ? term.drain === "in_time" && term.ended.cause !== "expired" : track.holder?.drain) && this.shape("pin drained", key, to),
     ]);
-    return keyed("slot" + track.slot, this.row(buttons, marks,
-      !track.isComplete && this.shape("unknown", "", 0, bars[0].from, "older terms are not shown"),
+    const pins = { expired: "pin expired", forced: "pin forced", failed: "pin crashed" };
+    const older = lane.incidents.filter(({ term, isDrawn }) => !isDrawn && (term.slot ?? 0) === track.slot && term.ended.cause !== "deleted")
+      .map(({ key, kind, term }) => this.shape(pins[kind], "old" + key, term.ended.time));
+    return keyed("slot" + track.slot, this.row(buttons, this.bands(bars), marks, older,
+      !track.isComplete && this.shape("unknown", "", 0, bars[0]?.from ?? 0, "older terms are not shown"),
       lane.deletions.map(({ edge }) => this.shape("pin deleted", edge.index, edge.time))));
   }
 
   leaders(bars) {
     return this.row(bars.map((bar) => {
       const { raft } = bar;
-      const text = raft.leader == null ? "term " + raft.term : ["node " + raft.leader, span("dim", " term " + raft.term)];
+      const text = raft.leader == null ? "Raft term " + raft.term : ["node " + raft.leader, span("dim", " Raft term " + raft.term)];
       return this.button(bar, raft.hasBeginning ? "leader" : "leader partial", text, leaderName(raft) + " in Raft term " + raft.term);
     }), bars.map((bar) => bar.outageMs > 0 && this.shape("gap", bar.key, bar.to - bar.outageMs, bar.to)));
   }
@@ -99,8 +114,8 @@ class Painter {
 function present(lane) {
   if (!lane.exists) return span("bad", lane.deletions.length || lane.deletedBy ? "deleted" : "no such latch");
   const holder = lane.first?.holder && lane.first.terms.at(-1).holder;
-  return [lane.slots > 1 ? lane.holderCount + " of " + counted(lane.slots, "slot", "slots")
-    : holder ? [tinted(holder, span("dot")), brief(lane, holder)] : "free",
+  return [crowd(lane) ?? (holder ? [tinted(holder, span("dot")), brief(lane, holder)] : "free"),
+  lane.tracks.some((track) => track.holder?.drain) && span("waiting warn", " · drains"),
   lane.waitingCount > 0 && span("waiting", " · " + number(lane.waitingCount) + " waiting")];
 }
 
@@ -109,10 +124,10 @@ function drawLane(lane, painter, isAlone) {
   const title = anchor(latchLink(lane), "latch", latchName(lane));
   title.title = visible(lane.namespace + "/" + lane.name);
   const tracks = lane.tracks.map((track) => painter.track(lane, track));
-  if (lane.trackCount > 1) tracks.forEach((row, position) => { row.dataset.slot = lane.tracks[position].slot; });
+  if (lane.trackCount > 1 && !lane.tracks.some(({ terms }) => terms.at(-1)?.shared)) tracks.forEach((row, position) => { row.dataset.slot = lane.tracks[position].slot; });
   return keyed(laneKey(lane), element("div", "lane" + (lane.trackCount > 1 ? " slots" : "") + (isAlone ? " alone" : ""),
     element("div", "who", title, element("p", "now", present(lane))),
-    element("div", "tracks", tracks, hidden > 0 && anchor(latchLink(lane), "more", "and " + counted(hidden, "more slot", "more slots")))));
+    element("div", "tracks", tracks, hidden > 0 && anchor(latchLink(lane), "more", "and " + counted(hidden, ...(lane.slots > 1 ? ["more slot", "more slots"] : ["more track", "more tracks"]))))));
 }
 
 // `marked` has the keys of the bars that stand out.

@@ -18,11 +18,12 @@ function card(member, overview, me) {
   const behind = leader && leader.peers.find((peer) => peer.id === member.id);
   const lag = behind && counted(behind.lagEntries, "entry", "entries");
   const figures = node && node.role ? [
-    ["term", number(node.term)],
+    ["Raft term", number(node.term)],
     ["applied", number(node.appliedIndex) + " of " + number(node.lastLogIndex)],
     behind && ["behind the leader", lag],
     ["disk write p50 / p99", "≤ " + duration(node.diskMedianMs) + " / ≤ " + duration(node.diskP99Ms)],
-    ["sessions, calls", number(node.sessions) + ", " + number(node.pendingCalls)],
+    ["leases and sessions", number(node.sessions)],
+    ["open calls", number(node.pendingCalls)],
     ["memory", bytes(node.residentBytes)],
     ["up", duration(node.uptimeMs)],
     // A new leader does not know yet how far the member is.
@@ -33,7 +34,8 @@ function card(member, overview, me) {
     // A failed check has shown the other kinds.
     ["state", "clients", "rival"].filter((kind) => node?.problems?.[kind]).map((kind) => kind + ": " + node.problems[kind]),
     node?.certificateWarnings,
-    tone === "bad" && !node && member.standing !== "leaving"
+    // Without a leader no node can join.
+    (leader || me.leader) && tone === "bad" && !node && member.standing !== "leaving"
       && "If it is lost, replace it: latchd --config FILE " + flags + ", with node: " + member.id,
     member.otherCluster && "its page is of cluster " + member.otherCluster,
   ];
@@ -46,7 +48,19 @@ function card(member, overview, me) {
     troubles.flat().filter(Boolean).map((text) => element("p", "why", text)));
 }
 
-function showVerdict(word, tone, source, others) {
+// What to do if too few voters are up.
+function majorityAdvice(overview, me) {
+  const voters = overview.members.filter((member) => member.standing === "voter");
+  const up = voters.filter((member) => member.node || standing(member, me).tone !== "bad");
+  if (!me.role || me.leader || !voters.length || 2 * up.length > voters.length) return null;
+  const [newest] = overview.members.map((member) => member.node).filter((node) => node?.role).sort((one, other) => other.lastLogIndex - one.lastLogIndex);
+  return !newest.lastLogIndex ? "The cluster is new, and waits for its other nodes. Start them."
+    : ["Start the missing nodes: then nothing is lost. If they are lost for ever, stop the others, and run on node " + newest.id + ": ",
+      element("code", "", "latchd recover --config FILE")];
+}
+
+function showVerdict(word, tone, source, others, advice) {
+  show(byId("advice"), advice);
   show(byId("verdict"), word);
   byId("verdict").className = "pill " + tone;
   show(byId("source"), source);
@@ -56,13 +70,14 @@ function showVerdict(word, tone, source, others) {
 function showNodes(overview) {
   const me = overview.members.find((member) => member.isSelf).node;
   show(byId("cluster"), overview.cluster);
-  show(byId("version"), "latchd " + overview.version + ", level " + (overview.level || "?") + ", node " + overview.me);
+  show(byId("version"), "latchd " + overview.version + ", cluster version " + (overview.level || "?") + ", node " + overview.me);
   const lost = me.checks.some((check) => check.name === "quorum" && !check.passes);
   const ill = overview.members.filter((member) => !member.isSelf && standing(member, me).tone === "bad");
   showVerdict(me.healthy ? "ready" : me.role && lost ? "no quorum" : "not ready", me.healthy ? "good" : "bad",
-    me.leader ? "node " + me.leader + " leads in term " + me.term
+    me.leader ? "node " + me.leader + " leads in Raft term " + me.term
       : "nobody leads: what is shown may be " + (me.ageMs == null ? "old" : duration(me.ageMs) + " old"),
-    ill.map((member) => "node " + member.id + (member.node ? " is not ready" : " is not reached")).join(", "));
+    ill.map((member) => "node " + member.id + (member.node ? " is not ready" : " is not reached")).join(", "),
+    majorityAdvice(overview, me));
   show(byId("members"), overview.members.map((member) => card(member, overview, me)));
   show(byId("events"), overview.serverEvents.map((event) => keyed(event.key, element("li", "",
     element("time", "", clock(event.time)), span(/nobody|down/.test(event.text) ? "bad" : "", event.text)))));

@@ -20,7 +20,7 @@ function summary(view, answer, story) {
   if (state.failure) return span("bad", (answer ? "The lanes are as of " + clock(answer.time) : "No lanes") + ": " + state.failure);
   if (!answer) return "loading …";
   if (view.latch) return view.token !== null && !story.chosen && view.skip <= view.slot && view.slot < view.skip + pageSize
-    && span("warn", "The ledger has no term with the token " + view.token + " (any more).");
+    && span("warn", "The history has no term with the token " + view.token + " (any more).");
   if (!answer.found) return view.q ? ["No latch has “", element("bdi", "", view.q), "” in its name or among its holders."] : "No latches yet. Try: latchctl hold my-latch";
   const all = counted(answer.found, "latch", "latches") + (view.q ? (answer.found === 1 ? " matches" : " match") : "");
   if (answer.lanes.length === answer.found) return all;
@@ -65,6 +65,7 @@ function draw() {
   if (lane) drawFacts(lane); else show(byId("facts"));
   if (lane) drawTerms(lane, marked); else show(byId("terms"));
   drawChanges(view.latch ? { changes: [] } : story, state.period, marked);
+  drawIncidents(story, view, state.period);
   const reach = answer?.raftTerms[0]?.first;
   show(byId("reach"), reach && ", which reaches back to " + clock(reach));
   drawTip();
@@ -105,15 +106,15 @@ async function askForLanes() {
   asking.path = path;
   const answer = document.hidden || (state.isPaused && path === state.path) ? null : await get(path, 15000).catch((error) => error);
   if (count !== asking.count) return;
-  const hasFailed = answer instanceof Error;
+  const isLost = answer instanceof Error;
   try {
     if (!answer) return;
-    state.failure = !hasFailed ? null : answer instanceof Refusal ? answer.message : "the node does not answer";
-    if (!hasFailed) Object.assign(state, { lanes: answer, path });
+    state.failure = !isLost ? null : answer instanceof Refusal ? answer.message : "the node does not answer";
+    if (!isLost) Object.assign(state, { lanes: answer, path });
     draw();
   } finally {
     const pause = Math.min(Math.max(10 * (performance.now() - began), pace.good), pace.slowest);
-    asking.timer = setTimeout(askForLanes, hasFailed ? pace.bad : pause);
+    asking.timer = setTimeout(askForLanes, isLost ? pace.bad : pause);
   }
 }
 

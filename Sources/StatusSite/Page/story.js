@@ -19,11 +19,31 @@ function tell(answer, view) {
     leaders.filter((bar) => bar.raft.hasBeginning).map((bar) => ({ key: bar.key, time: bar.from, index: 0, leader: bar, outageMs: leaders[leaders.indexOf(bar) - 1]?.outageMs })),
   ].flat().sort((one, other) => other.time - one.time || other.index - one.index);
   const chosen = view.latch && bars.find(({ term }) => term.token === view.token && (term.slot ?? 0) === view.slot);
-  return { now: answer.time, known, lanes, leaders, changes, chosen, bars: new Map([...leaders, ...bars].map((bar) => [bar.key, bar])) };
+  const incidents = incidentsOf(answer, bars, view);
+  for (const lane of lanes) lane.incidents = incidents.filter((incident) => laneKey(incident.lane) === laneKey(lane));
+  return { now: answer.time, known, lanes, leaders, changes, incidents, chosen, bars: new Map([...leaders, ...bars].map((bar) => [bar.key, bar])) };
+}
+
+// The terms that ended badly, newest first. The node keeps them longer than a history does, but not across a restart.
+function incidentsOf(answer, bars, view) {
+  const key = (lane, term) => laneKey(lane) + (term.slot ?? 0) + "@" + term.token;
+  const found = new Map((answer.incidents ?? []).map(({ kind, term, ...lane }) => [key(lane, term), { key: key(lane, term), kind, term, lane }]));
+  const counts = new Map();
+  for (const { lane, term, next } of [...bars].reverse()) {
+    const kind = !term.ended ? null : isForced(term, next) ? "forced" : term.ended.cause === "expired" ? "expired" : hasFailed(term) && "failed";
+    if (!kind) continue;
+    // A latch that fails all the time must not hide the others.
+    const count = (counts.get(kind + laneKey(lane)) ?? 0) + 1;
+    counts.set(kind + laneKey(lane), count);
+    if (count <= 3 || view.latch || found.has(key(lane, term))) found.set(key(lane, term), { key: key(lane, term), kind, term, lane, next, isDrawn: true });
+  }
+  return [...found.values()].sort((one, other) => other.term.ended.index - one.term.ended.index);
 }
 
 function termBars(lane, track, known) {
   return track.terms.map((term, position) => {
+    // The tracks of readers give a writer no slot.
+    term.isWriter = lane.slots === 1 && lane.tracks.some(({ terms }) => terms[0]?.shared || terms.at(-1)?.shared);
     const [before, after] = [track.terms[position - 1], track.terms[position + 1]];
     return {
       key: laneKey(lane) + track.slot + "@" + term.token, lane, track, term,
@@ -69,12 +89,18 @@ const author = (by) => (by ? named(by) : "an operator");
 // Any client may delete a latch.
 const deletedBy = (by) => ["deleted", by && [" by ", named(by)]];
 // A holder that hands over knows it, so there is no overlap.
-const isForced = (term, next) => term.ended?.cause === "evicted"
+const isForced = (term, next) => term.drain === "forced" || term.ended?.cause === "evicted"
   || (term.ended?.cause === "handed_over" && Boolean(term.endedBy || next?.overlapBoundMs));
+
+// A job that is asked to finish may end with any status.
+const hasFailed = (term) => term.exitStatus > 0 && !term.drain;
 
 // The end of the sentence "the holder …".
 function ending(term, next) {
   const status = term.exitStatus;
+  const asker = term.preempted ? "a waiter of higher priority" : author(term.endedBy);
+  if (term.drain === "forced") return span("bad", "lost it: ", asker, " had asked it to finish, and the time ran out");
+  if (term.drain && term.ended.cause === "closed") return ["finished in time, as ", asker, " had asked", status > 0 && " (exit status " + status + ")"];
   switch (term.ended.cause) {
     case "closed": return status ? span("bad", "failed with exit status " + status) : status === 0 ? "finished with exit status 0" : "released it";
     case "resigned": return "resigned";
@@ -91,18 +117,30 @@ function ending(term, next) {
 function beginning({ term, previous, freeMs }) {
   const { cause } = term.began;
   const overlap = term.overlapBoundMs > 0 && span("bad", ", overlap up to " + duration(term.overlapBoundMs));
-  if (cause === "joined") return ["it was free", freeMs > 0 && " for " + duration(freeMs), overlap];
+  if (cause === "joined") return term.shared ? ["no writer held it", overlap] : ["it was free", freeMs > 0 && " for " + duration(freeMs), overlap];
   const before = previous ?? { ended: { cause }, silentMs: term.gapMs };
   return [previous ? element("bdi", "", previous.holder) : "the holder before", " ", ending(before, term), overlap];
 }
 
-const inSlot = (term) => (term.slot == null ? "" : " slot " + term.slot);
+const inSlot = (term) => (term.slot == null || term.shared || term.isWriter ? "" : " slot " + term.slot);
+const asReader = (term) => (term.shared ? " as a reader" : "");
+
+// What a participant has asked for, or "".
+const modeWords = (mode) => [mode?.shared && "reader", mode?.priority && "priority " + mode.priority, mode?.preempts && "preempts",
+  mode?.groupSize && "group of " + mode.groupSize + " latches"].filter(Boolean).join(", ");
+
+const drainWords = ({ kind, remainingMs, successor }) => span("warn", "asked to finish",
+  successor && [" for ", element("bdi", "", successor)], kind === "preemption" && ", by priority", remainingMs ? ": " + duration(remainingMs) + " left" : ": the time is over");
+
+// How many hold a latch that has several holders. Null for any other.
+const crowd = (lane) => (lane.shared ? counted(lane.holderCount, "reader", "readers")
+  : lane.slots > 1 ? lane.holderCount + " of " + counted(lane.slots, "slot", "slots") : null);
 const leaderName = (raft) => (raft.leader == null ? "a node" : "node " + raft.leader);
 
 function sentence(change) {
   if (change.leader) {
     const { raft } = change.leader;
-    return [named(leaderName(raft)), " was elected for term " + raft.term,
+    return [named(leaderName(raft)), " was elected for Raft term " + raft.term,
       change.outageMs > 0 && span("warn", " after " + duration(change.outageMs) + " without a commit")];
   }
   if (!change.bar) {
@@ -110,12 +148,14 @@ function sentence(change) {
     return [span("bad", deletedBy(change.by)), holders.length > 0 && [" while ", listed(holders.map((term) => term.holder)), " held it"]];
   }
   const { term } = change.bar;
-  return change.isEnd ? [named(term.holder), " ", ending(term), span("dim", ". Nobody took" + (inSlot(term) || " over"))]
-    : [named(term.holder), " took" + (inSlot(term) || (change.bar.previous ? " over" : " it")) + ": ", beginning(change.bar)];
+  return change.isEnd ? [named(term.holder), " ", ending(term), !term.shared && span("dim", ". Nobody took" + (inSlot(term) || " over"))]
+    : [named(term.holder), " took" + (inSlot(term) || (change.bar.previous ? " over" : " it")) + asReader(term) + ": ", beginning(change.bar)];
 }
 
 // The facts of the session or lease under which a slot is held now.
 const tenure = (holder) => [
+  holder.drain && ["drain", drainWords(holder.drain)],
+  modeWords(holder.mode) && ["mode", modeWords(holder.mode)],
   holder.value && ["says", element("bdi", "", holder.value)],
   holder.ttlMs != null && ["TTL", duration(holder.ttlMs) + ", renewed " + (holder.silentMs < 1000 ? "just now" : duration(holder.silentMs) + " ago")],
   ["identity", holder.identity ? element("bdi", "", holder.identity) : span("dim", "none: no certificate")],
@@ -135,7 +175,7 @@ function describe(bar) {
     };
   }
   return {
-    title: [named(term.holder), (term.ended ? " held " : " holds "), term.slot != null && "slot " + term.slot + " of ", latchName(bar.lane)],
+    title: [named(term.holder), (term.ended ? " held " : " holds "), inSlot(term) && "slot " + term.slot + " of ", latchName(bar.lane), asReader(term)],
     rows: [
       ["token", span("token", term.token)], ["for", duration(bar.to - bar.from) + (term.ended ? "" : " so far")],
       ["began", element("time", "", clock(term.began.time, true)), " ", beginning(bar)],

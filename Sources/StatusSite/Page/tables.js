@@ -12,15 +12,30 @@ function drawChanges(story, period, marked) {
   changes.length > changesShown && element("li", "nothing", counted(changes.length - changesShown, "older change", "older changes") + " in this period. Zoom in or search to read them."));
 }
 
+// They stay in the list while "Fit" follows the newest changes. The page of one latch has those that its terms lack.
+function drawIncidents(story, view, period) {
+  const isChosen = (time) => !(view.fixed || view.last) || (time >= period.from && time <= period.to);
+  const shown = story.incidents.filter(({ term, isDrawn }) => (view.latch ? !isDrawn : isChosen(term.ended.time)));
+  byId("trouble").hidden = !shown.length;
+  show(byId("incidents"), shown.map(({ key, kind, lane, term, next }) => keyed(key, element("li", "", element("time", "", clock(term.ended.time)),
+    anchor(latchLink(lane, term), "latch", latchName(lane)),
+    span("told", named(term.holder), " ", ending(term, next ?? { overlapBoundMs: kind === "forced" })), span("token dim", "token " + term.token)))));
+}
+
 function drawFacts(lane) {
   const deletion = lane.deletions.at(-1);
   const more = lane.waitingCount - lane.waiting.length;
-  const single = lane.slots === 1 && lane.first?.holder && lane.first;
+  const single = !crowd(lane) && lane.first?.holder && lane.first;
+  const waiters = lane.waiting.map((name, place) => {
+    const mode = modeWords(lane.waitingModes?.[place]);
+    return [place > 0 && ", ", element("bdi", "", name), mode && span("dim", " (" + mode + ")")];
+  });
   show(byId("facts"), facts([
     !lane.exists && !deletion && !lane.deletedBy && ["state", "This latch does not exist. It was never used, or it was deleted or forgotten."],
-    lane.exists && [lane.slots > 1 ? "held" : "held by", single ? named(single.terms.at(-1).holder) : lane.slots > 1 ? lane.holderCount + " of " + counted(lane.slots, "slot", "slots") : "nobody"],
+    lane.exists && [lane.slots > 1 ? "held" : "held by", single ? named(single.terms.at(-1).holder) : crowd(lane) ?? "nobody"],
     ...(single ? [["token", span("token", single.terms.at(-1).token)], ...tenure(single.holder)] : []),
-    lane.exists && ["in line", lane.waitingCount ? [listed(lane.waiting), more > 0 && " and " + number(more) + " more"] : "nobody"],
+    lane.exists && ["in line", lane.waitingCount ? [waiters, more > 0 && " and " + number(more) + " more"] : "nobody"],
+    lane.priorityPauseMs && ["priorities", span("warn", "paused for " + duration(lane.priorityPauseMs) + ": preferred holders failed again and again")],
     lane.intervalMs && ["minimum interval", duration(lane.intervalMs) + " left. Runs that it skips leave no term"],
     (deletion || lane.deletedBy) && ["last deletion", deletedBy(deletion ? deletion.by : lane.deletedBy), deletion && " at " + clock(deletion.edge.time)],
   ]));
@@ -34,9 +49,9 @@ function drawTerms(lane, marked) {
   const edge = (time, words) => [element("time", "", clock(time, true)), " ", words];
   show(byId("terms"), bars.map((bar) => {
     const { term, track } = bar;
-    const held = !term.ended && lane.slots > 1 && tenure(track.holder).filter((row) => row && (row[0] !== "identity" || track.holder.identity));
+    const held = !term.ended && crowd(lane) && tenure(track.holder).filter((row) => row && (row[0] !== "identity" || track.holder.identity));
     return keyed(bar.key, element("tr", marked.includes(bar.key) ? "marked" : "",
-      cell("holder", tinted(term.holder, span("dot")), named(term.holder), span("dim", inSlot(term))),
+      cell("holder", tinted(term.holder, span("dot")), named(term.holder), span("dim", inSlot(term), term.shared && " reader")),
       cell("began", edge(term.began.time, beginning(bar))),
       cell("ended", term.ended ? edge(term.ended.time, ending(term, bar.next))
         : [span("good", "holds"), held && held.map(([name, value]) => span("dim", " · " + name + " ", value))]),
