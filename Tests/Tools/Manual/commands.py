@@ -17,7 +17,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
 sys.path.append(str(ROOT / "Tests" / "Tools" / "Python"))
-from cluster import NODES, Latchd, expect
+from cluster import NODES, Latchd, expect, get, until
 
 # Debug builds on a busy machine are slow. No step depends on this time.
 PATIENCE = 90
@@ -26,7 +26,10 @@ RUN_HERE = r"(latchd|latchctl|export|cp) .*|make (demo|release)"
 BLOCKS_ELSEWHERE = ("python3 -m venv ", "go mod init ", "etcdctl --endpoints ")
 LINES_ELSEWHERE = {
     # These have led to this run.
-    'git clone "$REPOSITORY" latchd && cd latchd', "make test",
+    "make test",
+    # make fresh
+    "make dist", "apt-get install libnghttp2-14 libsqlite3-0 libssl3",
+    "tar -xzf latchd-*-linux-*.tar.gz -C /usr/local --strip-components=1 --exclude=INSTALL.md",
     # make service
     "apt-get install ./latchd_*.deb",
     # make containers
@@ -72,6 +75,13 @@ class Reader(Latchd):
             text = text.replace(f"127.0.0.1:750{node}", self.site[node])
         return text
 
+    def background(self, name, *words):
+        self.clients[name] = subprocess.Popen(
+            words, env=self.variables, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+
+    def await_participant(self, name, latch):
+        until(name, PATIENCE, lambda: name in get(self.url(1, f"api/latch?namespace=default&name={latch}"))[1])
+
     def type(self, line):
         """Runs a line to its end, and keeps the variables that it exports."""
         if line in LINES_ELSEWHERE:
@@ -106,9 +116,22 @@ def follow_readme(programs):
         defaults = ",".join(re.findall(r"(?m)^ +client: (\S+)", files[1]))
         expect(f"latchctl finds {defaults} by itself", f" {defaults}." in reader.run("latchctl", "status", "--help"))
 
+        reader.variables["PATH"] = f"{reader.programs}:{reader.variables['PATH']}"
         for block in blocks((ROOT / "README.md").read_text()):
             for line in block:
-                if start := re.fullmatch(r"latchd .*Config/node(\d)\.yaml.*", line):
+                if line == "latchd --dev":
+                    reader.background("dev", *line.split(), "--listen", reader.addresses[1], "--page", reader.site[1])
+                    reader.wait(1)
+                    print("✔", line, flush=True)
+                elif line.startswith("latchctl handover scheduler "):
+                    for name in ("worker-1", "worker-2"):
+                        reader.background(name, "latchctl", "run", "--participant", name, "scheduler", "--", "sleep", "600")
+                        reader.await_participant(name, "scheduler")
+                    reader.type(line)
+                elif start := re.fullmatch(r"latchd .*Config/node(\d)\.yaml.*", line):
+                    if dev := reader.clients.pop("dev", None):
+                        dev.terminate()
+                        expect("latchd --dev ends well", dev.wait(PATIENCE) == 0)
                     path = reader.variables["PATH"]
                     reader.spawn(int(start[1]), ["env", "-C", reader.folder, f"PATH={path}", "bash", "-c", f"exec {line}"])
                     print("✔", line, flush=True)
