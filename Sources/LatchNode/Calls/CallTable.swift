@@ -283,7 +283,7 @@ extension Command {
         case .by(_, let command): command.isUrgent
         case .leaderElected, .openSession, .closeSession, .delete, .sequenced, .closeGap, .expire,
             .handOverByOperator, .evict, .restore, .changeRules, .brief, .grantLease, .acquire,
-            .release, .inSlot, .keyed, .inPortions, .sweep:
+            .release, .inSlot, .keyed, .inPortions, .sweep, .drain:
             false
         }
     }
