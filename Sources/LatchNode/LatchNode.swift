@@ -270,9 +270,10 @@ package final class LatchNode: @unchecked Sendable {
         updateAwaitsCommit()
         transport.flush()
         lap(.sending)
+        let (revision, dropped) = ask { ($0.revision, $0.droppedKeyRevision) }
         beacon.update(
-            term: raft.currentTerm, revision: machine.revision, hasLeader: raft.leader != nil,
-            isLeftBehind: judgeAbsence(at: now), dropped: machine.droppedKeyRevision, at: now)
+            term: raft.currentTerm, revision: revision, hasLeader: raft.leader != nil,
+            isLeftBehind: judgeAbsence(at: now), dropped: dropped, at: now)
         outbox.flush()
         var next = nextDeadline(at: now)
         if publication.isDue(leadership, at: now) {

@@ -185,7 +185,7 @@ extension LatchNode {
     /// Takes a snapshot if it is due. The image takes constant time, and the encoding runs in the
     /// background.
     func takeSnapshotIfDue() {
-        let (index, term) = (LogIndex(machine.lastApplied), committed.lastAppliedTerm)
+        let (index, term) = (LogIndex(ask { $0.lastApplied }), committed.lastAppliedTerm)
         let count = index.rawValue - committed.snapshotIndex.rawValue
         func isDue(after amount: UInt64, least: UInt64) -> Bool {
             amount >= least

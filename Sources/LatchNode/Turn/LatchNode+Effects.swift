@@ -36,7 +36,8 @@ extension LatchNode {
         guard applyCommitted() else { return }
         lap(.entries)
         if wasFull, calls.hasWaiting { schedule.leaveWork() }
-        if hasAppliedInTerm { committed.freshness.settle(lastApplied: machine.lastApplied) }
+        let lastApplied: UInt64 = ask { $0.lastApplied }
+        if hasAppliedInTerm { committed.freshness.settle(lastApplied: lastApplied) }
         followRules()
         if gate.earlyCount > 0, isCurrent(at: now) { queueTurn() }
         for grant in effects.reads { resolve(grant) }
@@ -123,7 +124,7 @@ extension LatchNode {
                 reportTerm(of: name, in: 0, at: index)
             case .slotChanged(let name, let slot):
                 reportTerm(of: name, in: slot, at: index)
-            case .frame, .departed, .leaseChanged, .keysChanged, .acquisitionBegan:
+            case .frame, .departed, .leaseChanged, .keysChanged, .acquisitionBegan, .groupChanged:
                 break
             }
         }
