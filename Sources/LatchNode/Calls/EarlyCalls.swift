@@ -86,6 +86,7 @@ struct EarlyCalls {
 
     /// The earliest moment at which a gap or a caller has waited too long.
     var nextDeadline: Instant {
+        guard !sessions.isEmpty else { return .never }
         let all = sessions.values.joined().map(\.value)
         return all.map { min($0.closeGapAt, $0.waiters.first?.deadline ?? .never) }.min() ?? .never
     }

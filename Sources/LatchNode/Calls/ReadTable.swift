@@ -140,6 +140,7 @@ struct ReadTable {
 
     /// The earliest moment at which a read or a round has waited too long.
     var nextDeadline: Instant {
+        guard !(parked.isEmpty && waiting.isEmpty && rounds.isEmpty) else { return .never }
         var next = parked.values.joined().map { min($0.deadline, $0.closeGapAt) }
         next += waiting.prefix(1).map(\.deadline)
         for round in rounds {
