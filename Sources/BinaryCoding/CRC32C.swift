@@ -40,6 +40,12 @@ package struct CRC32C: Sendable {
         withUnsafeBytes(of: value.bigEndian) { update($0) }
     }
 
+    /// The same without a generic function, which looks up its types at each call. Each frame
+    /// between nodes needs it.
+    package mutating func update(_ value: UInt64) {
+        withUnsafeBytes(of: value.bigEndian) { update($0) }
+    }
+
     /// Adds the bytes of an array.
     package mutating func update(_ bytes: [UInt8]) {
         bytes.withUnsafeBytes { update($0) }
