@@ -58,6 +58,30 @@ struct PortionTests {
         #expect((1...10).contains(told.most))
     }
 
+    @Test("a turn tells only a portion of the watchers of one lease", arguments: [false, true])
+    func watchersOfOneLease(isOver: Bool) throws {
+        let stage = try NodeStage.atNewestLevel()
+        let lease = stage.grantLease()
+        if isOver { stage.apply(.revokeLease(lease)) }
+        let loop = EmbeddedEventLoop()
+        let viewers: [Viewer] = (0..<26).map { _ in Viewer(loop) }
+        var (watchers, outbox) = (LeaseWatchers(), Outbox())
+        for viewer in viewers { watchers.add(viewer, to: lease) }
+        watchers.leaseChanged(lease)
+        for told in [10, 20, 25] {
+            #expect(watchers.hasNews)
+            watchers.show(from: stage.node.machine, limit: 10, into: &outbox)
+            watchers.remove(viewers[25], from: lease)
+            outbox.flush()
+            loop.run()
+            let shows: [Int] = viewers.map(\.shows)
+            let expected: [Int] = viewers.indices.map { $0 < told ? 1 : 0 }
+            #expect(shows == expected)
+        }
+        #expect(!watchers.hasNews)
+        #expect(watchers.count == (isOver ? 0 : 25))
+    }
+
     @Test("a grant does not wait behind the repeated changes of other latches")
     func repeatedChanges() throws {
         let stage = try NodeStage.atNewestLevel()
