@@ -36,8 +36,7 @@ extension LatchNode {
         guard applyCommitted() else { return }
         lap(.entries)
         if wasFull, calls.hasWaiting { schedule.leaveWork() }
-        let lastApplied: UInt64 = ask { $0.lastApplied }
-        if hasAppliedInTerm { committed.freshness.settle(lastApplied: lastApplied) }
+        if hasAppliedInTerm { committed.freshness.settle(lastApplied: machine.lastApplied) }
         followRules()
         if gate.earlyCount > 0, isCurrent(at: now) { queueTurn() }
         for grant in effects.reads { resolve(grant) }
