@@ -68,16 +68,20 @@ package struct Interest: Sendable {
     package let reportsPosition: Bool
     /// Whether the client wants only the first place.
     package let isOnce: Bool
+    /// The number of latches that it asks for. `latch` and `key` are those of the first, and the
+    /// others have the next request ids.
+    package let groupSize: Int
 
     package init(
         _ latch: PrimitiveName, _ key: ParticipantKey, participant: String,
-        reportsPosition: Bool = true, isOnce: Bool = false
+        reportsPosition: Bool = true, isOnce: Bool = false, groupSize: Int = 1
     ) {
         self.latch = latch
         self.key = key
         self.participant = participant
         self.reportsPosition = reportsPosition
         self.isOnce = isOnce
+        self.groupSize = groupSize
     }
 
     /// Whether no other place follows this one. A holder under a lease hears from its lease.
@@ -95,6 +99,8 @@ package struct Interest: Sendable {
 /// A few calls may still arrive after the sink has stopped following.
 package protocol PlaceSink: ReplySink {
     var interest: Interest { get }
+    /// The sink under whose name the client cancels. Only a relay has another one than itself.
+    var follower: any PlaceSink { get }
     /// Shows the place as this node has applied it: first together with the answer, and then as
     /// ``Contenders`` describes. The node forgets the sink after its last place.
     func show(_ place: Place, index: UInt64)
@@ -102,10 +108,14 @@ package protocol PlaceSink: ReplySink {
     func end(_ failure: NodeFailure)
 }
 
+extension PlaceSink {
+    package var follower: any PlaceSink { self }
+}
+
 /// Watches one lease, after the answer to its read. The node calls it on `loop`, in order.
 package protocol LeaseSink: AnyObject, Sendable {
     var loop: any EventLoop { get }
-    /// Shows the lease after a loss, and at its end. The node then forgets the sink.
+    /// Shows the lease after a loss or a drain, and at its end. The node then forgets the sink.
     func show(_ report: LeaseReport)
     /// Ends the watch, because the node is stopping.
     func end(_ failure: NodeFailure)

@@ -89,7 +89,7 @@ extension LatchNode {
             // Its ranges may have grown while it waited.
             let effort = effort(of: request.work)
             largeRequests.effortUnderWay += effort
-            serve(request.work, Receipt(request.sink, effort, at: self), deadline)
+            serve(request.work, receipt(request.sink, effort), deadline)
             if largeRequests.oldest != nil { schedule.leaveWork() }
             if case .write = request.work { queueTurn() }
             if loop.now >= end { break }
@@ -127,27 +127,15 @@ extension LatchNode {
     }
 }
 
-/// Passes the result of a large request on, and then makes room for the next one.
-private final class Receipt: ReplySink {
-    private let sink: any ReplySink
-    private let effort: Int
-    private let node: LatchNode
-
-    init(_ sink: any ReplySink, _ effort: Int, at node: LatchNode) {
-        self.sink = sink
-        self.effort = effort
-        self.node = node
-    }
-
-    var loop: any EventLoop { sink.loop }
-    var canAskElsewhere: Bool { sink.canAskElsewhere }
-    var lateSink: (any ReplySink)? { sink.lateSink }
-
-    func complete(_ result: NodeResult) {
-        sink.complete(result)
-        node.loop.execute { [node, effort] in
-            node.largeRequests.effortUnderWay -= effort
-            node.queueTurn()
+extension LatchNode {
+    /// Passes the result of a large request on, and then makes room for the next one.
+    private func receipt(_ sink: any ReplySink, _ effort: Int) -> Relay {
+        Relay(for: sink) { [node = self] result in
+            sink.complete(result)
+            node.loop.execute {
+                node.largeRequests.effortUnderWay -= effort
+                node.queueTurn()
+            }
         }
     }
 }

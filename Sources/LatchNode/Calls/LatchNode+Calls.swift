@@ -78,7 +78,7 @@ extension LatchNode {
         case .command(.keyed(.transact(let transaction)), let sink):
             pace(.write(transaction, signed(.keyed(.transact(transaction)))), sink, until: deadline)
         case .command(.keyed(let command), let sink) where command.promisesTTL:
-            let reply = LeaseReply(to: command, sink, of: caller, at: self, since: now)
+            let reply = leaseReply(to: command, sink, of: caller, since: now)
             admit(signed(.keyed(withLeaseID(command))), .reply(reply), at: now, deadline)
         case .command(let command, let sink):
             admit(signed(command), .reply(sink), at: now, deadline)
@@ -231,7 +231,11 @@ extension LatchNode {
             return ask { $0.latch(joinedBy: transaction) }
         }
         guard case .acquire(let request) = command, request.waitMilliseconds > 0 else { return nil }
-        return request.latch
+        // A reader may be granted at once, and a preemptor begins a drain. A group has more queues.
+        let onlyQueues: Bool =
+            !request.mode.isShared && request.mode.preemptMilliseconds == nil
+            && request.also.isEmpty
+        return onlyQueues ? request.latch : nil
     }
 
     /// Proposes all commands of this turn in one step, each with the leader's log time. If this

@@ -12,7 +12,7 @@ extension LatchNode {
         case .renew(let id, let sink):
             // A node that is behind may not know the lease yet. Then the machine looks it up.
             let lease = ask { $0.lease(withID: id, for: caller.name) }
-            let reply = KeyRenewal(id, sink, of: caller, at: self, since: now)
+            let reply = keyRenewal(id, sink, of: caller, since: now)
             let next: NodeRequest =
                 lease.map { .renew(Renewal(lease: $0), reply) }
                 ?? .command(.keyed(.renew(id)), sink)
@@ -68,7 +68,11 @@ extension LatchNode {
         guard request.isDeniedWithQuorum, let sink = request.caller else {
             return refuse(request, .denied(denial))
         }
-        let read = NodeRequest.read(.keyed(.nothing), ConfirmedDenial(denial, to: sink))
+        let confirmed = Relay(for: sink) { result in
+            if case .failed = result { return sink.complete(result) }
+            sink.complete(.failed(.denied(denial)))
+        }
+        let read = NodeRequest.read(.keyed(.nothing), confirmed)
         accept(Submission(request: read, caller: .unchecked), at: now, deadline)
     }
 
@@ -145,24 +149,5 @@ extension NodeRequest {
         if case .command(.keyed(.renew), _) = self { return false }
         if case .command(.keyed, _) = self { return true }
         return if case .read(.keyed, _) = self { true } else { false }
-    }
-}
-
-/// Turns the answer to a linearizable read into a refusal. A failure of the read stays as it is.
-private final class ConfirmedDenial: ReplySink {
-    private let denial: Denial
-    private let sink: any ReplySink
-
-    init(_ denial: Denial, to sink: any ReplySink) {
-        self.denial = denial
-        self.sink = sink
-    }
-
-    var loop: any EventLoop { sink.loop }
-    var canAskElsewhere: Bool { sink.canAskElsewhere }
-
-    func complete(_ result: NodeResult) {
-        if case .failed = result { return sink.complete(result) }
-        sink.complete(.failed(.denied(denial)))
     }
 }

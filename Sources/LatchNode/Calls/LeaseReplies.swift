@@ -1,5 +1,4 @@
 import LatchMachine
-import NIOCore
 import RaftCore
 import Sockets
 
@@ -11,12 +10,47 @@ extension LatchNode {
     /// etcd's clients count from the arrival of the answer. The lease counts from its entry, which
     /// came after `start`. A delay below half a second is taken from the margin of the lease,
     /// so that a busy node does not halve the shortest TTL.
-    fileprivate func alive(
+    private func alive(
         _ id: KeyLeaseID, seconds: UInt64, since start: Instant, at index: UInt64
     ) -> NodeResult {
         let spent: UInt64 = (now.milliseconds(since: start) + 500) / 1_000
         let answer = KeyAnswer.alive(id, seconds: seconds - min(seconds, spent))
         return .answer(.keyed(answer, revision: index), index: index)
+    }
+
+    /// Passes on the answer to a command that promises a TTL.
+    ///
+    /// - Parameter command: As the client has sent it.
+    func leaseReply(
+        to command: KeyCommand, _ sink: any ReplySink, of caller: Caller, since start: Instant
+    ) -> Relay {
+        Relay(for: sink) { [self] result in
+            guard case .answer(.keyed(let answer, _), let index) = result else {
+                return sink.complete(result)
+            }
+            if case .alive(let id, let seconds) = answer {
+                sink.complete(alive(id, seconds: seconds, since: start, at: index))
+            } else if case .grant(0, _, _) = command, answer == .refused(.leaseExists) {
+                // The node draws another id.
+                submit(.command(.keyed(command), sink), from: caller)
+            } else {
+                sink.complete(result)
+            }
+        }
+    }
+
+    func keyRenewal(
+        _ id: KeyLeaseID, _ sink: any ReplySink, of caller: Caller, since start: Instant
+    ) -> KeyRenewal {
+        KeyRenewal(for: sink) { [self] result in
+            guard case .lease(let report) = result else { return sink.complete(result) }
+            // The id may belong to a newer lease, which this node did not know yet.
+            guard report.losses != nil else {
+                return submit(.command(.keyed(.renew(id)), sink), from: caller)
+            }
+            let seconds = KeyCommand.seconds(ofTimeout: report.timeoutMilliseconds)
+            sink.complete(alive(id, seconds: seconds, since: start, at: report.index))
+        }
     }
 }
 
@@ -29,77 +63,9 @@ extension KeyCommand {
     }
 }
 
-/// Passes on the answer to a command that promises a TTL.
-final class LeaseReply: ReplySink {
-    private let command: KeyCommand
-    private let sink: any ReplySink
-    private let caller: Caller
-    private let node: LatchNode
-    private let start: Instant
-
-    /// - Parameter command: As the client has sent it.
-    init(
-        to command: KeyCommand, _ sink: any ReplySink, of caller: Caller, at node: LatchNode,
-        since start: Instant
-    ) {
-        self.command = command
-        self.sink = sink
-        self.caller = caller
-        self.node = node
-        self.start = start
-    }
-
-    var loop: any EventLoop { sink.loop }
-    var canAskElsewhere: Bool { sink.canAskElsewhere }
-    var lateSink: (any ReplySink)? { sink.lateSink }
-
-    func complete(_ result: NodeResult) {
-        guard case .answer(.keyed(let answer, _), let index) = result else {
-            return sink.complete(result)
-        }
-        if case .alive(let id, let seconds) = answer {
-            sink.complete(node.alive(id, seconds: seconds, since: start, at: index))
-        } else if case .grant(0, _, _) = command, answer == .refused(.leaseExists) {
-            // The node draws another id.
-            node.submit(.command(.keyed(command), sink), from: caller)
-        } else {
-            sink.complete(result)
-        }
-    }
-}
-
 /// Turns the shared renewal of a lease into the answer to a keep-alive.
-final class KeyRenewal: ReplySink {
-    private let id: KeyLeaseID
-    private let sink: any ReplySink
-    private let caller: Caller
-    private let node: LatchNode
-    private let start: Instant
-
+final class KeyRenewal: Relay, @unchecked Sendable {
     /// The longest time for which it waits for others. Some clients give a lease up after one slow
     /// keep-alive.
     static let longestDelayMilliseconds: UInt64 = 50
-
-    init(
-        _ id: KeyLeaseID, _ sink: any ReplySink, of caller: Caller, at node: LatchNode,
-        since start: Instant
-    ) {
-        self.id = id
-        self.sink = sink
-        self.caller = caller
-        self.node = node
-        self.start = start
-    }
-
-    var loop: any EventLoop { sink.loop }
-
-    func complete(_ result: NodeResult) {
-        guard case .lease(let report) = result else { return sink.complete(result) }
-        // The id may belong to a newer lease, which this node did not know yet.
-        guard report.losses != nil else {
-            return node.submit(.command(.keyed(.renew(id)), sink), from: caller)
-        }
-        let seconds = KeyCommand.seconds(ofTimeout: report.timeoutMilliseconds)
-        sink.complete(node.alive(id, seconds: seconds, since: start, at: report.index))
-    }
 }

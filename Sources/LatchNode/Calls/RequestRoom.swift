@@ -1,5 +1,4 @@
 import LatchMachine
-import NIOCore
 import Synchronization
 
 /// Limits the bytes of the requests on a node, wherever they wait. Any thread may use it.
@@ -28,35 +27,26 @@ final class RequestRoom: Sendable {
         if case .keyed(.readLocally(let query, let sink)) = request {
             return place(query.byteCount, for: sink).map { .keyed(.readLocally(query, $0)) }
         }
+        if case .join(let command, let sink) = request, sink.interest.groupSize > 1,
+            case let bytes = command.byteCount, bytes > smallBytes
+        {
+            return take(bytes, for: sink).map { .join(command, PlaceRelay(of: sink, $0)) }
+        }
         // The limits on names keep all other requests small.
         return request
     }
 
     private func place(_ bytes: Int, for sink: any ReplySink) -> (any ReplySink)? {
         guard bytes > smallBytes else { return sink }
-        guard used.load(ordering: .relaxed) < capacity else { return nil }
-        used.add(bytes, ordering: .relaxed)
-        return Ticket(sink, bytes, in: self)
+        return take(bytes, for: sink).map { Relay(for: sink, $0) }
     }
 
-    private final class Ticket: ReplySink {
-        private let sink: any ReplySink
-        private let bytes: Int
-        private let room: RequestRoom
-
-        init(_ sink: any ReplySink, _ bytes: Int, in room: RequestRoom) {
-            self.sink = sink
-            self.bytes = bytes
-            self.room = room
-        }
-
-        var loop: any EventLoop { sink.loop }
-        var canAskElsewhere: Bool { sink.canAskElsewhere }
-        var shownLatch: PrimitiveName? { sink.shownLatch }
-        var lateSink: (any ReplySink)? { sink.lateSink }
-
-        func complete(_ result: NodeResult) {
-            room.used.subtract(bytes, ordering: .relaxed)
+    /// Takes a place. Returns the function that frees it and completes the sink.
+    private func take(_ bytes: Int, for sink: any ReplySink) -> (@Sendable (NodeResult) -> Void)? {
+        guard used.load(ordering: .relaxed) < capacity else { return nil }
+        used.add(bytes, ordering: .relaxed)
+        return { [self] result in
+            used.subtract(bytes, ordering: .relaxed)
             sink.complete(result)
         }
     }
