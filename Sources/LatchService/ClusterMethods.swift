@@ -75,7 +75,7 @@ extension LatchService {
             change = .resize(Int(count))
         case .size: throw .invalid("size is 1, 3, 5 or 7: an even number stands no more losses")
         case .level(let level): change = .raise(to: UInt8(clamping: level))
-        case nil: throw .invalid("name a member to remove, a size, or a level")
+        case nil: throw .invalid("name a member to remove, a size, or a cluster version (level)")
         }
         let reply = Reply<MemberAnswer>(to: call) {
             answer throws(Failure) -> any SwiftProtobuf.Message in
@@ -129,7 +129,8 @@ extension LatchService {
         var bytes = 0
         for (position, row) in rows.prefix(size).enumerated() {
             bytes += row.state.participants.reduce(100) { $0 + $1.utf8.count + 4 }
-            bytes += row.holders.reduce(0) { $0 + $1.name.utf8.count + $1.value.utf8.count + 40 }
+            bytes += row.holders.reduce(0) { $0 + $1.name.utf8.count + $1.value.utf8.count + 60 }
+            bytes += row.drains.reduce(0) { $0 + $1.successor.utf8.count + 30 }
             if bytes > 2 << 20 { return max(position, 1) }
         }
         return min(rows.count, size)

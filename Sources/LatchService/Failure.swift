@@ -152,11 +152,12 @@ struct Subject {
                 .slotsMismatch,
                 "the participants of latch \(latch) disagree: \(text); use its number, or change "
                     + "the number when all its participants have gone")
+        case .wrongMode(let text): Failure(.invalid, "nothing was done in latch \(latch): \(text)")
         case .onlyForKeys:
             Failure(
                 .invalid,
-                "the namespace \(PrimitiveName.keyNamespace) shows the locks of etcd's clients, so nobody can join "
-                    + "or hand over its latches; use an etcd client, or another namespace")
+                "the namespace \(PrimitiveName.keyNamespace) shows the locks of etcd's clients, so nobody can join, "
+                    + "drain or hand over its latches; use an etcd client, or another namespace")
         case .requestMismatch:
             Failure(.invalid, "the request id was used before for another request")
         case .limit(let text): Failure(.limit, "a limit of the cluster is reached: \(text)")

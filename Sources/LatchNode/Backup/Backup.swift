@@ -181,7 +181,7 @@ package struct Backup: Sendable {
             decoding: try reader.readBlob("members", limit: Self.maximumHeaderBytes))
         guard configuration.level <= ClusterConfiguration.newestLevel else {
             throw .invalid(
-                field: "level",
+                field: "cluster version",
                 reason: "\(configuration.level) is not known here; use a newer latchd"
             )
         }

@@ -227,7 +227,7 @@ extension LatchNode {
         case .grantLease:
             machine.access.allowsAnywhere(who, .hold) ? .sign : deny(who, .hold, nil) ?? .sign
         case .acquire(let request):
-            refusal(who, .hold, request.latch) ?? refusal(who, ownerless: request.key.owner)
+            refusal(who, holding: request) ?? refusal(who, ownerless: request.key.owner)
                 ?? use(request.key.owner, by: who)
         // An owner may always let go. A session from before the certificates has no owner.
         case .release(let key, _):
@@ -242,6 +242,7 @@ extension LatchNode {
         case .delete(let names, _): operate(command, on: names, by: who)
         case .handOverByOperator(let name, _, _), .evict(let name, _, _, _):
             operate(command, on: [name], by: who)
+        case .drain(let order): operate(command, on: [order.latch], by: who)
         case .inSlot(_, let command): judge(command, of: who)
         case .keyed(let command): judge(command, of: who)
         case .changeRules: refusal(who, .admin, nil) ?? .sign
@@ -250,6 +251,11 @@ extension LatchNode {
             .sweep:
             refusal(who, .admin, nil) ?? .pass
         }
+    }
+
+    /// A group needs the right to each of its latches. To preempt needs no other right.
+    private func refusal(_ who: String, holding request: Acquisition) -> Verdict? {
+        request.also.reduce(refusal(who, .hold, request.latch)) { $0 ?? refusal(who, .hold, $1) }
     }
 
     private func use(_ session: SessionID, by who: String) -> Verdict {

@@ -39,11 +39,13 @@ extension LatchNode {
     }
 
     /// A brief command needs level 2. Below it, the full form does the same. From level 3 on, long
-    /// work goes in portions.
+    /// work goes in portions. Before, no holder is preempted, so none needs to hear a drain.
     func atClusterLevel(_ command: Command) -> Command {
         if raft.log.configuration(at: raft.commitIndex).level >= 3 { return command.portioned }
-        if case .by(let caller, let inner) = command, case .brief = inner {
-            return .by(caller, atClusterLevel(inner))
+        if case .by(let caller, let inner) = command { return .by(caller, atClusterLevel(inner)) }
+        if case .acquire(var request) = command {
+            request.mode.hearsDrain = false
+            return .acquire(request)
         }
         guard case .brief(let name, let session, let requestID, let inner) = command,
             raft.log.configuration(at: raft.commitIndex).level < 2
@@ -129,7 +131,7 @@ extension Command {
         case .by(_, let command): command.work
         case .sequenced, .brief, .release, .withdraw, .leaderElected, .renew, .closeSession,
             .delete, .inSlot, .keyed, .closeGap, .expire, .handOverByOperator, .evict, .restore,
-            .changeRules, .inPortions, .sweep:
+            .changeRules, .inPortions, .sweep, .drain:
             .other
         }
     }

@@ -14,11 +14,11 @@ extension LatchNode {
             if isLogged(index) { log("latch is free", latch, ended, from: newest) }
         } else if newest.began.index == index {
             termObserver?.termBegan(newest, of: name)
+            var previous = latch.lastClosedTerm(of: slot)
+            if previous?.ended?.index != index { previous = nil }
+            if let previous { termObserver?.termPassedOn(previous, of: name, to: newest) }
             guard isLogged(index) else { return }
-            let previous = latch.lastClosedTerm(of: slot)
-            log(
-                "latch has a new holder", latch, newest.began,
-                from: previous?.ended?.index == index ? previous : nil, to: newest)
+            log("latch has a new holder", latch, newest.began, from: previous, to: newest)
         }
     }
 
@@ -44,7 +44,10 @@ extension LatchNode {
             "namespace": "\(latch.name.namespace)", "latch": "\(latch.name.name)",
             "cause": "\(edge.cause.word)", "index": "\(edge.index)",
         ]
-        if latch.slotCount > 1, let slot = (new ?? old)?.slot { fields["slot"] = "\(slot)" }
+        if let term = new ?? old, latch.slotCount > 1 || term.isShared {
+            fields["slot"] = "\(term.slot)"
+            if term.isShared { fields["shared"] = "true" }
+        }
         let author = old?.endedBy ?? author
         if !author.isEmpty { fields["by"] = "\(author)" }
         if let old {
@@ -53,6 +56,10 @@ extension LatchNode {
             fields["previous_token"] = "\(old.fencingToken)"
             fields["held_ms"] = "\(ended - min(began, ended))"
             if let status = old.exitStatus { fields["exit_status"] = "\(status)" }
+            if let drain = old.drain {
+                fields[drain.isPreemption ? "preemption" : "drain"] =
+                    drain.isForced ? "forced" : "in_time"
+            }
         }
         if let new {
             let (gap, overlap) = (new.gapMilliseconds, new.overlapBoundMilliseconds)

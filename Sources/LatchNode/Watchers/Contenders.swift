@@ -8,13 +8,19 @@ import RaftCore
 /// A change of a latch wakes only those that it concerns: new holders, the next in line, and
 /// those that have lost their place. The others learn their position from one pass over the queue,
 /// at most once a second. So a hand-off costs the same however long the queue is.
+///
+/// A group is known by its first key. Its position is that in the latch for which it waits.
 struct Contenders {
     private struct Entry {
         let sink: any PlaceSink
         /// The index of the join.
         let joinedAt: UInt64
         var shown: Place
+        /// The latch that `shown` describes, if that is not the first one of a group.
+        var otherLatch: PrimitiveName?
         var isFinished: Bool = false
+
+        var latch: PrimitiveName { otherLatch ?? sink.interest.latch }
     }
 
     /// The entries of one latch.
@@ -22,6 +28,9 @@ struct Contenders {
         var sinks = 0
         /// The sinks that want every position.
         var curious = 0
+        /// The number of sinks of each group whose first key is in another latch. Never iterated
+        /// over without a sort.
+        var groups: [ParticipantKey: Int] = [:]
         /// The earliest moment for the next pass.
         var nextPass = Instant(milliseconds: 0)
         var isPassPlanned = false
@@ -61,26 +70,32 @@ struct Contenders {
     var nextPass: Instant? { passes.min?.due }
 
     /// Adds a sink that was shown `place`.
-    mutating func add(_ sink: any PlaceSink, shown place: Place, joinedAt: UInt64) {
-        entries[sink.interest.key, default: []].append(
-            Entry(sink: sink, joinedAt: joinedAt, shown: place))
-        adjust(sink.interest, by: 1)
+    mutating func add(
+        _ sink: any PlaceSink, shown place: Place, joinedAt: UInt64, in other: PrimitiveName? = nil
+    ) {
+        let entry = Entry(sink: sink, joinedAt: joinedAt, shown: place, otherLatch: other)
+        entries[sink.interest.key, default: []].append(entry)
+        adjust(entry, by: 1)
     }
 
     mutating func remove(_ sink: any PlaceSink) {
         let key = sink.interest.key
         guard let position = entries[key]?.firstIndex(where: { $0.sink === sink }) else { return }
-        entries[key]?.remove(at: position)
+        if let entry = entries[key]?.remove(at: position) { adjust(entry, by: -1) }
         if entries[key]?.isEmpty == true { entries[key] = nil }
-        adjust(sink.interest, by: -1)
     }
 
-    private mutating func adjust(_ interest: Interest, by change: Int) {
+    private mutating func adjust(_ entry: Entry, by change: Int) {
         count += change
-        var line = lines[interest.latch] ?? Line()
+        let (interest, name) = (entry.sink.interest, entry.latch)
+        var line = lines.removeValue(forKey: name) ?? Line()
         line.sinks += change
         if interest.reportsPosition { line.curious += change }
-        lines[interest.latch] = line.sinks > 0 ? line : nil
+        if entry.otherLatch != nil {
+            let sinks: Int = line.groups[interest.key, default: 0] + change
+            line.groups[interest.key] = sinks > 0 ? sinks : nil
+        }
+        if line.sinks > 0 { lines[name] = line }
     }
 
     /// Notes that a participant has lost its place. `departure` is nil if the reason is unknown.
@@ -88,7 +103,8 @@ struct Contenders {
         if count > 0, entries[key] != nil { departed.append((key, departure)) }
     }
 
-    /// Notes that a participant has got a slot. The holder of slot 0 needs no such note.
+    /// Notes that a participant has got a slot, or that the wait of a group is over. The holder of
+    /// slot 0 needs no such note.
     mutating func noteGrant(to key: ParticipantKey) {
         if count > 0, entries[key] != nil { granted.append(key) }
     }
@@ -102,7 +118,7 @@ struct Contenders {
     mutating func machineRestored() {
         for key in entries.keys.sorted() {
             departed.append((key, nil))
-            for entry in entries[key] ?? [] { latchChanged(entry.sink.interest.latch) }
+            for entry in entries[key] ?? [] { latchChanged(entry.latch) }
         }
     }
 
@@ -150,7 +166,8 @@ struct Contenders {
         lines[name]?.nextPass = now.advanced(byMilliseconds: Self.passIntervalMilliseconds)
         // A session with several participants stands in the queue several times.
         var seen: Set<ParticipantKey> = []
-        let owners: [ParticipantKey] = machine.owners(in: name, all: true)
+        let groups: [ParticipantKey] = lines[name]?.groups.keys.sorted() ?? []
+        let owners: [ParticipantKey] = machine.owners(in: name, all: true) + groups
         for key in owners where entries[key] != nil && seen.insert(key).inserted {
             passing.append(key)
         }
@@ -179,13 +196,19 @@ struct Contenders {
                 }
             }
             let isLast = interest.isLast(place)
+            let hasMoved: Bool = place.waitsFor != entry.shown.waitsFor
             let isNews = isPass ? place != entry.shown : place.standing != entry.shown.standing
-            guard isLast || isNews && interest.reportsPosition else { continue }
+            guard isLast || (isNews || hasMoved) && interest.reportsPosition else { continue }
             outbox.show(place, index: machine.lastApplied, to: entry.sink)
             listed[position].shown = place
-            guard isLast else { continue }
-            (listed[position].isFinished, hasFinished) = (true, true)
-            adjust(interest, by: -1)
+            if isLast {
+                (listed[position].isFinished, hasFinished) = (true, true)
+                adjust(entry, by: -1)
+            } else if hasMoved {
+                listed[position].otherLatch = machine.otherLatch(of: interest, at: place)
+                adjust(listed[position], by: 1)
+                adjust(entry, by: -1)
+            }
         }
         if hasFinished { listed.removeAll(where: \.isFinished) }
         entries[key] = listed.isEmpty ? nil : listed
@@ -195,5 +218,14 @@ struct Contenders {
     mutating func removeAll() -> [any PlaceSink] {
         defer { self = Contenders() }
         return entries.keys.sorted().flatMap { entries[$0]?.map(\.sink) ?? [] }
+    }
+}
+
+extension LatchMachine {
+    /// The latch for which a group waits, if it is not the first and the client wants positions.
+    func otherLatch(of interest: Interest, at place: Place) -> PrimitiveName? {
+        guard interest.reportsPosition, place.waitsFor > 0 else { return nil }
+        let requestID: UInt64 = interest.key.requestID + UInt64(place.waitsFor)
+        return latch(of: ParticipantKey(lease: interest.key.owner, requestID: requestID))
     }
 }

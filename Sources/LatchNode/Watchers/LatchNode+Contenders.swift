@@ -22,7 +22,8 @@ extension LatchNode {
         if let failure = objection(to: watchers.contenders.count, "participants", most: most) {
             return outbox.run(on: sink.loop) { sink.end(failure) }
         }
-        watchers.contenders.add(sink, shown: place, joinedAt: joinedAt)
+        let other = place.waitsFor == 0 ? nil : ask { $0.otherLatch(of: interest, at: place) }
+        watchers.contenders.add(sink.follower, shown: place, joinedAt: joinedAt, in: other)
     }
 
     /// Answers the read that begins the watch of a lease.

@@ -7,6 +7,8 @@ package struct LeaseReport: Sendable {
     /// The log time for which the lease lives after a renewal.
     package let timeoutMilliseconds: UInt64
     package let index: UInt64
+    /// The present requests to its holders.
+    package var drains: [DrainView] = []
 
     /// The report for a lease that is over, or that the caller may not know.
     static func over(at index: UInt64) -> Self {
@@ -18,6 +20,6 @@ extension LatchMachine {
     func report(of lease: LeaseID) -> LeaseReport {
         LeaseReport(
             losses: losses(of: lease), timeoutMilliseconds: timeoutMilliseconds(of: lease) ?? 0,
-            index: lastApplied)
+            index: lastApplied, drains: drains(of: lease))
     }
 }

@@ -41,6 +41,8 @@ struct Watchers {
             contenders.latchChanged(name)
         case .slotChanged(let name, let slot):
             if let key = machine.view(name)?.owner(of: slot) { contenders.noteGrant(to: key) }
+        case .groupChanged(let key):
+            contenders.noteGrant(to: key)
         case .departed(let key, let departure):
             contenders.noteDeparture(of: key, departure)
         case .sessionEnded(let session):

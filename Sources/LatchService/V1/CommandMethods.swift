@@ -104,6 +104,14 @@ extension LatchService {
             Latchd_V1_EvictResponse.self)
     }
 
+    @Sendable func drain(_ call: Call, _ request: Latchd_V1_DrainRequest) throws(Failure) {
+        let order = try LatchRequest.drain(request)
+        change(
+            call, .drain(order),
+            Subject(name: order.latch, participant: request.to, token: order.fencingToken),
+            Latchd_V1_DrainResponse.self)
+    }
+
     @Sendable func delete(_ call: Call, _ request: Latchd_V1_DeleteRequest) throws(Failure) {
         let most = LatchRequest.maximumLatchesOfDeletion
         guard (1...most).contains(request.latches.count) else {

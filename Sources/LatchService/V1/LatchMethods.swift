@@ -18,6 +18,7 @@ extension LatchService {
             method("LatchService/RevokeLease", revokeLease),
             method("LatchService/WatchLease", kind: .serverStreaming, watchLease),
             method("LatchService/Acquire", kind: .serverStreaming, acquire),
+            method("LatchService/AcquireInMode", kind: .serverStreaming, acquireInMode),
             method("LatchService/Release", release),
             method("LatchService/OpenSession", openSession),
             Method("/latchd.v1.LatchService/KeepAlive", kind: .bidirectional) { call, _ in
@@ -29,6 +30,7 @@ extension LatchService {
             method("LatchService/HandOver", handOver),
             method("LatchService/Publish", publish),
             method("LatchService/Evict", evict),
+            method("LatchService/Drain", drain),
             method("LatchService/Delete", delete),
             method("LatchService/Observe", kind: .serverStreaming) {
                 call, request throws(Failure) in
@@ -92,3 +94,4 @@ protocol ChangeResponse: SwiftProtobuf.Message {
 extension Latchd_V1_LeaveResponse: ChangeResponse {}
 extension Latchd_V1_HandOverResponse: ChangeResponse {}
 extension Latchd_V1_EvictResponse: ChangeResponse {}
+extension Latchd_V1_DrainResponse: ChangeResponse {}

@@ -1,5 +1,6 @@
 import LatchAPI
 import LatchMachine
+import Sockets
 
 /// The checks of all `latchd.v1` requests. An invalid request gets INVALID_ARGUMENT with the name
 /// of the field and its allowed values.
@@ -51,6 +52,53 @@ enum LatchRequest {
             throw .invalid("request_id is 0: number the acquisitions of a lease from 1")
         }
         return ParticipantKey(lease: lease, requestID: requestID)
+    }
+
+    /// Checks a request for latches, and that its modes fit together.
+    static func acquisition(_ request: Latchd_V1_AcquireRequest) throws(Failure) -> Acquisition {
+        let key = try acquisition(lease: request.leaseID, requestID: request.requestID)
+        let latch = try name(request.latch, isPresent: request.hasLatch)
+        let participant = try Self.participant(request.participant)
+        try check(request.value, "value")
+        try check(request.slots, "slots", upTo: Limits.slotsPerLatch)
+        try check(
+            request.minIntervalMs, "min_interval_ms", upTo: Limits.maximumIntervalMilliseconds)
+        try check(
+            UInt(request.also.count) + 1, "the number of latches", upTo: Limits.latchesPerGroup)
+        var also: [PrimitiveName] = []
+        for other in request.also { also.append(try name(other, isPresent: true, field: "also")) }
+        let mode = Mode(
+            isShared: request.shared, priority: request.priority,
+            preemptMilliseconds: request.hasPreemptDrainMs
+                ? try drainTime(request.preemptDrainMs, "preempt_drain_ms") : nil,
+            hearsDrain: request.hearsDrain)
+        let checked = Acquisition(
+            latch, lease: key.owner, requestID: key.requestID, participant: participant,
+            value: request.value,
+            waitMilliseconds: request.hasWaitMs ? request.waitMs : Acquisition.withoutLimit,
+            slots: max(1, Int(request.slots)), intervalMilliseconds: request.minIntervalMs,
+            mode: mode, also: also)
+        if let conflict = checked.conflict { throw .invalid(printable(conflict)) }
+        return checked
+    }
+
+    /// Checks an operator's request to a holder.
+    static func drain(_ request: Latchd_V1_DrainRequest) throws(Failure) -> DrainOrder {
+        let latch = try name(request.latch, isPresent: request.hasLatch)
+        guard !request.evict || request.to.isEmpty else {
+            throw .invalid("send either to or evict, not both: an eviction names no successor")
+        }
+        return DrainOrder(
+            latch, fencingToken: try token(request.fencingToken), slot: try slot(request.slot),
+            successor: request.evict ? nil : try participant(request.to, field: "to"),
+            milliseconds: try drainTime(request.drainMs, "drain_ms"))
+    }
+
+    private static func drainTime(_ milliseconds: UInt64, _ field: String) throws(Failure) -> UInt64
+    {
+        guard milliseconds != 0 else { throw .invalid("\(field) is 0: give the holder some time") }
+        try check(milliseconds, field, upTo: Limits.maximumDrainMilliseconds)
+        return milliseconds
     }
 
     /// Checks the name of a participant.

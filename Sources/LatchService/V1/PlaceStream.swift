@@ -18,20 +18,23 @@ extension LatchService {
     }
 
     @Sendable func acquire(_ call: Call, _ request: Latchd_V1_AcquireRequest) throws(Failure) {
-        let key = try LatchRequest.acquisition(lease: request.leaseID, requestID: request.requestID)
-        let name = try LatchRequest.name(request.latch, isPresent: request.hasLatch)
-        let participant = try LatchRequest.participant(request.participant)
-        try LatchRequest.check(request.value, "value")
-        try LatchRequest.check(request.slots, "slots", upTo: Limits.slotsPerLatch)
-        try LatchRequest.check(
-            request.minIntervalMs, "min_interval_ms", upTo: Limits.maximumIntervalMilliseconds)
-        let acquisition = Acquisition(
-            name, lease: key.owner, requestID: key.requestID, participant: participant,
-            value: request.value,
-            waitMilliseconds: request.hasWaitMs ? request.waitMs : Acquisition.withoutLimit,
-            slots: max(1, Int(request.slots)), intervalMilliseconds: request.minIntervalMs)
+        // A client that came this way would get a plain lock from an older node.
+        guard !request.shared, request.priority == 0, !request.hasPreemptDrainMs,
+            request.also.isEmpty
+        else {
+            throw .invalid(
+                "Acquire takes no shared, priority, preempt_drain_ms or also: call AcquireInMode")
+        }
+        try acquireInMode(call, request)
+    }
+
+    @Sendable func acquireInMode(
+        _ call: Call, _ request: Latchd_V1_AcquireRequest
+    ) throws(Failure) {
+        let acquisition = try LatchRequest.acquisition(request)
         let interest = Interest(
-            name, key, participant: participant, reportsPosition: request.reportPosition)
+            acquisition.latch, acquisition.key, participant: acquisition.participant,
+            reportsPosition: request.reportPosition, groupSize: 1 + acquisition.also.count)
         let stream = PlaceStream(call, node: node, interest)
         node.submit(.join(.acquire(acquisition), stream), from: call.caller)
     }

@@ -6,7 +6,7 @@ import SwiftProtobuf
 // Conversions from the types of the state machine to the messages of `latchd.v1`.
 
 extension Latchd_V1_LatchState {
-    /// - Parameter hasSessions: Whether to list the sessions of all participants.
+    /// - Parameter hasSessions: Whether to list the sessions and modes of all participants.
     init(_ view: LatchView, hasSessions: Bool = true) {
         self.init()
         let state = view.state
@@ -16,9 +16,17 @@ extension Latchd_V1_LatchState {
         fencingToken = state.fencingToken
         value = state.value
         if hasSessions { sessionIds = view.participantSessions }
-        guard view.slotCount > 1 else { return }
-        slots = UInt32(view.slotCount)
-        holders = view.holders.map { holder in
+        let held = view.holders
+        modes = view.modes(onlyHolders: !hasSessions).compactMap {
+            Latchd_V1_ParticipantMode($0, isHolder: $0.position < held.count)
+        }
+        drains = view.drains.map { Latchd_V1_DrainState($0, requestID: 0) }
+        priorityPauseMs = view.priorityPauseMilliseconds
+        shared = view.isShared
+        guard view.slotCount > 1 || shared else { return }
+        // An older client shows the readers as the holders of a semaphore, not as waiters.
+        slots = UInt32(shared ? Limits.slotsPerLatch : view.slotCount)
+        holders = held.map { holder in
             .with {
                 $0.slot = UInt32(holder.slot)
                 $0.name = holder.name
@@ -27,6 +35,36 @@ extension Latchd_V1_LatchState {
                 $0.term = holder.term
                 $0.value = holder.value
             }
+        }
+    }
+}
+
+extension Latchd_V1_ParticipantMode {
+    /// Nil if there is nothing to show.
+    fileprivate init?(_ participant: ParticipantMode, isHolder: Bool) {
+        self.init()
+        shared = participant.mode.isShared
+        priority = participant.mode.priority
+        preempts = participant.mode.preemptMilliseconds != nil
+        groupSize = UInt32(participant.groupSize)
+        hearsDrain = isHolder && participant.mode.hearsDrain
+        guard self != Self() else { return nil }
+        position = UInt32(participant.position)
+    }
+}
+
+extension Latchd_V1_DrainState {
+    fileprivate init(_ drain: DrainView, requestID: UInt64) {
+        self.init()
+        self.requestID = requestID
+        fencingToken = drain.fencingToken
+        slot = UInt32(drain.slot)
+        remainingMs = drain.remainingMilliseconds
+        successor = drain.successor
+        switch drain.kind {
+        case .handOver: kind = .handOver
+        case .eviction: kind = .eviction
+        case .preemption: kind = .preemption
         }
     }
 }
@@ -46,6 +84,9 @@ extension Latchd_V1_Term {
         chain = record.chain
         slot = UInt32(record.slot)
         if let status = record.exitStatus { exitStatus = UInt32(status) }
+        shared = record.isShared
+        guard let drain = record.drain else { return }
+        (drainEnd, preempted) = (drain.isForced ? .forced : .inTime, drain.isPreemption)
     }
 }
 
@@ -138,6 +179,7 @@ extension Latchd_V1_LeaseState {
         state = report.losses == nil ? .lost : .alive
         guard let all = report.losses else { return }
         lossCount = all.count
+        drains = report.drains.map { Latchd_V1_DrainState($0, requestID: $0.requestID) }
         let news = all.after(known)
         reset = news.isIncomplete
         losses = news.losses.map { loss in
@@ -173,6 +215,14 @@ extension Latchd_V1_AcquireResponse {
         self.index = index
         sessionID = place.session
         slot = UInt32(place.slot)
+        waitsFor = UInt32(place.waitsFor)
+        grants = place.grants.map { grant in
+            .with {
+                $0.fencingToken = grant.fencingToken
+                $0.term = grant.term
+                $0.slot = UInt32(grant.slot)
+            }
+        }
         switch place.standing {
         case .holding(let token, let term):
             (state, fencingToken, self.term) = (.holding, token, term)
