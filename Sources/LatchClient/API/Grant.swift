@@ -14,6 +14,7 @@ public struct Grant: Sendable {
     /// A number that grows with every grant. Send it with every write to the protected data, and
     /// let the store refuse a token that is smaller than the largest it has seen. Only this stops a
     /// late write of a former holder. With several slots, compare tokens only within a ``slot``.
+    /// <doc:Fencing> has the rule for readers and writers.
     public let fencingToken: UInt64
     /// The number of grants of the latch, this one included. Each slot counts its own.
     public let term: UInt64
@@ -24,7 +25,8 @@ public struct Grant: Sendable {
 
     private enum Source: Sendable {
         case fixed(ContinuousClock.Instant)
-        case tracker(any SharedTracker)
+        /// The tracker knows all grants of a group by the token of the first one.
+        case tracker(any SharedTracker, token: UInt64)
     }
 
     /// Creates a grant with a fixed deadline, for tests.
@@ -41,10 +43,22 @@ public struct Grant: Sendable {
     }
 
     init(fencingToken: UInt64, term: UInt64, slot: Int, tracker: any SharedTracker) {
-        self.fencingToken = fencingToken
-        self.term = term
-        self.slot = slot
-        source = .tracker(tracker)
+        self.init(
+            ParticipantTracker.GroupGrant(token: fencingToken, term: term, slot: slot),
+            from: .tracker(tracker, token: fencingToken))
+    }
+
+    private init(_ grant: ParticipantTracker.GroupGrant, from source: Source) {
+        (fencingToken, term, slot) = (grant.token, grant.term, grant.slot)
+        self.source = source
+    }
+
+    /// The grants of all latches that were taken in one call, in the order of their names. They
+    /// end and drain together. Without further latches it has only this grant.
+    public var group: [Grant] {
+        guard case .tracker(let tracker, _) = source else { return [self] }
+        let grants: [ParticipantTracker.GroupGrant] = tracker.current.group
+        return grants.isEmpty ? [self] : grants.map { Grant($0, from: source) }
     }
 
     /// The end of the grant. No other participant holds the slot before, unless an operator evicts
@@ -53,7 +67,7 @@ public struct Grant: Sendable {
     public var deadline: ContinuousClock.Instant {
         switch source {
         case .fixed(let deadline): deadline
-        case .tracker(let tracker): tracker.deadline(of: fencingToken)
+        case .tracker(let tracker, let token): tracker.deadline(of: token)
         }
     }
 
@@ -61,7 +75,7 @@ public struct Grant: Sendable {
     public var isValid: Bool {
         switch source {
         case .fixed(let deadline): ContinuousClock.now < deadline
-        case .tracker(let tracker): tracker.holds(fencingToken)
+        case .tracker(let tracker, let token): tracker.holds(token)
         }
     }
 
@@ -83,8 +97,37 @@ public struct Grant: Sendable {
     /// ``LatchTerm/exitStatus``. It gets none if the grant ends in another way, or if the cluster
     /// is at level 1.
     public func report(exitStatus: UInt8) {
-        guard case .tracker(let tracker) = source else { return }
-        tracker.note(exitStatus: exitStatus, of: fencingToken)
+        guard case .tracker(let tracker, let token) = source else { return }
+        tracker.note(exitStatus: exitStatus, of: token)
+    }
+
+    // MARK: Draining
+
+    /// The request to finish the work and to release the latch, if there is one. An operator or a
+    /// waiter of higher priority makes it. It stays here, even if it is called off.
+    public var drain: Drain? {
+        guard case .tracker(let tracker, let token) = source else { return nil }
+        return tracker.read { $0.drains.drain(of: token, at: $1) }
+    }
+
+    /// Whether there is a ``drain``. The grant stays valid, so finish the present step, and leave.
+    ///
+    /// ```swift
+    /// try await cluster.withLatch("queue") { grant in
+    ///     while !grant.isDraining { try await handleNextJob(fencedBy: grant.fencingToken) }
+    /// }
+    /// ```
+    public var isDraining: Bool { drain != nil }
+
+    /// Waits until there is a ``drain``.
+    /// - Returns: Nil if the grant ends without one, or if the task is cancelled.
+    @discardableResult
+    public func draining() async -> Drain? {
+        switch source {
+        case .fixed(let deadline): try? await Task.sleep(until: deadline, clock: .continuous)
+        case .tracker(let tracker, _): await tracker.watchers.wait { isDraining || !isValid }
+        }
+        return drain
     }
 }
 

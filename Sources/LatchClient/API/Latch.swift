@@ -16,6 +16,10 @@ import Synchronization
 /// The work is cancelled as soon as the grant is lost or its deadline passes, even without a
 /// network. The work of the next grant begins only after the work of the last one has ended.
 ///
+/// The service steps down when it is asked to drain: it cancels the work, waits for its end, leaves
+/// the latch, and joins again. The grant stays valid until the work has ended. Without work it
+/// leaves at once.
+///
 /// On graceful shutdown the service cancels the work, waits for its end, and then leaves the latch.
 /// The next participant holds it at once. See <doc:Adopting-LatchClient-in-your-service>.
 public final class Latch: Service {
@@ -33,10 +37,20 @@ public final class Latch: Service {
         /// The shortest time from the beginning of any term of the latch to a grant for this
         /// participant: at most 400 days. After a skip it joins again when the interval is over.
         public var minimumInterval: Duration = .zero
-        /// Whether and when to join again after a loss.
+        /// Whether to hold the latch as one of many readers. Not with ``slots``,
+        /// ``minimumInterval``, ``priority`` or ``preempt``.
+        public var shared: Bool = false
+        /// The participant waits before all of lower priority. It may be negative.
+        public var priority: Int = 0
+        /// Whether to ask a holder of lower priority to drain.
+        public var preempt: Bool = false
+        /// The time that such a holder gets: 1 ms to 24 h. Then it loses its grant.
+        public var drain: Duration = LatchCluster.defaultDrain
+        /// Whether and when to join again after a loss, or after it has stepped down.
         public var rejoin: RejoinPolicy = .default
         /// How long the work may take to end on shutdown. After that time the deadline of the grant
         /// no longer moves, so the latch is free after the TTL even if the work never ends.
+        /// A request to drain gives the work this time too, or its own if that is longer.
         public var shutdownPatience: Duration = .seconds(10)
 
         /// Creates the default settings.
@@ -71,7 +85,10 @@ public final class Latch: Service {
         var request: ParticipationRequest = try ParticipationRequest(
             name, namespace: configuration.namespace, participant: configuration.participant,
             ttl: configuration.ttl, slots: configuration.slots,
-            minimumInterval: configuration.minimumInterval)
+            minimumInterval: configuration.minimumInterval,
+            mode: ParticipationMode(
+                shared: configuration.shared, priority: configuration.priority,
+                preempt: configuration.preempt ? configuration.drain : nil))
         request.isStandby = true
         self.request = request
         self.name = name
@@ -126,7 +143,8 @@ public final class Latch: Service {
     /// Takes part in the latch until graceful shutdown, cancellation, or an error of the work.
     /// - Throws: The error of the work. ``LatchError`` if the cluster refuses for good.
     public func run() async throws {
-        let work = LatchWork(work, of: request, log: cluster.calls.log)
+        let work = LatchWork(
+            work, of: request, patience: configuration.shutdownPatience, log: cluster.calls.log)
         defer {
             board.show(.idle)
             board.finish()
@@ -181,7 +199,7 @@ public final class Latch: Service {
         }
         self.hold.withLock { $0 = hold }
         defer { self.hold.withLock { $0 = nil } }
-        await work.follow(hold)
+        let last: Grant? = await work.follow(hold)
         let result: Result<LossReason, any Error>
         do {
             result = .success(try await hold.waitForEnd())
@@ -198,7 +216,9 @@ public final class Latch: Service {
         // If no node confirms this, the latch is free after the TTL.
         try? await hold.leave()
         if let failure = hold.failure { throw failure }
-        return try result.get()
+        let reason: LossReason = try result.get()
+        // The operator wants the participant out for a while, however it has left.
+        return reason == .resigned && last?.drain?.kind == .eviction ? .evicted : reason
     }
 }
 

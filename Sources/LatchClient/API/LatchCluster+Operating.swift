@@ -88,6 +88,58 @@ extension LatchCluster {
         return LatchInfo(name, response.state, index: response.index)
     }
 
+    /// Asks the holder to release a latch, and passes it to a participant that waits. If the holder
+    /// leaves in time, the two do not overlap. After `drain` the cluster does what
+    /// ``handOver(_:namespace:fencingToken:to:)`` does.
+    ///
+    /// The call returns at once. ``LatchTerm/drainEnd`` later says which way the term ended.
+    /// - Parameter drain: The time that the holder gets: 1 ms to 24 h.
+    /// - Returns: The latch with its running drain.
+    /// - Throws: Also ``LatchError`` with the reason `upgradeNeeded` below cluster version 3.
+    @discardableResult
+    public func handOver(
+        _ name: String, namespace: String = LatchCluster.defaultNamespace, slot: Int = 0,
+        fencingToken: UInt64, to participant: String, drain: Duration
+    ) async throws -> LatchInfo {
+        try await askToDrain(
+            LatchName(checking: name, namespace: namespace), slot: slot, token: fencingToken,
+            to: participant, within: drain)
+    }
+
+    /// Asks the holder to release a latch, and evicts it after `drain` if it still holds. The rest
+    /// is as in ``handOver(_:namespace:slot:fencingToken:to:drain:)``.
+    @discardableResult
+    public func evict(
+        holderOf name: String, namespace: String = LatchCluster.defaultNamespace, slot: Int = 0,
+        fencingToken: UInt64, drain: Duration
+    ) async throws -> LatchInfo {
+        try await askToDrain(
+            LatchName(checking: name, namespace: namespace), slot: slot, token: fencingToken,
+            to: nil, within: drain)
+    }
+
+    /// - Parameter successor: Nil for an eviction.
+    private func askToDrain(
+        _ name: LatchName, slot: Int, token: UInt64, to successor: String?, within time: Duration
+    ) async throws -> LatchInfo {
+        try LatchName.check(successor ?? "", "the participant id")
+        let request: Latchd_V1_DrainRequest = try .with {
+            $0.latch = name.wire
+            $0.slot = try Self.checked(slot: slot)
+            $0.fencingToken = token
+            ($0.to, $0.evict) = (successor ?? "", successor == nil)
+            $0.drainMs = try Drain.checked(time)
+        }
+        let response: Latchd_V1_DrainResponse = try await calls.performUnnumbered(on: name) {
+            do {
+                return try await $0.latches.drain(request, options: $0.options)
+            } catch {
+                throw Refusal.ofModes(error)
+            }
+        }
+        return LatchInfo(name, response.state, index: response.index)
+    }
+
     /// Deletes a latch and ends the sessions of all its participants, the holder too. Does nothing
     /// if the latch does not exist.
     ///

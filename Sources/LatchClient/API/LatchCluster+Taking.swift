@@ -68,10 +68,82 @@ extension LatchCluster {
         slots: Int = 1, minimumInterval: Duration = .zero,
         _ body: @escaping @Sendable (Grant) async throws -> Result
     ) async throws -> Result {
-        var request = try ParticipationRequest(
+        let request: ParticipationRequest = try ParticipationRequest(
             name, namespace: namespace, participant: participant, ttl: ttl, slots: slots,
             minimumInterval: minimumInterval)
-        request.waitsUntil = wait.map { ContinuousClock.now + $0 }
+        return try await run(request, wait: wait, body)
+    }
+
+    /// The time that a preempted holder gets, unless the caller names another: 30 s.
+    public static let defaultDrain: Duration = .seconds(30)
+
+    /// Runs `body` as one of many readers, or before waiters of lower priority. The rest is as in
+    /// ``withLatch(_:namespace:participant:ttl:wait:slots:minimumInterval:_:)``.
+    ///
+    /// ```swift
+    /// try await cluster.withLatch("schema", shared: true) { _ in try await export() }
+    /// ```
+    /// - Parameters:
+    ///   - shared: Whether to hold the latch together with up to 999 other readers. Any other
+    ///     participant is a writer, and holds alone. A reader never passes a waiting writer, so do
+    ///     not take a latch again under its own grant. A reader can have no slots, minimum
+    ///     interval, priority or preemption.
+    ///   - priority: The participant waits before all of lower priority. It may be negative.
+    ///   - preempt: Whether to ask a holder of lower priority to drain: see ``Grant/isDraining``.
+    ///     A holder that cannot hear the request keeps the latch. Not with a `wait` of zero or a
+    ///     minimum interval.
+    ///   - drain: The time that this holder gets: 1 ms to 24 h. Then it loses its grant.
+    /// - Throws: Also ``LatchError`` with the reason `upgradeNeeded` below cluster version 3.
+    @_disfavoredOverload
+    public func withLatch<Result: Sendable>(
+        _ name: String, namespace: String = LatchCluster.defaultNamespace,
+        participant: String? = nil, ttl: Duration = .seconds(10), wait: Duration? = nil,
+        slots: Int = 1, minimumInterval: Duration = .zero, shared: Bool = false, priority: Int = 0,
+        preempt: Bool = false, drain: Duration = LatchCluster.defaultDrain,
+        _ body: @escaping @Sendable (Grant) async throws -> Result
+    ) async throws -> Result {
+        let request: ParticipationRequest = try ParticipationRequest(
+            name, namespace: namespace, participant: participant, ttl: ttl, slots: slots,
+            minimumInterval: minimumInterval,
+            mode: ParticipationMode(
+                shared: shared, priority: priority, preempt: preempt ? drain : nil))
+        return try await run(request, wait: wait, body)
+    }
+
+    /// Runs `body` while this client holds all of several latches. Two such calls never deadlock,
+    /// whatever the order of their names. The loss of one latch cancels `body`, and ends all. The
+    /// rest is as in ``withLatch(_:namespace:participant:ttl:wait:_:)``.
+    ///
+    /// ```swift
+    /// try await cluster.withLatches(["account/7", "account/3"]) { grants in
+    ///     try await transfer(from: grants[0].fencingToken, to: grants[1].fencingToken)
+    /// }
+    /// ```
+    /// - Parameters:
+    ///   - names: 1 to 64 different latches. While the call waits, it keeps those that it has got.
+    ///   - shared: Whether to take all as a reader.
+    ///   - body: The work. It gets one grant for each latch, in the order of `names`.
+    /// - Throws: Also ``LatchError`` with the reason `upgradeNeeded` below cluster version 3.
+    public func withLatches<Result: Sendable>(
+        _ names: [String], namespace: String = LatchCluster.defaultNamespace,
+        participant: String? = nil, ttl: Duration = .seconds(10), wait: Duration? = nil,
+        shared: Bool = false, _ body: @escaping @Sendable ([Grant]) async throws -> Result
+    ) async throws -> Result {
+        guard let first = names.first else {
+            throw LatchError(.invalidArgument, "a group needs at least one latch")
+        }
+        let request: ParticipationRequest = try ParticipationRequest(
+            first, namespace: namespace, participant: participant, ttl: ttl,
+            mode: ParticipationMode(shared: shared, also: Array(names.dropFirst())))
+        return try await run(request, wait: wait) { try await body($0.group) }
+    }
+
+    private func run<Result: Sendable>(
+        _ wanted: ParticipationRequest, wait: Duration?,
+        _ body: @escaping @Sendable (Grant) async throws -> Result
+    ) async throws -> Result {
+        var request: ParticipationRequest = wanted
+        if let wait { try request.wait(atMost: wait) }
         request.isForOneGrant = true
         var unseen: UnseenTerm = UnseenTerm()
         var schedule = RejoinSchedule(policy: .default)
@@ -85,8 +157,11 @@ extension LatchCluster {
             // Even a try is repeated once, because it may have met a lease that was over.
             if isRepeated, let limit = request.waitsUntil, limit <= .now {
                 if request.minimumInterval > .zero { throw LatchError.unseenTerm(request) }
-                if reason == .evicted { throw LatchError.waitedTooLong(for: request.name) }
-                throw LatchError(.unreachable, "the place in \(quoted(name)) was lost: \(reason)")
+                if reason == .evicted || reason == .preempted {
+                    throw LatchError.waitedTooLong(for: request.name)
+                }
+                throw LatchError(
+                    .unreachable, "the place in \(quoted(request.name.name)) was lost: \(reason)")
             }
             isRepeated = true
             // The place was lost before the grant. Join again, at the end of the queue.
@@ -133,14 +208,23 @@ extension LatchCluster {
 
     /// Joins a latch as ``hold(_:namespace:participant:ttl:slots:minimumInterval:)`` does. If the
     /// hold is dropped without ``LatchHold/leave()``, the warning names `file` and `line`.
+    ///
+    /// `withLatch` explains `shared`, `priority`, `preempt` and `drain`.
+    /// - Parameter also: Further latches. The hold gets all or none, as
+    ///   ``withLatches(_:namespace:participant:ttl:wait:shared:_:)`` does. ``Grant/group`` has
+    ///   their grants. Any loss ends such a hold, a hand-over too.
     public func hold(
-        _ name: String, namespace: String = LatchCluster.defaultNamespace,
+        _ name: String, also: [String] = [], namespace: String = LatchCluster.defaultNamespace,
         participant: String? = nil, ttl: Duration = .seconds(10), slots: Int = 1,
-        minimumInterval: Duration = .zero, file: String = #fileID, line: Int = #line
+        minimumInterval: Duration = .zero, shared: Bool = false, priority: Int = 0,
+        preempt: Bool = false, drain: Duration = LatchCluster.defaultDrain, file: String = #fileID,
+        line: Int = #line
     ) async throws -> LatchHold {
-        try await hold(
+        let mode: ParticipationMode = ParticipationMode(
+            shared: shared, priority: priority, preempt: preempt ? drain : nil, also: also)
+        return try await hold(
             name, namespace: namespace, participant: participant, ttl: ttl, isOnlyIfFree: false,
-            slots: slots, minimumInterval: minimumInterval, origin: "\(file):\(line)")
+            slots: slots, minimumInterval: minimumInterval, mode: mode, origin: "\(file):\(line)")
     }
 
     /// - Parameters:
@@ -149,13 +233,14 @@ extension LatchCluster {
     ///   - value: See ``LatchHold/publishesValue``.
     package func hold(
         _ name: String, namespace: String, participant: String?, ttl: Duration, isOnlyIfFree: Bool,
-        slots: Int = 1, minimumInterval: Duration = .zero, value: String = "", origin: String? = nil
+        slots: Int = 1, minimumInterval: Duration = .zero, value: String = "",
+        mode: ParticipationMode = ParticipationMode(), origin: String? = nil
     ) async throws -> LatchHold {
         var request = try ParticipationRequest(
             name, namespace: namespace, participant: participant, ttl: ttl, slots: slots,
-            minimumInterval: minimumInterval)
+            minimumInterval: minimumInterval, mode: mode)
         request.value = value
-        if isOnlyIfFree { request.waitsUntil = .now }
+        if isOnlyIfFree { try request.wait(atMost: .zero) }
         var unseen: UnseenTerm = UnseenTerm()
         // The shared lease may have ended before this client has heard of it.
         for _ in 0..<2 {

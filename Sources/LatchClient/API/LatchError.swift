@@ -55,7 +55,8 @@ public struct LatchError: Error, Sendable, CustomStringConvertible {
         /// The participants of the latch have another number of slots. The message has both
         /// numbers. The number can change when all participants have gone.
         public static let slotsMismatch: Reason = Reason(description: "slots-mismatch")
-        /// The cluster is at level 1, which has neither slots nor minimum intervals.
+        /// A node or the cluster version is too old. Slots and minimum intervals need version 2.
+        /// Shared latches, groups, priorities and drains need version 3.
         public static let upgradeNeeded: Reason = Reason(description: "upgrade-needed")
         /// The cluster has reached a fixed limit, such as the length of a queue. The message names
         /// it. The code is `overloaded`, and a later call may succeed.

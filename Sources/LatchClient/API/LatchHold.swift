@@ -98,6 +98,9 @@ public final class LatchHold: Sendable {
     /// share a lease have different ids.
     public var sessionID: UInt64 { participation.report.sessionID }
 
+    /// The latch that the position and ``holderName()`` describe. A group waits for one at a time.
+    package var awaitedLatch: String { participation.awaitedLatch.name }
+
     /// Whether the participant only tried, and another one held the latch. It is not in the queue.
     package var isBusy: Bool { participation.report.isBusy }
 
@@ -142,7 +145,7 @@ public final class LatchHold: Sendable {
     }
 
     /// Publishes a short text for those who read the latch, such as an address. The text disappears
-    /// when the latch changes hands.
+    /// when the latch changes hands. A group publishes it on its first latch.
     /// - Throws: ``LatchError``: `grantLost` if this participant does not hold the latch,
     ///   `tokenMoved` if the cluster has already ended the grant, `invalidArgument` if the text has
     ///   more than 1024 bytes.
@@ -172,8 +175,11 @@ public final class LatchHold: Sendable {
     /// - Throws: ``LatchError``: `grantLost` if this participant does not hold the latch,
     ///   `notFound` if no such participant waits. If the check fails, the latch stays held. After a
     ///   later error the participant leaves and the hold is over; `outcomeUnknown` means that the
-    ///   latch may have been passed on.
+    ///   latch may have been passed on. `invalidArgument` for a reader or a group.
     public func handOver(to participant: String) async throws {
+        guard !participation.request.mode.isShared, !participation.request.mode.isGroup else {
+            throw LatchError(.invalidArgument, "a reader or a group cannot hand over: it can leave")
+        }
         let grant = try currentGrant()
         let (calls, name) = (participation.calls, participation.request.name)
         let waiting = try await calls.readLatch(name).waiting
@@ -265,7 +271,7 @@ public final class LatchHold: Sendable {
         var plan = calls.plan
         plan.timeout = .milliseconds(500)
         plan.isOfSession = true
-        let latch = try? await calls.readLatch(participation.request.name, plan)
+        let latch = try? await calls.readLatch(participation.awaitedLatch, plan)
         return latch?.sessionIDs.first == sessionID ? nil : latch?.holder
     }
 }

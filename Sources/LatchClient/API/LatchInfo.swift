@@ -28,6 +28,26 @@ public struct LatchInfo: Sendable, Hashable {
         }
     }
 
+    /// What one participant has asked for.
+    public struct Mode: Sendable, Hashable {
+        /// Whether it is a reader.
+        public let isShared: Bool
+        /// Its priority. 0 is ordinary.
+        public let priority: Int
+        /// Whether it asks a holder of lower priority to drain.
+        public let preempts: Bool
+        /// The number of latches that it takes together, or 0 without a group. A group keeps each
+        /// latch that it gets, so such a holder may still wait for another one.
+        public let groupSize: Int
+        /// Whether it is a holder that hears a request to drain.
+        public let hearsDrain: Bool
+
+        init(_ mode: Latchd_V1_ParticipantMode) {
+            (isShared, priority, preempts) = (mode.shared, Int(mode.priority), mode.preempts)
+            (groupSize, hearsDrain) = (Int(mode.groupSize), mode.hearsDrain)
+        }
+    }
+
     /// The namespace of the latch.
     public let namespace: String
     /// The name of the latch.
@@ -54,6 +74,19 @@ public struct LatchInfo: Sendable, Hashable {
     public private(set) var slots: Int = 1
     /// The holders in the order of their slots. An ordinary latch has at most one, in slot 0.
     public private(set) var holders: [Holder] = []
+    /// Whether readers hold the latch. Each of them has one of 1000 ``slots``.
+    public private(set) var isShared: Bool = false
+    /// The modes that are not ordinary, by the index in ``participants``. A list of latches has
+    /// only those of the holders.
+    public private(set) var modes: [Int: Mode] = [:]
+    /// The running requests to holders to release the latch, in the order of their slots.
+    public private(set) var drains: [Drain] = []
+    /// The time for which priorities do not count, because preferred holders have failed again and
+    /// again. Zero if they count.
+    public private(set) var priorityPause: Duration = .zero
+
+    /// Returns the mode of the participant with this index in ``participants``.
+    public func mode(at index: Int) -> Mode { modes[index] ?? Mode(Latchd_V1_ParticipantMode()) }
 
     /// The participants that wait, in the order of the queue.
     package var waiting: ArraySlice<String> { participants.dropFirst(holders.count) }
@@ -96,6 +129,10 @@ public struct LatchInfo: Sendable, Hashable {
             holder: state.hasHolder ? state.holder : nil, participants: state.participants,
             fencingToken: state.fencingToken, value: state.value, sessionIDs: state.sessionIds,
             index: index, age: age)
+        isShared = state.shared
+        for mode in state.modes { modes[Int(mode.position)] = Mode(mode) }
+        drains = state.drains.map { Drain($0) }
+        priorityPause = .milliseconds(state.priorityPauseMs)
         guard state.slots > 1 else { return }
         slots = Int(state.slots)
         holders = state.holders.map {
@@ -109,12 +146,20 @@ public struct LatchInfo: Sendable, Hashable {
     /// Compares texts by their bytes, as the nodes do.
     public static func == (left: Self, right: Self) -> Bool {
         left.shows(right) && left.index == right.index && left.age == right.age
+            && left.drains == right.drains && left.priorityPause == right.priorityPause
     }
 
-    /// Whether `other` shows the same state, whatever its index and age.
+    /// Whether `other` shows the same state, whatever its index, age and remaining times.
     package func shows(_ other: Self) -> Bool {
         term == other.term && fencingToken == other.fencingToken && sessionIDs == other.sessionIDs
             && slots == other.slots && holders == other.holders && haveSameBytes(texts, other.texts)
+            && hasModes(of: other)
+    }
+
+    private func hasModes(of other: Self) -> Bool {
+        isShared == other.isShared && modes == other.modes
+            && (priorityPause > .zero) == (other.priorityPause > .zero)
+            && drains.elementsEqual(other.drains) { $0.isSameRequest(as: $1) }
     }
 
     private var texts: [String?] { [namespace, name, holder, value] + participants.map { $0 } }

@@ -30,6 +30,22 @@ public struct LatchTerm: Sendable, Hashable {
     public let slot: Int
     /// How the holder's work ended: see ``Grant/report(exitStatus:)``. Nil if it reported nothing.
     public let exitStatus: UInt8?
+    /// Whether the holder was a reader.
+    public let isShared: Bool
+    /// How the term ended while its holder was asked to drain. Nil if it was not asked then.
+    public let drainEnd: DrainEnd?
+    /// Whether a waiter of higher priority had asked for that drain, and not an operator.
+    public let isPreempted: Bool
+
+    /// The end of a ``Drain``.
+    public enum DrainEnd: String, Sendable, Hashable {
+        /// The term ended before the time was over. Its cause says how.
+        case inTime
+        /// The time was over, and the cluster ended the grant.
+        case forced
+        /// An end that this version does not know.
+        case unknown
+    }
 
     /// Compares texts by their bytes, as the nodes do.
     public static func == (left: Self, right: Self) -> Bool {
@@ -39,6 +55,11 @@ public struct LatchTerm: Sendable, Hashable {
                 == (right.began, right.ended, right.gap, right.overlapBound)
             && (left.slot, left.exitStatus) == (right.slot, right.exitStatus)
             && haveSameBytes([left.holder, left.endedBy], [right.holder, right.endedBy])
+            && left.hasModes(of: right)
+    }
+
+    private func hasModes(of other: Self) -> Bool {
+        isShared == other.isShared && drainEnd == other.drainEnd && isPreempted == other.isPreempted
     }
 
     /// The beginning or the end of a term.
@@ -114,6 +135,14 @@ public struct LatchTerm: Sendable, Hashable {
         chain = term.chain
         slot = Int(term.slot)
         exitStatus = term.hasExitStatus ? UInt8(clamping: term.exitStatus) : nil
+        (isShared, isPreempted) = (term.shared, term.preempted)
+        drainEnd =
+            switch term.drainEnd {
+            case .unspecified: nil
+            case .inTime: .inTime
+            case .forced: .forced
+            case .UNRECOGNIZED: .unknown
+            }
     }
 }
 

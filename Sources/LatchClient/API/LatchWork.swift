@@ -9,13 +9,16 @@ final class LatchWork: Sendable {
 
     private let body: (@Sendable (Grant) async throws -> Void)?
     private let request: ParticipationRequest
+    /// The shortest time that the work has to end after a request to drain.
+    private let patience: Duration
     private let log: ClientLog
     private let state = Mutex(State())
 
     init(
         _ body: (@Sendable (Grant) async throws -> Void)?, of request: ParticipationRequest,
-        log: ClientLog
+        patience: Duration, log: ClientLog
     ) {
+        self.patience = patience
         self.request = request
         self.log = log
         self.body = body
@@ -26,17 +29,47 @@ final class LatchWork: Sendable {
 
     /// Starts the work for each new grant, and cancels it when the grant is over. Returns when the
     /// states end or the task is cancelled. If the work fails, ends the participation.
-    func follow(_ hold: LatchHold) async {
+    /// - Returns: The last grant.
+    func follow(_ hold: LatchHold) async -> Grant? {
         var latest: Grant?
+        var steppingDown: Task<Void, Never>?
+        defer { steppingDown?.cancel() }
         for await state in hold.states {
-            if let grant = state.grant {
-                if grant != latest { start(grant, of: hold.participation) }
-                latest = grant
-            } else {
+            guard let grant = state.grant else {
                 cancel()
+                continue
+            }
+            guard grant != latest else { continue }
+            latest = grant
+            start(grant, of: hold.participation)
+            steppingDown?.cancel()
+            steppingDown = LibraryThread.releases.start { [work = current] in
+                await self.stepDown(from: grant, of: hold, after: work)
             }
         }
+        return latest
     }
+
+    /// Waits for a request to drain. Then ends `work`, and after that the participation.
+    private func stepDown(from grant: Grant, of hold: LatchHold, after work: Task<Void, Never>?)
+        async
+    {
+        guard let drain = await grant.draining() else { return }
+        work?.cancelAside()
+        // The request may be called off, and work that never ends must not keep the latch then.
+        let limit: ContinuousClock.Instant = .now + max(drain.remaining, patience)
+        let impatience: Task<Void, Never> = LibraryThread.releases.start {
+            guard (try? await rest(until: limit)) != nil, grant.isValid else { return }
+            hold.stopRenewing()
+        }
+        await waitForEnd(of: work)
+        impatience.cancel()
+        hold.participation.tracker.update { tracker, now in
+            tracker.held == grant.fencingToken ? tracker.resign(.resigned, at: now) : []
+        }
+    }
+
+    private var current: Task<Void, Never>? { state.withLock { $0.task } }
 
     /// Starts the work for `grant` after the work for the grant before has ended.
     private func start(_ grant: Grant, of participation: any Participation) {
@@ -47,11 +80,11 @@ final class LatchWork: Sendable {
             state.task = Task {
                 await self.waitForEnd(of: before)
                 // The grant may be lost by now, because the earlier work took long to end.
-                guard grant.isValid, !Task.isCancelled else { return }
+                guard grant.isValid, !grant.isDraining, !Task.isCancelled else { return }
                 do {
-                    try await ParticipantLog.work(under: grant, of: self.request.name, body)
+                    try await ParticipantLog.work(under: grant, of: self.request, body)
                 } catch {
-                    guard !Task.isCancelled, grant.isValid else { return }
+                    guard !Task.isCancelled, grant.isValid, !grant.isDraining else { return }
                     self.state.withLock { $0.failure = error }
                     participation.endLocally(.resigned)
                 }
@@ -61,12 +94,12 @@ final class LatchWork: Sendable {
 
     /// Cancels the work.
     func cancel() {
-        state.withLock { $0.task }?.cancelAside()
+        current?.cancelAside()
     }
 
     /// Waits until the work has ended.
     func waitForEnd() async {
-        await waitForEnd(of: state.withLock { $0.task })
+        await waitForEnd(of: current)
     }
 
     private func waitForEnd(of task: Task<Void, Never>?) async {

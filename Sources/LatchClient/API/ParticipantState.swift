@@ -38,6 +38,7 @@ public enum ParticipantState: Sendable, Hashable {
             return .holding(Grant(fencingToken: token, term: term, slot: slot, tracker: tracker))
         case .jeopardy: return grant.map(ParticipantState.jeopardy) ?? self
         case .confirmed: return grant.map(ParticipantState.holding) ?? self
+        case .draining: return self
         case .ended(let reason): return .lost(reason)
         case .over(let reason):
             // The end of the grant may have shown the loss already.
@@ -65,8 +66,12 @@ public enum LossReason: Sendable, Hashable, CustomStringConvertible {
     case restored
     /// The participant left by itself.
     case resigned
-    /// A node refused for good, or skipped the participant. The text says why.
+    /// A node refused for good, or skipped or preempted the participant. The text says why.
     case failed(String)
+
+    /// The holder has not left in the time that a waiter of higher priority gave it.
+    public static let preempted: LossReason = .failed(
+        "a participant of higher priority has preempted the holder")
 
     /// The text of ``failed(_:)`` for a holder that has lost its right.
     package static let withdrawal: String = "the right to hold the latch was withdrawn"

@@ -54,7 +54,7 @@ final class SingleGrant: Sendable {
             case .ended(let reason):
                 state.loss = state.loss ?? reason
                 if !state.hasWorkEnded { state.cancelWork.take()?() }
-            case .queued, .jeopardy, .confirmed, .over: break
+            case .queued, .jeopardy, .confirmed, .draining, .over: break
             }
         }
     }
@@ -66,7 +66,7 @@ final class SingleGrant: Sendable {
             if let failure = participation.report.failure { throw failure }
             // Only the end of the time to wait resigns here.
             guard participation.tracker.end == .resigned else { return nil }
-            throw LatchError.waitedTooLong(for: participation.request.name)
+            throw LatchError.waitedTooLong(for: participation.awaitedLatch)
         }
         return Grant(fencingToken: token, term: term, slot: slot, tracker: participation.tracker)
     }
@@ -81,8 +81,9 @@ final class SingleGrant: Sendable {
             do {
                 // This task may have waited long for a thread.
                 if grant.isValid {
-                    let name: LatchName = participation.request.name
-                    result = .success(try await ParticipantLog.work(under: grant, of: name, body))
+                    let request: ParticipationRequest = participation.request
+                    result = .success(
+                        try await ParticipantLog.work(under: grant, of: request, body))
                 }
             } catch {
                 result = .failure(error)

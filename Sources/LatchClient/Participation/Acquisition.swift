@@ -7,6 +7,8 @@ import Synchronization
 /// A participation under a ``SharedLease``: one Acquire and one Release. It has a stream only while
 /// it waits. It makes the calls, and the ``LeaseRules`` of its lease decide what they mean.
 final class Acquisition: Participation, SharedTracker {
+    private typealias Method = Latchd_V1_LatchService.Method
+
     /// The lock of the lease comes before the lock of this state.
     private struct State {
         var requestID: UInt64 = 0
@@ -22,6 +24,7 @@ final class Acquisition: Participation, SharedTracker {
     }
 
     let request: ParticipationRequest
+    let watchers: Watchers = Watchers()
     private let lease: SharedLease
     private let listener: Listener
     private let state: Mutex<State>
@@ -87,6 +90,7 @@ final class Acquisition: Participation, SharedTracker {
             LibraryThread.releases.start { await self.outlast(withdrawal: index) }
         }
         alarm.ring()
+        watchers.ring()
     }
 
     // MARK: Taking part
@@ -177,8 +181,8 @@ final class Acquisition: Participation, SharedTracker {
         defer { state.withLock { $0.call = nil } }
         do {
             try await calls.call(
-                Latchd_V1_LatchService.Method.Acquire.descriptor, message(ask.requestID),
-                in: attempt
+                request.mode.isPlain ? Method.Acquire.descriptor : Method.AcquireInMode.descriptor,
+                request.wire(leaseID: lease.id, requestID: ask.requestID), in: attempt
             ) { end in
                 let hasEnded: Bool = state.withLock { state in
                     state.call = (end, attempt.endpoint)
@@ -193,24 +197,9 @@ final class Acquisition: Participation, SharedTracker {
             }
             guard isAnswered.load(ordering: .acquiring) else { throw RPCError.endOfStream }
         } catch {
-            lease.change { $0.fail(ask, with: error, at: $1) }
-            throw error
-        }
-    }
-
-    private func message(_ requestID: UInt64) -> Latchd_V1_AcquireRequest {
-        .with {
-            $0.leaseID = lease.id
-            $0.requestID = requestID
-            $0.latch = request.name.wire
-            $0.participant = request.participant
-            $0.reportPosition = !request.isForOneGrant
-            $0.value = request.value
-            $0.slots = UInt32(request.slots)
-            $0.minIntervalMs = UInt64(milliseconds(request.minimumInterval))
-            if let limit = request.waitsUntil {
-                $0.waitMs = UInt64(clamping: milliseconds(limit - .now + .microseconds(999)))
-            }
+            let failure: any Error = request.mode.isPlain ? error : Refusal.ofModes(error)
+            lease.change { $0.fail(ask, with: failure, at: $1) }
+            throw failure
         }
     }
 
@@ -220,10 +209,13 @@ final class Acquisition: Participation, SharedTracker {
     ) throws -> Bool {
         guard !response.heartbeat, let answer = MemberRules.Answer(response, to: request)
         else { return false }
+        let group: [ParticipantTracker.GroupGrant] = try request.group(in: response)
         lease.change { rules, now in
             rules.receive(
                 answer, index: response.index, to: ask, sessionID: response.sessionID,
-                holder: response.state == .holding ? nil : response.holder, at: now)
+                holder: response.state == .holding ? nil : response.holder,
+                waitsFor: min(Int(response.waitsFor), request.mode.also.count), group: group,
+                at: now)
         }
         guard requestID == ask.requestID else { throw UsedUp() }
         return response.state != .queued

@@ -55,6 +55,23 @@ final class Alarm: Sendable {
     }
 }
 
+/// Wakes any number of tasks that wait for a change.
+final class Watchers: Sendable {
+    private let alarms: Mutex<[Alarm]> = Mutex([])
+
+    func ring() {
+        for alarm in alarms.withLock({ $0 }) { alarm.ring() }
+    }
+
+    /// Asks `isOver` after each ring, until it is true or the task is cancelled.
+    func wait(until isOver: () -> Bool) async {
+        let alarm: Alarm = Alarm()
+        alarms.withLock { $0.append(alarm) }
+        defer { alarms.withLock { $0.removeAll { $0 === alarm } } }
+        while !isOver(), !Task.isCancelled { await alarm.wait() }
+    }
+}
+
 /// Sleeps as `Task.sleep` does, but also wakes a ``LibraryThread`` while the cooperative pool is
 /// full.
 func rest(until moment: ContinuousClock.Instant) async throws {

@@ -17,30 +17,35 @@ package struct LeaseRules: Sendable {
         let isWanted: Bool
     }
 
-    /// A grant that an operator has ended.
+    /// A grant that the cluster has ended.
     package struct Loss: Sendable {
         let requestID: UInt64
         let token: UInt64
         let reason: LossReason?
         let index: UInt64
 
-        /// - Parameter reason: Nil if the right to the latch was withdrawn.
+        /// - Parameter reason: Nil if the grant is withdrawn: renewals no longer keep it.
         package init(requestID: UInt64, token: UInt64, reason: LossReason?, index: UInt64) {
             (self.requestID, self.token) = (requestID, token)
             (self.reason, self.index) = (reason, index)
         }
     }
 
-    /// The losses that a renewal or the WatchLease stream reports.
+    /// The losses and drains that a renewal or the WatchLease stream reports.
     package struct News: Sendable {
         /// The number of all losses of the lease.
         let count: UInt64
         let index: UInt64
         /// The newest losses, oldest first.
         let losses: [Loss]
+        /// All present requests to drain.
+        let drains: [(requestID: UInt64, drain: Drain)]
 
-        package init(count: UInt64, index: UInt64, losses: [Loss]) {
-            (self.count, self.index, self.losses) = (count, index, losses)
+        package init(
+            count: UInt64, index: UInt64, losses: [Loss],
+            drains: [(requestID: UInt64, drain: Drain)] = []
+        ) {
+            (self.count, self.index, self.losses, self.drains) = (count, index, losses, drains)
         }
     }
 
@@ -61,17 +66,19 @@ package struct LeaseRules: Sendable {
         static func < (left: Alarm, right: Alarm) -> Bool { left.moment < right.moment }
     }
 
-    /// The largest number of members at a time. The end of a lease frees all in one log entry.
+    /// The largest number of latches at a time. The end of a lease frees all in one log entry.
     static let capacity: Int = 50_000
 
     /// Never behind the lifetime of any member.
     package private(set) var lifetime: Lifetime
-    /// All participants that the servers may have, by request id.
+    /// All participants that the servers may have, by request id. A group has its first one.
     package private(set) var members: [UInt64: MemberRules] = [:]
     /// The members that need a Release now. They stay here until a node confirms it.
     package private(set) var due: Set<UInt64> = []
     package private(set) var knownLosses: UInt64 = 0
     private var lastRequestID: UInt64 = 0
+    /// The number of request ids that the members use.
+    private var load: Int = 0
     private var lastUse: Instant
     /// All members have seen the moments of the lease up to this one.
     private var appliedAt: Instant
@@ -90,7 +97,7 @@ package struct LeaseRules: Sendable {
     /// then begin with little time before its deadline.
     /// - Parameter isNew: Whether the caller has waited for this lease. Another would be no better.
     package func admits(isNew: Bool = false, at now: Instant) -> Bool {
-        !lifetime.isOver && members.count < Self.capacity
+        !lifetime.isOver && load < Self.capacity
             && (isNew || now < lifetime.confirmedAt + lifetime.ttl * 5 / 12)
     }
 
@@ -138,10 +145,11 @@ package struct LeaseRules: Sendable {
         _ request: ParticipationRequest, after unseen: UnseenTerm, at now: Instant
     ) -> UInt64 {
         advance(to: now)
-        lastRequestID += 1
-        members[lastRequestID] = MemberRules(request, after: unseen, lifetime: lifetime)
-        if lifetime.isOver { change(lastRequestID, at: now) { _ in [] } }
-        return lastRequestID
+        let (requestID, size) = (lastRequestID + 1, request.mode.also.count + 1)
+        (lastRequestID, load) = (lastRequestID + UInt64(size), load + size)
+        members[requestID] = MemberRules(request, after: unseen, lifetime: lifetime)
+        if lifetime.isOver { change(requestID, at: now) { _ in [] } }
+        return requestID
     }
 
     /// Notes that the work has ended, or that the program waits no longer.
@@ -186,13 +194,18 @@ package struct LeaseRules: Sendable {
     /// - Parameters:
     ///   - sessionID: The id of the participant in the queue, or 0.
     ///   - holder: The holder that the answer names.
+    ///   - waitsFor: The latch of that holder, as an index into the names of the request.
+    ///   - group: The grants that the answer lists.
     package mutating func receive(
         _ answer: MemberRules.Answer, index: UInt64, to ask: Ask, sessionID: UInt64 = 0,
-        holder: String? = nil, at now: Instant
+        holder: String? = nil, waitsFor: Int = 0, group: [ParticipantTracker.GroupGrant] = [],
+        at now: Instant
     ) {
         update(ask.requestID, at: now) { [lifetime] member in
             if sessionID != 0 { member.report.sessionID = sessionID }
-            if let holder { member.report.holder = holder }
+            if let holder { (member.report.holder, member.report.waitsFor) = (holder, waitsFor) }
+            // The same grants come with every HOLDING of a group.
+            if member.tracker.group.isEmpty { member.tracker.group = group }
             return member.receive(answer, index: index, to: ask, lifetime: lifetime, at: now)
         }
     }
@@ -233,11 +246,24 @@ package struct LeaseRules: Sendable {
     /// Applies each loss once, although beats and the WatchLease stream both report it.
     package mutating func receive(_ news: News, at now: Instant) {
         advance(to: now)
+        for (requestID, drain) in news.drains {
+            change(firstID(of: requestID), at: now) { $0.tracker.receive(drain, at: now) }
+        }
         guard news.count > knownLosses else { return }
         let unknown: Int = Int(clamping: news.count - knownLosses)
         knownLosses = news.count
+        // A group ends with its first loss, and the withdrawal of its other latches is no cause.
+        var effects: [(UInt64, Loss)] = []
         for loss in news.losses.suffix(unknown) {
-            change(loss.requestID, at: now) { $0.receive(loss, at: now) }
+            let requestID: UInt64 = firstID(of: loss.requestID)
+            if loss.reason == nil, members[requestID]?.request.mode.isGroup == true {
+                effects.append((requestID, loss))
+            } else {
+                change(requestID, at: now) { $0.receive(loss, at: now) }
+            }
+        }
+        for (requestID, loss) in effects {
+            change(requestID, at: now) { $0.receive(loss, at: now) }
         }
         // The count decides, not `reset`: the other stream may have reported the missing losses.
         guard unknown > news.losses.count else { return }
@@ -264,6 +290,17 @@ package struct LeaseRules: Sendable {
 
     // MARK: Changing members
 
+    /// Returns the id of the group that uses `requestID`, or else `requestID` itself.
+    private func firstID(of requestID: UInt64) -> UInt64 {
+        for distance in 0..<min(requestID, UInt64(ParticipationMode.largestGroup)) {
+            guard let size = members[requestID - distance]?.request.mode.also.count else {
+                continue
+            }
+            return distance <= size ? requestID - distance : requestID
+        }
+        return requestID
+    }
+
     private mutating func changeAll(
         at now: Instant, _ body: (inout MemberRules) -> MemberRules.Changes
     ) {
@@ -277,6 +314,7 @@ package struct LeaseRules: Sendable {
         var member: MemberRules = before
         let changes: MemberRules.Changes = body(&member) + member.settle(at: now, expiry: expiry)
         members[requestID] = member.release == .needless ? nil : member
+        if member.release == .needless { load -= member.request.mode.also.count + 1 }
         if member.release != before.release {
             lastUse = now
             if member.release == .due { due.insert(requestID) } else { due.remove(requestID) }

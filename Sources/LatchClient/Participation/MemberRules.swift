@@ -24,6 +24,8 @@ package struct MemberRules: Sendable {
     /// With an interval only they know whether a term has begun, so they get more time.
     private var waitDelay: Duration { hasInterval ? .seconds(2) : .milliseconds(100) }
     private var hasInterval: Bool { request.minimumInterval > .zero }
+    /// The servers keep the other latches of a group that has lost one, until its Release.
+    private var isGroup: Bool { request.mode.isGroup }
 
     let request: ParticipationRequest
     package var tracker: ParticipantTracker
@@ -47,7 +49,8 @@ package struct MemberRules: Sendable {
     init(_ request: ParticipationRequest, after earlier: UnseenTerm, lifetime: Lifetime) {
         self.request = request
         self.earlier = earlier
-        tracker = ParticipantTracker(lifetime: lifetime, isForOneGrant: request.isForOneGrant)
+        tracker = ParticipantTracker(
+            lifetime: lifetime, isForOneGrant: request.isForOneGrant, isGroup: request.mode.isGroup)
         report = ParticipationReport(unseen: earlier)
     }
 
@@ -79,7 +82,7 @@ package struct MemberRules: Sendable {
         let place: ParticipantTracker.Place
         switch answer {
         case .place(.out) where !isPlaced:
-            (isUsedUp, release) = (true, .needless)
+            (isUsedUp, release) = (true, isGroup ? .due : .needless)
             return []
         case .place(let reported): place = reported
         case .busy:
@@ -91,10 +94,11 @@ package struct MemberRules: Sendable {
                 ? .unseenTerm(request) : .skipped(request, sinceLastTerm: since)
             (report.failure, place) = (failure, .out(.failed(failure.message)))
         }
-        if case .out = place { release = .needless }
+        let isOut: Bool = if case .out = place { true } else { false }
+        if isOut, !isGroup || report.isBusy { release = .needless }
         if !isPlaced { waitEnd = request.waitsUntil.map { max($0, now) + waitDelay } }
         isPlaced = true
-        guard release != nil || index >= tracker.placeIndex else { return [] }
+        guard isOut || index >= tracker.placeIndex else { return [] }
         isCutOff = false
         let changes: Changes = tracker.receive(place, index: index, at: now)
         guard index == tracker.placeIndex, !isAbandoned else { return changes }
@@ -123,6 +127,10 @@ package struct MemberRules: Sendable {
     /// Applies the loss of a grant. It may arrive before the answer with that grant.
     mutating func receive(_ loss: LeaseRules.Loss, at now: Instant) -> Changes {
         guard release == nil else { return [] }
+        if loss.reason == nil, tracker.drains.kind(of: loss.token) == .preemption {
+            return tracker.resign(.preempted, at: now)
+        }
+        if isGroup { return tracker.resign(loss.reason ?? .failed(LossReason.withdrawal), at: now) }
         guard let reason = loss.reason else { return tracker.withdraw(index: loss.index, at: now) }
         switch reason {
         case .handedOver: return tracker.passOn(loss.token, at: now)
@@ -163,7 +171,7 @@ package struct MemberRules: Sendable {
                 : end(with: hasInterval ? .unseenTerm(request) : .cutOff(request), at: now)
         }
         if release == nil, let end = tracker.end {
-            let mayWork: Bool = tracker.hasBegun && end != .handedOver
+            let mayWork: Bool = tracker.hasBegun && (end != .handedOver || isGroup)
             release = !mayBeInLatch ? .needless : mayWork ? .at(abandonedUntil ?? expiry) : .due
         }
         if case .at(let moment) = release, moment <= now { release = .due }

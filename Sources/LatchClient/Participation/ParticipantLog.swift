@@ -21,14 +21,17 @@ final class ParticipantLog: Sendable {
     init(_ request: ParticipationRequest, to log: ClientLog) {
         self.request = request
         self.log = log
-        outer = Self.held.last { $0.name == request.name }?.grant
+        outer = Self.held.last { request.names.contains($0.name) }?.grant
     }
 
     /// Runs the program's work, so that the log can tell if it waits for its own latch.
     static func work<Value>(
-        under grant: Grant, of name: LatchName, _ body: @Sendable (Grant) async throws -> Value
+        under grant: Grant, of request: ParticipationRequest,
+        _ body: @Sendable (Grant) async throws -> Value
     ) async throws -> Value {
-        try await $held.withValue(held + [(name, grant)]) { try await body(grant) }
+        try await $held.withValue(held + request.names.map { ($0, grant) }) {
+            try await body(grant)
+        }
     }
 
     func watch(_ participation: any Participation) {
@@ -49,6 +52,9 @@ final class ParticipantLog: Sendable {
                 guard reason != .resigned else { return }
                 log.say(
                     .warning, "the grant with token \(state.token) is lost: \(reason)", of: request)
+            case .draining:
+                log.say(
+                    .info, "the holder of token \(state.token) is asked to release it", of: request)
             case .over: state.wait.take().map(log.endWait)
             case .jeopardy, .confirmed: break
             }

@@ -29,6 +29,13 @@ package struct ParticipantTracker: Sendable {
         package let index: UInt64
     }
 
+    /// The grant of one latch of a group.
+    package struct GroupGrant: Hashable, Sendable {
+        let token: UInt64
+        let term: UInt64
+        let slot: Int
+    }
+
     /// A change that the user must hear of.
     package enum Change: Hashable, Sendable {
         /// The participant waits.
@@ -39,6 +46,8 @@ package struct ParticipantTracker: Sendable {
         case jeopardy
         /// The cluster confirms the token again.
         case confirmed
+        /// The holder of the current token is asked to release it. The token stays valid.
+        case draining
         /// The current token has ended.
         case ended(LossReason)
         /// The participation is over. No other change follows.
@@ -79,10 +88,15 @@ package struct ParticipantTracker: Sendable {
     private var endedAt: Instant?
     /// Whether the end of the first token ends the participation.
     private let isForOneGrant: Bool
+    /// The requests to drain. They may come before their token, and stay after its end.
+    private(set) var drains: DrainBook
+    /// The grants of all latches of a group. The token of the first one stands for all.
+    var group: [GroupGrant] = []
 
     /// Creates the tracker for a session that was just opened.
-    package init(lifetime: Lifetime, isForOneGrant: Bool = false) {
-        self.isForOneGrant = isForOneGrant
+    package init(lifetime: Lifetime, isForOneGrant: Bool = false, isGroup: Bool = false) {
+        self.isForOneGrant = isForOneGrant || isGroup
+        drains = DrainBook(isOfGroup: isGroup)
         self.lifetime = lifetime
     }
 
@@ -198,6 +212,18 @@ package struct ParticipantTracker: Sendable {
         return changes + advance(to: now)
     }
 
+    /// Applies a request to drain. Every renewal repeats it.
+    mutating func receive(_ drain: Drain, at now: Instant) -> [Change] {
+        let changes = advance(to: now)
+        guard end == nil else { return changes }
+        let wasDraining: Bool = isDraining
+        drains.note(drain, at: now)
+        return isDraining && !wasDraining ? changes + [.draining] : changes
+    }
+
+    /// Whether the holder of the current token is asked to release it.
+    package var isDraining: Bool { held.map { drains.kind(of: $0) != nil } ?? false }
+
     /// Notes how the work under `token` has ended. Has no effect after the end of that token.
     package mutating func note(exitStatus: UInt8, of token: UInt64) {
         if held == token { self.exitStatus = exitStatus }
@@ -270,6 +296,7 @@ package struct ParticipantTracker: Sendable {
             hasBegun = true
             toldPosition = nil
             changes.append(.began(token: token, term: term, slot: slot))
+            if isDraining { changes.append(.draining) }
         }
         let isInDoubt = isWithdrawn || lifetime.isInDoubt(at: now)
         if isInDoubt != isInJeopardy {

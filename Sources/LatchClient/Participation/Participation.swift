@@ -45,6 +45,7 @@ package struct ParticipationRequest: Sendable {
     let slots: Int
     /// Zero: no interval.
     let minimumInterval: Duration
+    let mode: ParticipationMode
     /// The text to publish with the first grant. Only an ``Acquisition`` does that.
     var value: String = ""
     /// The end of the time to wait for the latch. Nil: no limit.
@@ -57,7 +58,7 @@ package struct ParticipationRequest: Sendable {
     /// - Throws: ``LatchError`` (`invalidArgument`).
     package init(
         _ name: String, namespace: String, participant: String?, ttl: Duration, slots: Int = 1,
-        minimumInterval: Duration = .zero
+        minimumInterval: Duration = .zero, mode: ParticipationMode = ParticipationMode()
     ) throws {
         let participant = participant ?? String(UInt64.random(in: .min ... .max), radix: 16)
         guard !participant.isEmpty else {
@@ -78,12 +79,28 @@ package struct ParticipationRequest: Sendable {
                 "the minimum interval must be between 0 and 400 days, not \(minimumInterval)")
         }
         self.name = try LatchName(checking: name, namespace: namespace)
+        try mode.check(with: self.name, slots: slots, minimumInterval: minimumInterval)
+        self.mode = mode
         self.participant = participant
         // The servers count in whole milliseconds.
         self.ttl = .milliseconds(milliseconds(ttl))
         self.slots = slots
         self.minimumInterval = .milliseconds(
             milliseconds(minimumInterval + .nanoseconds(999_999)))
+    }
+
+    /// Limits the wait, from now on. Zero: only try.
+    /// - Throws: ``LatchError`` (`invalidArgument`).
+    mutating func wait(atMost limit: Duration) throws {
+        guard limit > .zero || mode.preempt == nil else {
+            throw LatchError(.invalidArgument, "a request that only tries cannot preempt")
+        }
+        waitsUntil = .now + limit
+    }
+
+    /// All latches of the request. Each takes one request id.
+    var names: [LatchName] {
+        [name] + mode.also.map { LatchName(namespace: name.namespace, name: $0) }
     }
 }
 
@@ -97,6 +114,8 @@ package struct ParticipationReport: Sendable {
     var sessionID: UInt64 = 0
     /// The holder that the participant last waited for. Empty if the node does not name it.
     var holder = ""
+    /// The latch of that holder, as an index into the names of the request.
+    var waitsFor: Int = 0
     /// Whether the wait has ended, because its time was over while another participant held.
     package var isBusy = false
     /// The error that has ended the participation before any grant, such as a skip.
@@ -132,7 +151,8 @@ extension LatchCluster {
         if let acquisition = try await leases.admit(request, after: unseen, listener: listener) {
             return acquisition
         }
-        // A Join knows neither slots nor an interval.
+        // A Join knows no modes, no slots and no interval.
+        guard request.mode.isPlain else { throw leases.denial ?? LatchError(.modesNeeded()) }
         guard request.slots == 1, request.minimumInterval == .zero else {
             throw leases.denial ?? LatchError.upgradeNeeded
         }
@@ -141,13 +161,15 @@ extension LatchCluster {
 }
 
 extension Participation {
+    /// The latch that the place and the holder in ``report`` belong to.
+    var awaitedLatch: LatchName { request.names[report.waitsFor] }
+
     /// Leaves the latch before its deadline.
     /// - Throws: ``LatchError`` if no node confirms it in time.
     func leaveInTime() async throws {
         // The servers end this term themselves. The ledger must not say that the holder left.
-        guard tracker.end != .failed(LossReason.withdrawal) || !tracker.current.hasBegun else {
-            return
-        }
+        let isWithdrawn: Bool = tracker.end == .failed(LossReason.withdrawal)
+        if isWithdrawn, tracker.current.hasBegun, !request.mode.isGroup { return }
         let lifetime: Lifetime = tracker.lifetime
         // At the deadline the latch becomes free without this call, so an error is harmless.
         guard .now < lifetime.endsAt else { return await tryToLeave() }

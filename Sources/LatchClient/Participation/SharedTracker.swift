@@ -7,6 +7,9 @@ protocol SharedTracker: AnyObject, Sendable {
     /// or block.
     typealias Listener = @Sendable (ParticipantTracker.Change, any SharedTracker) -> Void
 
+    /// Rings after each change, without a lock.
+    var watchers: Watchers { get }
+
     func read<Value: Sendable>(
         _ body: (ParticipantTracker, ContinuousClock.Instant) -> Value
     ) -> Value
@@ -46,6 +49,7 @@ extension SharedTracker {
 
 /// The tracker of a session. An ``Acquisition`` keeps its own in the rules of its lease.
 final class SessionTracker: SharedTracker {
+    let watchers: Watchers = Watchers()
     private let tracker: Mutex<ParticipantTracker>
     private let listener: Listener
     /// Rings after each change.
@@ -70,7 +74,9 @@ final class SessionTracker: SharedTracker {
             for change in changes { listener(change, self) }
             return !changes.isEmpty
         }
-        if isChanged { alarm.ring() }
+        guard isChanged else { return }
+        alarm.ring()
+        watchers.ring()
     }
 
     /// Applies each deadline when it passes; this needs no network. Returns when the participation

@@ -67,6 +67,45 @@ extension ParticipantTracker.Place {
     }
 }
 
+extension ParticipationRequest {
+    /// The Acquire in its Protobuf form.
+    func wire(leaseID: UInt64, requestID: UInt64) -> Latchd_V1_AcquireRequest {
+        .with {
+            $0.leaseID = leaseID
+            $0.requestID = requestID
+            $0.latch = name.wire
+            $0.participant = participant
+            $0.reportPosition = !isForOneGrant
+            $0.value = value
+            $0.slots = UInt32(slots)
+            $0.minIntervalMs = UInt64(milliseconds(minimumInterval))
+            if let limit = waitsUntil {
+                $0.waitMs = UInt64(clamping: milliseconds(limit - .now + .microseconds(999)))
+            }
+            // The servers refuse a try that preempts, and a late repetition is no try.
+            if $0.hasWaitMs, mode.preempt != nil { $0.waitMs = max($0.waitMs, 1) }
+            $0.hearsDrain = mode.hearsDrain
+            guard !mode.isPlain else { return }
+            $0.shared = mode.isShared
+            $0.priority = Int32(mode.priority)
+            if let time = mode.preempt { $0.preemptDrainMs = UInt64(milliseconds(time)) }
+            $0.also = names.dropFirst().map(\.wire)
+        }
+    }
+
+    /// Returns the grants of a group that holds, and else none.
+    /// - Throws: If the answer does not have one grant for each latch.
+    func group(in response: Latchd_V1_AcquireResponse) throws -> [ParticipantTracker.GroupGrant] {
+        guard mode.isGroup, response.state == .holding else { return [] }
+        guard response.grants.count == mode.also.count + 1 else {
+            throw Refusal(.other(""), "the node answered without a grant for each latch")
+        }
+        return response.grants.map {
+            ParticipantTracker.GroupGrant(token: $0.fencingToken, term: $0.term, slot: Int($0.slot))
+        }
+    }
+}
+
 extension MemberRules.Answer {
     /// Reads a node's answer to `request`. Nil if this version does not understand it.
     init?(_ response: Latchd_V1_AcquireResponse, to request: ParticipationRequest) {
@@ -94,7 +133,9 @@ extension LeaseRules.News {
                 reason: $0.cause == .expired ? nil : LossReason($0.cause),
                 index: $0.index)
         }
-        self.init(count: state.lossCount, index: state.index, losses: losses)
+        self.init(
+            count: state.lossCount, index: state.index, losses: losses,
+            drains: state.drains.map { ($0.requestID, Drain($0)) })
     }
 }
 

@@ -102,6 +102,8 @@ package enum RefusalReason: Hashable, Sendable {
 package struct Refusal: Error, Sendable {
     let reason: RefusalReason
     let message: String
+    /// Whether the call needs the modes, which the node or its cluster does not have.
+    private(set) var lacksModes: Bool = false
 
     package init(_ reason: RefusalReason, _ message: String) {
         self.reason = reason
@@ -116,13 +118,36 @@ package struct Refusal: Error, Sendable {
         let message = trailers[stringValues: "latchd-message"].first(where: { _ in true })
         self.init(RefusalReason(reason), message.map(percentDecoded) ?? reason)
     }
+
+    /// The refusal of a mode or a drain.
+    /// - Parameter message: The node's own words, if it has any.
+    static func modesNeeded(_ message: String? = nil) -> Refusal {
+        let own: String = """
+            shared latches, groups, priorities and drains need cluster version 3: \
+            upgrade all nodes, and then run latchctl upgrade --finish
+            """
+        var refusal: Refusal = Refusal(.upgradeNeeded, message ?? own)
+        refusal.lacksModes = true
+        return refusal
+    }
+
+    /// Explains the error of a call that needs the modes. No other node is asked after an old one,
+    /// because a cluster with an old node does not have them.
+    static func ofModes(_ error: any Error) -> any Error {
+        guard let rpc = error as? RPCError else { return error }
+        if rpc.code == .unimplemented { return modesNeeded() }
+        let refusal: Refusal? = Refusal(trailers: rpc.metadata)
+        return refusal?.reason == .upgradeNeeded ? modesNeeded(refusal?.message) : error
+    }
 }
 
 extension LatchError {
     /// Converts a final refusal.
     init(_ refusal: Refusal) {
         let reasons: [RefusalReason: Reason] = [.slotsMismatch: .slotsMismatch, .limit: .limit]
-        self.init(refusal.reason.code, refusal.message, reason: reasons[refusal.reason])
+        self.init(
+            refusal.reason.code, refusal.message,
+            reason: refusal.lacksModes ? .upgradeNeeded : reasons[refusal.reason])
     }
 }
 
