@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Shows latchd at work: three real nodes, three participants with leases, and two processes that are killed with kill -9.
+# Shows latchd at work: three real nodes, three participants with leases, two processes that are killed with kill -9,
+# and a hand-over with notice.
 #
 #   Tests/Tools/Demo/demo.sh .build/debug          the folder with latchd and latchctl
 #
@@ -177,8 +178,45 @@ within 20 is_back || fail "node $first_leader did not catch up"
 latchctl status | indent
 latchctl get demo | indent
 
-title "Why is it so? The ledger tells, on every node"
+title "Why is it so? The history tells, on every node"
 latchctl why demo | indent
+
+title "A deployment: the holder of \"service\" is asked to drain, and its successor never works beside it"
+# The old worker needs half a second to finish. The kernel's lock on a file would reveal any overlap.
+cat >"$folder/worker" <<'WORKER'
+note() { echo "$LATCHD_PARTICIPANT $1 $(($(date +%s%N) / 1000000))" >>"$0.steps"; }
+exec 9>>"$0.lock"
+flock -n 9 || note overlaps
+trap 'sleep 0.5; note ends; exit 0' TERM
+note starts
+while :; do sleep 0.05 & wait; done
+WORKER
+steps=$folder/worker.steps
+for name in old new; do
+    "$binaries/latchctl" run service --participant "$name" --endpoints "$endpoints" -- bash "$folder/worker" \
+        >"$folder/$name.log" 2>&1 &
+    process[$name]=$!
+    has_joined() { grep -qs "^$name starts" "$steps" || grep -q waiting "$folder/$name.log"; }
+    within 10 has_joined || fail "$name could not join"
+done
+tell "old works, and new waits. latchctl handover service new --drain 30s"
+latchctl handover service new --drain 30s 2>&1 | indent
+within 10 grep -q '^new starts' "$steps" || fail "new does not work"
+order=$(cut -d ' ' -f 1,2 "$steps" | paste -sd ,)
+[ "$order" = "old starts,old ends,new starts" ] || fail "the workers overlapped: $order"
+code=0
+wait "${process[old]}" || code=$?
+unset "process[old]"
+[ "$code" = 119 ] || fail "latchctl run of old has ended with $code, not 119"
+history=$(latchctl history service --json)
+grep -qE '"drain_end" ?: ?"in-time"' <<<"$history" && ! grep -qE '"overlap_bound_ms" ?: ?[1-9]' <<<"$history" \
+    || fail "the history does not show a drain in time: $history"
+latchctl history service | indent
+gap=$(($(sed -n 's/^new starts //p' "$steps") - $(sed -n 's/^old ends //p' "$steps")))
+tell "${bold}No overlap: new started $gap ms after old had finished its work.${plain}"
+kill "${process[new]}"
+wait "${process[new]}" || fail "the new worker did not end well"
+unset "process[new]"
 
 # On a terminal, the cluster runs until the user has seen enough.
 if [ -t 0 ] && [ -t 1 ]; then
