@@ -79,10 +79,11 @@ class Painter {
     const { bars } = track;
     const buttons = bars.map((bar, position) => {
       const { holder, exitStatus, ended, shared } = bar.term;
+      const asked = modeWords({ ...track.holder?.mode, shared: false });
       hue(holder, [track.terms[position - 1], track.terms[position + 1]]);
       return this.button(bar, hasFailed(bar.term) ? "failed" : ended ? "" : "open",
         [brief(lane, holder, this.pixels(bar.from, bar.to)), shared && " · reads", hasFailed(bar.term) && " · exit " + exitStatus,
-          !ended && track.holder?.drain && " · asked to finish"], holder + (ended ? " held " : " holds ") + lane.name);
+          !ended && asked && " · " + asked, !ended && track.holder?.drain && " · asked to finish"], holder + (ended ? " held " : " holds ") + lane.name);
     });
     const free = (key, from, to) => this.pixels(from, to) > 4 && this.shape("free", key, from, to);
     const marks = bars.map(({ key, term, next, from, to }, position) => [
