@@ -35,10 +35,27 @@ class Handler(logging.StreamHandler):
         super().emit(entry)
 
 
+def modes(words):
+    found = {}
+    for key, _, value in (word.partition("=") for word in words):
+        if key == "also":
+            found.setdefault(key, []).append(value)
+        elif key == "preempt":
+            found |= {key: True, "drain": int(value) / 1000}
+        else:
+            found[key] = True if key == "shared" else int(value)
+    return found
+
+
+def is_draining(grant):
+    """The package of 25dce99e has no drains."""
+    return hasattr(grant, "draining") and grant.draining.is_set()
+
+
 class Job:
-    def __init__(self, name, latch, slots, ttl, how, steps, manner):
+    def __init__(self, name, latch, slots, ttl, how, steps, manner, *words):
         self.name, self.latch, self.how, self.steps, self.manner = name, latch, how, int(steps), manner
-        self.options = {"slots": int(slots), "ttl": int(ttl) / 1000, "participant": name}
+        self.options = {"slots": int(slots), "ttl": int(ttl) / 1000, "participant": name, **modes(words)}
         self.is_over, self.interrupt = False, None
 
     def cancel(self):
@@ -63,7 +80,8 @@ class Job:
 
     @contextlib.contextmanager
     def term(self, grant):
-        record(self.name, f"begin {self.latch} {grant.slot} {grant.token}")
+        others = "".join(f" {name} {grant.slots[name]} {grant.tokens[name]}" for name in self.options.get("also", ()))
+        record(self.name, f"begin {self.latch} {grant.slot} {grant.token}{others}")
         grants.add(grant)
         try:
             yield range(self.steps)
@@ -80,23 +98,32 @@ class Job:
         with self.term(grant) as numbers:
             for number in numbers:
                 at = now()
-                if lost.is_set() or (self.is_over and self.how != "elect"):
-                    record(self.name, "lost")
+                if lost.is_set() or is_draining(grant) or (self.is_over and self.how != "elect"):
+                    record(self.name, "draining" if is_draining(grant) else "lost")
                     return time.sleep(LAST_STEP)
                 self.step(grant, number, at)
                 time.sleep(STEP)
             self.is_over = True
 
+    async def last_step(self):
+        self.is_ending = True
+        await asyncio.sleep(LAST_STEP)
+
     async def work_async(self, grant):
+        self.is_ending = False
         with self.term(grant) as numbers:
             try:
                 for number in numbers:
+                    if is_draining(grant):
+                        record(self.name, "draining")
+                        return await self.last_step()
                     self.step(grant, number, now())
                     await asyncio.sleep(STEP)
                 self.is_over = True
             except asyncio.CancelledError:
-                record(self.name, "lost")
-                await asyncio.sleep(LAST_STEP)
+                if not self.is_ending:
+                    record(self.name, "draining" if is_draining(grant) else "lost")
+                    await self.last_step()
                 raise
 
     def run(self):

@@ -8,7 +8,7 @@
 
 from ._aio import AsyncClient, AsyncGrant, AsyncLock
 from ._errors import Busy, Closed, Denied, GrantLost, Invalid, LatchError, MixedClusters, Refused, Skipped, Unavailable
-from ._state import Holder, LatchState
+from ._state import Holder, LatchState, Mode
 from ._threads import Client, Election, Grant, Lock
 
 __version__ = "0.3.0"
@@ -30,6 +30,7 @@ __all__ = [
     "LatchState",
     "Lock",
     "MixedClusters",
+    "Mode",
     "Refused",
     "Skipped",
     "Unavailable",

@@ -5,20 +5,21 @@ import functools
 import inspect
 import sys
 import weakref
-from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterable
 from contextlib import AbstractAsyncContextManager
 from types import FrameType
 from typing import Any, ParamSpec, Self, TypeVar
 
 from ._base import BaseClient, BaseGrant
-from ._core import Observer
+from ._core import Core, Observer
 from ._errors import Busy, GrantLost
 from ._hosts import caller
 from ._locks import BaseLock, Entry
 from ._participant import Participant
 from ._rules import Rejoin
 from ._runtime import call_in
-from ._settings import Seconds, Wish
+from ._settings import Seconds, Wish, modes
+from ._signals import AsyncDraining
 from ._state import LatchState
 
 P = ParamSpec("P")
@@ -27,6 +28,15 @@ T = TypeVar("T")
 
 class AsyncGrant(BaseGrant):
     """A held latch, within an `async with` block."""
+
+    def __init__(self, core: Core, one: Participant) -> None:
+        super().__init__(core, one)
+        self._loop = asyncio.get_running_loop()
+
+    @functools.cached_property
+    def draining(self) -> asyncio.Event:
+        """Set when an operator or a preemptor asks for the latch. The grant stays valid: finish the block."""
+        return AsyncDraining(self, self._loop)
 
     async def publish(self, value: str) -> None:
         """Shows a text of up to 1,024 bytes to `get` and `observe`, until the latch changes hands."""
@@ -48,7 +58,7 @@ class AsyncGrant(BaseGrant):
 
 
 class _Guard:
-    """Cancels the present task at the loss of a grant, as `asyncio.timeout` does."""
+    """Cancels the present task at the loss of a grant, as `asyncio.timeout` does. An election's drain does so too."""
 
     def __init__(self, one: Participant) -> None:
         task = asyncio.current_task()
@@ -56,6 +66,7 @@ class _Guard:
         # A task that has died must not keep its grant from the warning.
         self._one, self._task, self._loop = one, weakref.ref(task), task.get_loop()
         self._cancellations, self._is_on, self._has_cancelled = task.cancelling(), True, False
+        self._has_stepped_down = False
         self._alarm = functools.partial(call_in, self._loop, self._look)
         self._timer: asyncio.TimerHandle | None = None
         one.alarms.append(self._alarm)
@@ -66,21 +77,29 @@ class _Guard:
             self._timer.cancel()
         if not self._is_on or self._has_cancelled or not (task := self._task()):
             return
-        if not self._one.fault():
+        is_lost = bool(self._one.fault())
+        if not is_lost and (self._has_stepped_down or not self._one.must_step_down):
             # After a pause of the process, this timer cancels the task before that takes another step.
             self._timer = self._loop.call_later(self._one.time_left, self._look)
         elif task is asyncio.current_task():
             self._loop.call_soon(self._look)
-        else:
+        elif is_lost:
             self._has_cancelled = True
             task.cancel()
+        else:
+            # The work may take its time to end, so a loss cancels it again.
+            self._has_stepped_down = True
+            task.cancel()
+            self._look()
 
     def end(self, kind: type[BaseException] | None) -> bool:
         """Returns whether the block ends with this guard's cancellation alone."""
         self._is_on = False
         self._look()
         self._one.alarms.remove(self._alarm)
-        task = self._task() if self._has_cancelled else None
+        task = self._task() if self._has_cancelled or self._has_stepped_down else None
+        if task and self._has_cancelled and self._has_stepped_down:
+            task.uncancel()
         return task is not None and task.uncancel() <= self._cancellations and kind is asyncio.CancelledError
 
 
@@ -91,6 +110,7 @@ class _Hold:
         """`turn` makes it a turn of an election."""
         self._client, self._wish, self._turn, self._is_used = client, wish, turn, False
         self.grant: AsyncGrant | None = None
+        self.was_cancelled = False
 
     async def __aenter__(self) -> AsyncGrant:
         if self._is_used:
@@ -107,9 +127,9 @@ class _Hold:
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         assert self.grant
-        is_own = self._guard.end(kind)
+        self.was_cancelled = self._guard.end(kind)
         await self.grant._release(kind)
-        if is_own:
+        if self.was_cancelled:
             self.grant.check()
 
 
@@ -182,10 +202,16 @@ class AsyncClient(BaseClient):
         min_interval: Seconds = 0,
         participant: str | None = None,
         value: str = "",
+        shared: bool = False,
+        priority: int = 0,
+        preempt: bool = False,
+        drain: Seconds | None = None,
+        also: Iterable[str] = (),
         reentrant: bool = False,
     ) -> AsyncLock:
         """Makes a lock for `async with` and for decorating coroutine functions. `Client.lock` describes it."""
-        return AsyncLock(self, name, reentrant, timeout, (ttl, slots, min_interval, participant, value))
+        mode = modes(shared, priority, preempt, drain, also)
+        return AsyncLock(self, name, reentrant, timeout, (ttl, slots, min_interval, participant, value, mode))
 
     def latch(
         self,
@@ -197,12 +223,18 @@ class AsyncClient(BaseClient):
         min_interval: Seconds = 0,
         participant: str | None = None,
         value: str = "",
+        shared: bool = False,
+        priority: int = 0,
+        preempt: bool = False,
+        drain: Seconds | None = None,
+        also: Iterable[str] = (),
     ) -> AbstractAsyncContextManager[AsyncGrant, None]:
         """Holds a latch within an `async with` block. `Client.latch` describes the arguments.
 
         A loss cancels the block, which then raises `GrantLost`. A task that is cancelled leaves the queue.
         """
-        _, wish = self._core, Wish(self._latch(name), timeout, ttl, slots, min_interval, participant, value)
+        mode = modes(shared, priority, preempt, drain, also)
+        _, wish = self._core, Wish(self._latch(name), timeout, ttl, slots, min_interval, participant, value, mode)
         return _Hold(self, wish)
 
     async def elect(
@@ -215,12 +247,19 @@ class AsyncClient(BaseClient):
         min_interval: Seconds = 0,
         participant: str | None = None,
         value: str = "",
+        shared: bool = False,
+        priority: int = 0,
+        preempt: bool = False,
+        drain: Seconds | None = None,
+        also: Iterable[str] = (),
     ) -> T:
-        """Runs `work` under each grant, and cancels it at a loss. It goes on through losses and outages.
+        """Runs `work` under each grant, and cancels it at a loss or a drain. It goes on through those and outages.
 
-        When `work` raises, or returns under a valid grant, the latch is released, and this call does the same.
+        When `work` raises, or returns under a valid grant without a drain, the latch is released, and this call does
+        the same.
         """
-        wish = Wish(self._latch(name), None, ttl, slots, min_interval, participant, value)
+        mode = modes(shared, priority, preempt, drain, also)
+        wish = Wish(self._latch(name), None, ttl, slots, min_interval, participant, value, mode)
         rejoin, last = Rejoin(), None
         while True:
             hold = _Hold(self, wish, (rejoin, last))
@@ -229,9 +268,13 @@ class AsyncClient(BaseClient):
                     result = await work(grant)
                     # Work that looks at its grant may see the loss before the cancellation comes.
                     grant.check()
-                    return result
+                    if not grant._one.must_step_down:
+                        return result
+                last = grant._one
             except GrantLost:
                 last = hold.grant._one if hold.grant else None
+                if hold.was_cancelled and last and last.must_step_down:
+                    continue
                 # Otherwise the error belongs to another grant of `work`.
                 if not last or not (error := last.fault()) or error.reason in ("released", "forked"):
                     raise

@@ -101,6 +101,16 @@ class BaseGrant:
         return self._one.slot
 
     @property
+    def tokens(self) -> dict[str, int]:
+        """The token of each latch by its name, in the order of the call. `token` is the first."""
+        return dict(zip(self._one.wish.names, (self.token, *(token for token, _ in self._one.others))))
+
+    @property
+    def slots(self) -> dict[str, int]:
+        """The same for `slot`."""
+        return dict(zip(self._one.wish.names, (self.slot, *(slot for _, slot in self._one.others))))
+
+    @property
     def deadline(self) -> float:
         """The moment of `time.monotonic()` until which the latch is certainly held. Each renewal moves it.
 

@@ -22,12 +22,15 @@ GRANT_LEASE = Method(_LATCHES + b"GrantLease", wire.GrantLeaseResponse.FromStrin
 REVOKE_LEASE = Method(_LATCHES + b"RevokeLease", wire.RevokeLeaseResponse.FromString, is_vital=True)
 WATCH_LEASE = Method(_LATCHES + b"WatchLease", wire.LeaseState.FromString, is_stream=True, is_vital=True)
 ACQUIRE = Method(_LATCHES + b"Acquire", wire.AcquireResponse.FromString, is_stream=True)
-CONFIRM = ACQUIRE._replace(is_vital=True)
+ACQUIRE_IN_MODE = ACQUIRE._replace(path=_LATCHES + b"AcquireInMode")
 RELEASE = Method(_LATCHES + b"Release", wire.ReleaseResponse.FromString, is_vital=True)
 OPEN_SESSION = Method(_LATCHES + b"OpenSession", wire.OpenSessionResponse.FromString)
 CLOSE_SESSION = Method(_LATCHES + b"CloseSession", wire.CloseSessionResponse.FromString, is_vital=True)
 JOIN = Method(_LATCHES + b"Join", wire.JoinResponse.FromString, is_stream=True)
 PUBLISH = Method(_LATCHES + b"Publish", wire.PublishResponse.FromString)
+EVICT = Method(_LATCHES + b"Evict", wire.EvictResponse.FromString)
+HAND_OVER = Method(_LATCHES + b"HandOver", wire.HandOverResponse.FromString)
+DRAIN = Method(_LATCHES + b"Drain", wire.DrainResponse.FromString)
 OBSERVE = Method(_LATCHES + b"Observe", wire.ObserveResponse.FromString, is_stream=True)
 STATUS = Method(b"/latchd.v1.Cluster/Status", cluster_pb2.StatusResponse.FromString, is_vital=True)
 GET_LATCH = Method(b"/latchd.v1.Cluster/GetLatch", cluster_pb2.GetLatchResponse.FromString)
@@ -40,6 +43,11 @@ CAUSES = {
     wire.CAUSE_HANDED_OVER: "handed-over",
     wire.CAUSE_DELETED: "deleted",
     wire.CAUSE_EXPIRED: "expired",
+}
+DRAINS = {
+    wire.DRAIN_KIND_HAND_OVER: "hand-over",
+    wire.DRAIN_KIND_EVICTION: "eviction",
+    wire.DRAIN_KIND_PREEMPTION: "preemption",
 }
 LIVES = {wire.SESSION_STATE_ALIVE: "alive", wire.SESSION_STATE_LOST: "lost"}
 PLACES = {

@@ -12,7 +12,18 @@ from google.protobuf.message import Message
 
 from . import _calls
 from ._connection import Method
-from ._errors import UNIMPLEMENTED, Denied, Failure, GrantLost, LatchError, MixedClusters, Refused, Skipped, Unavailable
+from ._errors import (
+    NO_MODES,
+    UNIMPLEMENTED,
+    Denied,
+    Failure,
+    GrantLost,
+    LatchError,
+    MixedClusters,
+    Refused,
+    Skipped,
+    Unavailable,
+)
 from ._hosts import chance
 from ._jobs import Job, Starts
 from ._lease import Lease
@@ -94,7 +105,7 @@ class Core:
 
     async def take(self, wish: Wish, level: int = logging.WARNING) -> Participant:
         """Waits for a grant. `level` is that of the line about a long wait."""
-        key = wish.latch.namespace, wish.latch.name, wish.caller
+        keys = [(wish.latch.namespace, name, wish.caller) for name in wish.names]
         timer: asyncio.TimerHandle | None = None
 
         def on_wait() -> None:
@@ -103,24 +114,26 @@ class Core:
             if timer or wish.timeout < math.inf:
                 return
             timer = self.runtime.loop.call_later(LONG_WAIT, self._log_wait, wish, level)
-            if (own := _grants.get(key)) and not own.fault():
+            if (own := _grants.get((wish.latch.namespace, wish.awaited, wish.caller))) and not own.fault():
                 text = "%s waits for the latch %r, which the same thread or task has taken at %s"
-                self.runtime.log.warning(text, wish.site, wish.latch.name, own.wish.site)
+                self.runtime.log.warning(text, wish.site, wish.awaited, own.wish.site)
 
         try:
-            one = _grants[key] = await self._take(wish, on_wait)
+            one = await self._take(wish, on_wait)
+            for key in keys:
+                _grants[key] = one
             return one
         finally:
             if timer:
                 timer.cancel()
 
     def _log_wait(self, wish: Wish, level: int) -> None:
-        if (key := (wish.latch.name, level)) not in self._logged_waits:
+        if (key := (wish.awaited, level)) not in self._logged_waits:
             self._logged_waits.add(key)
             self.runtime.loop.call_later(60, self._logged_waits.discard, key)
             cause = f"{wish.holder!r} holds it" if wish.holder else "no node has named its holder"
             text = "%s has waited %g s for the latch %r, and has no timeout: %s"
-            self.runtime.log.log(level, text, wish.site, LONG_WAIT, wish.latch.name, cause)
+            self.runtime.log.log(level, text, wish.site, LONG_WAIT, wish.awaited, cause)
 
     async def _take(self, wish: Wish, on_wait: Callable[[], None]) -> Participant:
         """Joins again if the place is lost before the grant."""
@@ -152,6 +165,10 @@ class Core:
         """The next grant of an election, which outlasts every outage. `last` is released already."""
         if last and last.error and last.error.reason != "released":
             await asyncio.sleep(rejoin.pause(now(), last.error.reason, chance()))
+        elif last and (kind := last.member.drain):
+            self.runtime.log.log(logging.INFO, "the election of %r has stepped down (%s)", wish.latch.name, kind)
+            await asyncio.sleep(rejoin.pause(now(), "evicted" if kind == "eviction" else "", chance()))
+        wish.steps_down = True
         while True:
             try:
                 # A candidate is meant to wait.
@@ -196,7 +213,7 @@ class Core:
             await retry.pause()
         if (lease := self._newest.get(wish.ttl)) and lease.rules.admits(now()):
             return lease
-        needs_lease = wish.slots > 1 or wish.min_interval_ms > 0
+        needs_lease = wish.slots > 1 or wish.min_interval_ms > 0 or wish.has_mode
         if needs_lease or now() >= self._level_1_until:
             if wish.ttl not in self._granting:
                 task = self._granting[wish.ttl] = self.runtime.spawn(self._grant_lease(wish.ttl), None, self._tasks)
@@ -204,6 +221,8 @@ class Core:
             try:
                 return await asyncio.shield(self._granting[wish.ttl])
             except Refused as error:
+                if wish.has_mode and error.reason == "upgrade-needed":
+                    raise Refused(NO_MODES, error.reason) from None
                 # The denial of a session names the latch, and the command that gives the right.
                 if needs_lease or not (error.reason == "upgrade-needed" or isinstance(error, Denied)):
                     raise
@@ -254,12 +273,16 @@ class Core:
         for lease in list(self._leases):
             lease.finish(error)
 
+    async def ask(self, method: Method[T], request: Message) -> T:
+        """Makes a call that may be repeated."""
+        return await self._retry().ask(method, request)
+
     # Reading
 
     async def get(self, latch: wire.LatchName) -> LatchState:
         request = cluster_pb2.GetLatchRequest(namespace=latch.namespace, name=latch.name)
         try:
-            return state_of((await self._retry().ask(_calls.GET_LATCH, request)).latch.state)
+            return state_of((await self.ask(_calls.GET_LATCH, request)).latch.state)
         except Refused as error:
             if error.reason != "no-such-latch":
                 raise

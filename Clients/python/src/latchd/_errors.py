@@ -24,8 +24,8 @@ class Skipped(LatchError):
 class GrantLost(LatchError):
     """The grant is over.
 
-    `reason` is `deadline`, `evicted`, `handed-over`, `deleted`, `denied` (the right was withdrawn), `ended` (the
-    cluster has ended the lease), `mixed` (two clusters answer), `released`, `closed` or `forked`.
+    `reason` is `deadline`, `evicted`, `handed-over`, `preempted`, `deleted`, `denied` (the right was withdrawn),
+    `ended` (the cluster has ended the lease), `mixed` (two clusters answer), `released`, `closed` or `forked`.
     """
 
 
@@ -63,6 +63,7 @@ def printable(text: str) -> str:
 
 # The reasons of failures that no node has sent.
 BROKEN, SILENT, INTERRUPTED, UNIMPLEMENTED = "broken", "silent", "interrupted", "unimplemented"
+NO_MODES = "shared, priority, preempt and also need cluster version 3 (latchctl upgrade --finish)"
 # INVALID_ARGUMENT, NOT_FOUND, ALREADY_EXISTS, PERMISSION_DENIED, FAILED_PRECONDITION, OUT_OF_RANGE, UNAUTHENTICATED
 _FINAL = {3: Invalid, 5: Refused, 6: Refused, 7: Denied, 9: Refused, 11: Invalid, 16: Denied}
 

@@ -13,14 +13,15 @@ from typing import Any
 from google.protobuf.message import Message
 
 from . import _calls
-from ._calls import CAUSES, LIVES, PLACES, Gate
+from ._calls import CAUSES, DRAINS, LIVES, PLACES, Gate
 from ._connection import Call, Method
-from ._errors import INTERRUPTED, Failure, GrantLost, LatchError, Refused, Skipped, Unavailable
+from ._errors import INTERRUPTED, NO_MODES, UNIMPLEMENTED, Failure, GrantLost, LatchError, Refused, Skipped, Unavailable
 from ._hosts import chance
+from ._member import Drain, Loss, Place
 from ._nodes import Nodes
 from ._participant import LOSS, Participant, busy, loss
 from ._retry import PATIENCE, Retry
-from ._rules import ATTEMPT, LeaseRules, Loss, Place, backoff
+from ._rules import ATTEMPT, LeaseRules, backoff
 from ._runtime import Lane, fulfil, now
 from ._settings import Wish
 from .v1 import latch_pb2 as wire
@@ -88,6 +89,7 @@ class Lease:
         member, loop = one.member, self.runtime.loop
         if one.change:
             fulfil(one.change)
+        one.signal_drain()
         if member.end and not one.is_told:
             one.is_told = True
             if member.has_begun:
@@ -122,7 +124,7 @@ class Lease:
         `on_wait` is called after each answer that has not ended the call.
         """
         self._check()
-        member = self.rules.join(now(), limit, wish.min_interval_ms > 0)
+        member = self.rules.join(now(), limit, wish.min_interval_ms > 0, len(wish.names))
         one = self.participants[member.number] = Participant(self, member, wish)
         retry = self._retry(self.nodes.calls, self.nodes.settings.timeout)
         task = one.asking = asyncio.current_task()
@@ -187,8 +189,7 @@ class Lease:
         if told.heartbeat or told.state not in PLACES:
             return True
         state = PLACES[told.state]
-        if not member.has_begun:
-            one.slot, one.wish.holder = told.slot, told.holder or one.wish.holder
+        one.note(told)
         place = Place(state, told.fencing_token, told.index, CAUSES.get(told.cause, ""))
         self.rules.place(now(), member, doubts, place)
         if member.end == "skipped":
@@ -199,6 +200,8 @@ class Lease:
         return state == "queued"
 
     def _fail(self, one: Participant, retry: Retry, call: Call[Any], failure: Failure) -> None:
+        if failure.reason == UNIMPLEMENTED and one.wish.has_mode:
+            failure = Failure("upgrade-needed", f"{NO_MODES}: {failure}", Refused)
         self.rules.fail(now(), one.member, failure.reason, bool(failure.final))
         if failure.final and not one.member.has_begun and one.member.end == (failure.reason or "refused"):
             one.error = failure.final(str(failure), failure.reason)
@@ -207,17 +210,9 @@ class Lease:
             retry.note(call.endpoint, failure, may_end=False)
 
     def _request(self, one: Participant) -> tuple[Method[Any], Message]:
-        wish, left = one.wish, one.member.limit - now()
-        return _calls.CONFIRM if one.member.has_begun else _calls.ACQUIRE, wire.AcquireRequest(
-            lease_id=self.id,
-            request_id=one.member.number,
-            latch=wish.latch,
-            participant=wish.participant,
-            value=wish.value,
-            wait_ms=None if left == math.inf else max(0, math.ceil(left * 1000)),
-            slots=wish.slots if wish.slots > 1 else 0,
-            min_interval_ms=wish.min_interval_ms,
-        )
+        method = _calls.ACQUIRE_IN_MODE if one.wish.has_mode else _calls.ACQUIRE
+        request = one.wish.request(self.id, one.member.number, one.member.limit - now())
+        return method._replace(is_vital=True) if one.member.has_begun else method, request
 
     def _place(self, one: Participant, call: Call[Any], response: Any) -> wire.AcquireResponse:
         place: wire.AcquireResponse = response
@@ -349,7 +344,8 @@ class Lease:
 
     def _apply(self, news: wire.LeaseState) -> None:
         losses = [Loss(one.request_id, one.fencing_token, CAUSES.get(one.cause, "")) for one in news.losses]
-        self.rules.news(now(), news.loss_count, news.index, losses)
+        drains = [Drain(one.request_id, one.fencing_token, DRAINS.get(one.kind, "unknown")) for one in news.drains]
+        self.rules.news(now(), news.loss_count, news.index, losses, drains)
 
     # The end
 

@@ -9,11 +9,11 @@ from typing import Any, Generic, TypeVar
 from ._base import BaseClient, BaseGrant
 from ._errors import Invalid, LatchError
 from ._hosts import caller, has_ended, thread
-from ._settings import Seconds, Wish
+from ._settings import Modes, Seconds, Wish
 
 G = TypeVar("G", bound=BaseGrant)
 #: The arguments of `Wish` after the timeout.
-Options = tuple[Seconds, int, Seconds, str | None, str]
+Options = tuple[Seconds, int, Seconds, str | None, str, Modes]
 
 
 @dataclasses.dataclass(eq=False)

@@ -5,10 +5,11 @@ import copy
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from ._errors import Busy, GrantLost, LatchError
-from ._rules import Member
+from ._errors import BROKEN, Busy, Failure, GrantLost, LatchError
+from ._member import Member
 from ._runtime import now
 from ._settings import Wish
+from .v1 import latch_pb2 as wire
 
 if TYPE_CHECKING:
     from ._lease import Lease
@@ -18,6 +19,7 @@ _LOSSES = {
     "unconfirmed": "the grant was not confirmed after more losses than the cluster can list",
     "evicted": "an operator took the participant out of the latch",
     "handed-over": "the latch was handed over to another participant",
+    "preempted": "a participant of higher priority asked for the latch, and the time to drain is over",
     "deleted": "the latch was deleted",
     "denied": "the right to hold the latch was withdrawn",
     "ended": "the cluster has ended the lease or the participation",
@@ -36,19 +38,23 @@ def loss(reason: str) -> GrantLost:
 
 
 def busy(wish: Wish) -> Busy:
-    return Busy(f"{wish.latch.name!r} is held" + (f" by {wish.holder!r}" if wish.holder else ""))
+    return Busy(f"{wish.awaited!r} is held" + (f" by {wish.holder!r}" if wish.holder else ""))
 
 
 class Participant:
     def __init__(self, lease: "Lease", member: Member, wish: Wish) -> None:
         self.lease, self.member, self.wish = lease, member, wish
         self.slot = 0
+        #: The token and the slot of each further latch of a group.
+        self.others: list[tuple[int, int]] = []
         #: Why the grant is over for the program. It never changes again.
         self.error: LatchError | None = None
         #: The package's thread calls these when it has set `error`. They must not block.
         self.alarms: list[Callable[[], object]] = []
+        #: The same for `member.drain`.
+        self.drain_alarms: list[Callable[[], object]] = []
         # Only the package's thread uses the rest.
-        self.is_told = self.is_logged = False
+        self.is_told = self.is_logged = self.is_asked = False
         #: The task that asks for the place or for its confirmation, and its wait for a renewal.
         self.asking: asyncio.Task[Any] | None = None
         self.change: asyncio.Future[None] | None = None
@@ -77,6 +83,26 @@ class Participant:
     def check(self) -> None:
         if error := self.fault():
             raise copy.copy(error)
+
+    @property
+    def must_step_down(self) -> bool:
+        return self.wish.steps_down and bool(self.member.drain)
+
+    def note(self, told: wire.AcquireResponse) -> None:
+        """Keeps what the rules do not need of an answer."""
+        wish = self.wish
+        if wish.mode.also and told.state == wire.ACQUIRE_STATE_HOLDING and len(told.grants) != len(wish.names):
+            raise Failure(BROKEN, f"the node has granted {len(told.grants)} of {len(wish.names)} latches")
+        if not self.member.has_begun:
+            self.slot, self.others = told.slot, [(one.fencing_token, one.slot) for one in told.grants[1:]]
+            awaited = wish.names[told.waits_for % len(wish.names)]
+            wish.awaited, wish.holder = awaited, told.holder or (wish.holder if awaited == wish.awaited else "")
+
+    def signal_drain(self) -> None:
+        if self.member.drain and not self.is_asked:
+            self.is_asked = True
+            for alarm in self.drain_alarms + (self.alarms if self.wish.steps_down else []):
+                alarm()
 
     def signal(self, error: LatchError) -> None:
         self.error = self.error or error

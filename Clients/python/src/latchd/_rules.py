@@ -7,7 +7,8 @@ have the same rules, and all three play the histories in Tests/Tools/Clients/his
 import heapq
 import math
 from collections.abc import Sequence
-from typing import NamedTuple
+
+from ._member import Drain, Loss, Member, Place
 
 #: The longest time that one node has for an answer.
 ATTEMPT = 2.0
@@ -47,51 +48,6 @@ def may_be_own_term(since: float, asked_ago: float) -> bool:
     return since <= asked_ago * 1.001 + 0.001
 
 
-class Place(NamedTuple):
-    """An answer to an Acquire. `state` is `queued`, `holding`, `busy`, `skipped` or `out`."""
-
-    state: str
-    token: int = 0
-    log_index: int = 0
-    cause: str = ""
-
-
-class Loss(NamedTuple):
-    """`cause` is `evicted`, `deleted`, `handed-over`, or `expired` if the right to the latch was withdrawn."""
-
-    number: int
-    token: int
-    cause: str
-
-
-class Member:
-    """One place in a latch, with at most one grant."""
-
-    def __init__(self, number: int, limit: float, delay: float) -> None:
-        self.number, self.limit, self.delay = number, limit, delay
-        #: The reported token, and the log index of the newest place.
-        self.token = self.index = 0
-        self.has_begun = False
-        #: Why the participation is over.
-        self.end = ""
-        #: Why renewals may not keep the grant. Its deadline is then `cap`. `doubts` counts such news.
-        self.doubt, self.doubts, self.cap = "", 0, math.inf
-        #: Tokens up to this one were handed over before they began.
-        self.passed_on = 0
-        #: Whether a node has reported a place, and whether the newest call has failed.
-        self.is_placed = self.is_cut_off = False
-        #: The requests that may have had an effect.
-        self.asks = 0
-        self.must_release = False
-        #: When time alone changes the member: the end of its wait or of its doubted grant, or its release.
-        self.alarm = math.inf
-
-    @property
-    def must_ask(self) -> bool:
-        """Whether it needs an answer to an Acquire."""
-        return not self.end and (not self.token or bool(self.doubt))
-
-
 class LeaseRules:
     #: The cluster ends a wait itself. The client does it this much later, if the cluster is silent.
     wait_delay = 0.1
@@ -108,6 +64,8 @@ class LeaseRules:
         self.known_losses = 0
         #: All that the cluster may have, by request id.
         self.members: dict[int, Member] = {}
+        #: The groups, by their further request ids.
+        self._groups: dict[int, Member] = {}
         #: The members that the driver must look at. It empties the list.
         self.changed: list[Member] = []
         #: The reason of a loss at the lease's deadline.
@@ -124,7 +82,8 @@ class LeaseRules:
 
     def admits(self, now: float) -> bool:
         """False if a renewal is late: a grant would then begin with little time before its deadline."""
-        return not self.is_over and len(self.members) < _CAPACITY and now < self.confirmed + self.ttl * 5 / 12
+        has_room = len(self.members) + len(self._groups) < _CAPACITY
+        return not self.is_over and has_room and now < self.confirmed + self.ttl * 5 / 12
 
     def is_in_doubt(self, now: float) -> bool:
         return self._is_doubted or now >= self.confirmed + self.ttl * 3 / 5
@@ -178,15 +137,16 @@ class LeaseRules:
 
     # The program
 
-    def join(self, now: float, limit: float, has_interval: bool = False) -> Member:
+    def join(self, now: float, limit: float, has_interval: bool = False, size: int = 1) -> Member:
         """`limit` is the end of the wait. With an interval only the cluster knows whether a term began by then."""
         self.advance(now)
-        self._last_number += 1
-        member = Member(self._last_number, limit, ATTEMPT if has_interval else self.wait_delay)
+        member = Member(self._last_number + 1, limit, ATTEMPT if has_interval else self.wait_delay, size)
+        self._last_number += size
         if self.is_over:
             member.end = "ended"
         else:
             self.members[member.number] = member
+            self._groups.update(dict.fromkeys(range(member.number + 1, member.number + size), member))
         return member
 
     def give_up(self, now: float, member: Member, reason: str) -> None:
@@ -224,7 +184,7 @@ class LeaseRules:
             return self._end(member, place.state, is_gone=True)
         if place.state == "out":
             reason = place.cause if place.cause in _GONE else "denied" if member.doubt == "denied" else "ended"
-            return self._end(member, reason if member.is_placed else "used-up", is_gone=True)
+            return self._put_out(member, reason if member.is_placed else "used-up", is_gone=True)
         if place.log_index < member.index:
             return
         if not member.is_placed:
@@ -235,7 +195,7 @@ class LeaseRules:
             member.token = token if is_fresh and token > member.passed_on else 0
             self._begin(now, member)
         elif token != member.token:
-            self._end(member, "handed-over")
+            self._end(member, "handed-over", is_working=member.is_group)
         elif doubts == member.doubts and is_fresh:
             # Only a request that was sent after the news can confirm the grant.
             member.doubt, member.cap, member.alarm = "", math.inf, math.inf
@@ -276,6 +236,10 @@ class LeaseRules:
         else:
             self._free(member)
 
+    def _put_out(self, member: Member, reason: str, is_gone: bool) -> None:
+        """The other latches of a group are only withdrawn, so it always needs its release."""
+        self._end(member, reason, is_working=member.has_begun, is_gone=is_gone and not member.is_group)
+
     def _free(self, member: Member) -> None:
         if member.number in self.members and not member.must_release:
             member.must_release, member.alarm = True, math.inf
@@ -284,6 +248,8 @@ class LeaseRules:
     def _forget(self, member: Member) -> None:
         if self.members.pop(member.number, None):
             member.must_release = False
+            for number in range(member.number + 1, member.number + member.size):
+                del self._groups[number]
             self.changed.append(member)
 
     # Renewals and losses
@@ -322,27 +288,29 @@ class LeaseRules:
         if sent >= self.confirmed:
             self.confirmed, self._is_doubted = sent, False
 
-    def news(self, now: float, count: int, index: int, losses: Sequence[Loss]) -> None:
+    def news(self, now: float, count: int, index: int, losses: Sequence[Loss], drains: Sequence[Drain] = ()) -> None:
         """Applies each loss once, although renewals and the watch both report it. It may come before its grant."""
         self.advance(now)
+        for drain in drains:
+            if member := self._living(drain.number):
+                before = member.drain
+                member.drains[member.drain_key(drain.token)] = drain.kind
+                if member.drain != before:
+                    self.changed.append(member)
         unknown = count - self.known_losses
         if unknown <= 0:
             return
         self.known_losses = count
+        withdrawn = []
         for loss in losses[-unknown:]:
-            member = self.members.get(loss.number)
-            if not member or member.end:
-                continue
-            if loss.cause == "handed-over":
-                member.passed_on = max(member.passed_on, loss.token)
-                if member.token <= loss.token:
-                    self._take_token(member, "handed-over")
-            elif loss.cause == "expired" and member.has_begun:
-                self._doubt(member, "denied")
-            else:
-                reason = "denied" if loss.cause == "expired" else loss.cause or "ended"
-                # An unknown cause may have left the latch with its holder.
-                self._end(member, reason, is_working=member.has_begun, is_gone=reason in _GONE)
+            member = self._living(loss.number)
+            if member and member.is_group and loss.cause == "expired":
+                # The loss that has caused this one may follow, and it has the better reason.
+                withdrawn.append((member, loss))
+            elif member:
+                self._lose(member, loss)
+        for member, loss in withdrawn:
+            self._lose(member, loss)
         if unknown > len(losses):
             self._stale_index = max(self._stale_index, index)
             for member in self.members.values():
@@ -352,6 +320,24 @@ class LeaseRules:
                     self._doubt(member, "unconfirmed")
                 else:
                     self._take_token(member, "")
+
+    def _living(self, number: int) -> Member | None:
+        member = self.members.get(number) or self._groups.get(number)
+        return member if member and not member.end else None
+
+    def _lose(self, member: Member, loss: Loss) -> None:
+        if loss.cause == "expired" and member.drains.get(member.drain_key(loss.token)) == "preemption":
+            self._put_out(member, "preempted", is_gone=False)
+        elif loss.cause == "handed-over" and not member.is_group:
+            member.passed_on = max(member.passed_on, loss.token)
+            if member.token <= loss.token:
+                self._take_token(member, "handed-over")
+        elif loss.cause == "expired" and member.has_begun and not member.is_group:
+            self._doubt(member, "denied")
+        else:
+            reason = "denied" if loss.cause == "expired" else loss.cause or "ended"
+            # An unknown cause may have left the latch with its holder.
+            self._put_out(member, reason, is_gone=reason in _GONE)
 
     def shows(self, now: float, member: Member, token: int, index: int, cause: str) -> None:
         """Applies the token in the renewal of a session, which stands in for a lease at cluster version 1."""

@@ -5,6 +5,7 @@ import os
 import re
 import socket
 import ssl
+from collections.abc import Iterable
 from datetime import timedelta
 from pathlib import Path
 from typing import NamedTuple
@@ -93,6 +94,29 @@ def seconds(what: str, value: Seconds, least: float, most: float = math.inf) -> 
     return value
 
 
+class Modes(NamedTuple):
+    """The arguments that need cluster version 3."""
+
+    shared: bool
+    priority: int
+    preempt: bool
+    drain: Seconds | None
+    also: tuple[str, ...]
+
+
+def modes(shared: bool, priority: int, preempt: bool, drain: Seconds | None, also: Iterable[str]) -> Modes:
+    for what, flag in (("shared", shared), ("preempt", preempt)):
+        if not isinstance(flag, bool):
+            raise Invalid(f"{what} must be True or False, not {flag!r}")
+    if not isinstance(priority, int) or not -(2**31) <= priority < 2**31:
+        raise Invalid(f"priority must be a whole number of 32 bits, not {priority!r}")
+    if drain is not None and not preempt:
+        raise Invalid("drain is the time that a preempted holder gets, so it needs preempt=True")
+    if isinstance(also, (str, bytes)) or not isinstance(also, Iterable):
+        raise Invalid(f"also must be a list of names, not {also!r}")
+    return Modes(shared, priority, preempt, drain, tuple(text("name of the latch", name) for name in also))
+
+
 class Wish:
     """The checked arguments of `latch`, `lock` or `elect`."""
 
@@ -105,6 +129,7 @@ class Wish:
         min_interval: Seconds,
         participant: str | None,
         value: str,
+        mode: Modes,
     ) -> None:
         if not isinstance(slots, int) or not 1 <= slots <= 1000:
             raise Invalid(f"slots must be a whole number from 1 to 1000, not {slots!r}")
@@ -119,3 +144,48 @@ class Wish:
         self.value = text("value", value, may_be_empty=True)
         #: For the log: the line of the program, its thread or task, and the holder that it has last waited for.
         self.site, self.caller, self.holder = call_site(), id(caller()), ""
+        self.mode, self.names = mode, (latch.name, *mode.also)
+        self.has_mode = bool(mode.shared or mode.priority or mode.preempt or mode.also)
+        drain = seconds("drain", 30 if mode.drain is None else mode.drain, 0.001, _DAY)
+        self.drain_ms = math.ceil(drain * 1000) if mode.preempt else None
+        #: The latch that `holder` holds, and whether a drain ends the work, as in an election.
+        self.awaited, self.steps_down = latch.name, False
+        if self.has_mode:
+            self._check_combination()
+
+    def _check_combination(self) -> None:
+        mode = self.mode
+        others = {
+            "slots": self.slots > 1,
+            "min_interval": self.min_interval_ms,
+            "priority": mode.priority,
+            "preempt": mode.preempt,
+        }
+        if (mode.shared or mode.also) and (other := next((name for name in others if others[name]), None)):
+            raise Invalid(f"{'shared' if mode.shared else 'also'} cannot be combined with {other}")
+        if mode.preempt and self.min_interval_ms:
+            raise Invalid("preempt cannot be combined with min_interval, which may skip the work after the drain")
+        if mode.preempt and not self.timeout:
+            raise Invalid("preempt needs time to wait for the drain, so it cannot only try")
+        if len(self.names) > 64:
+            raise Invalid(f"one call takes at most 64 latches, not {len(self.names)}")
+        if twice := next((name for name in self.names if self.names.count(name) > 1), None):
+            raise Invalid(f"the latch {twice!r} is named twice")
+
+    def request(self, lease_id: int, number: int, left: float) -> wire.AcquireRequest:
+        """`left` is the rest of the wait. The cluster refuses a preemptor that only tries, even in a repetition."""
+        return wire.AcquireRequest(
+            lease_id=lease_id,
+            request_id=number,
+            latch=self.latch,
+            participant=self.participant,
+            value=self.value,
+            wait_ms=None if left == math.inf else max(int(self.mode.preempt), math.ceil(left * 1000)),
+            slots=self.slots if self.slots > 1 else 0,
+            min_interval_ms=self.min_interval_ms,
+            shared=self.mode.shared,
+            priority=self.mode.priority,
+            preempt_drain_ms=self.drain_ms,
+            also=[wire.LatchName(namespace=self.latch.namespace, name=name) for name in self.mode.also],
+            hears_drain=True,
+        )

@@ -4,23 +4,22 @@ import asyncio
 import contextlib
 import functools
 import inspect
-import math
 import sys
 import threading
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from types import AsyncGeneratorType, CoroutineType, FrameType
 from typing import Any, NoReturn, ParamSpec, Self, TypeVar, cast
 
 from ._base import BaseClient, BaseGrant
 from ._core import LONG_WAIT, Core, Observer, give_back
 from ._errors import Busy, Closed, GrantLost
-from ._hosts import Bell, caller, has_ended
+from ._hosts import caller, has_ended
 from ._jobs import Job, finale
 from ._locks import BaseLock, Entry
 from ._participant import Participant
 from ._rules import Rejoin
-from ._runtime import now
-from ._settings import Seconds, Wish
+from ._settings import Seconds, Wish, modes
+from ._signals import Draining, Lost
 from ._state import LatchState
 
 P = ParamSpec("P")
@@ -28,41 +27,6 @@ T = TypeVar("T")
 
 # Results whose work has not begun.
 _LATER = CoroutineType, AsyncGeneratorType, contextlib.ContextDecorator, contextlib.AsyncContextDecorator
-
-
-class _Lost(threading.Event):
-    """Reads the clock whenever it is asked, because after a pause the work may run before the package's thread.
-
-    It takes no lock, so the package's thread never waits for one.
-    """
-
-    def __init__(self, grant: "Grant") -> None:
-        self._grant, self._is_set = grant, False
-
-    def is_set(self) -> bool:
-        return self._is_set or not self._grant.valid
-
-    def set(self) -> None:
-        self._is_set = True
-        for alarm in list(self._grant._one.alarms):
-            alarm()
-
-    def clear(self) -> None:
-        self._is_set = False
-
-    def wait(self, timeout: float | None = None) -> bool:
-        end, alarms, bell = math.inf if timeout is None else now() + timeout, self._grant._one.alarms, Bell()
-        alarms.append(bell.ring)
-        try:
-            while not self.is_set() and (left := end - now()) > 0:
-                if bell.wait(max(min(left, self._grant._one.time_left, 1), 0)):
-                    break
-        finally:
-            alarms.remove(bell.ring)
-        return self.is_set()
-
-    def __repr__(self) -> str:
-        return f"<the loss of {self._grant!r}>"
 
 
 class Grant(BaseGrant):
@@ -77,9 +41,18 @@ class Grant(BaseGrant):
 
     @property
     def lost(self) -> threading.Event:
-        """Set when the grant is over, for any reason, and before the deadline at the latest."""
-        lost: threading.Event = vars(self).get("_lost") or vars(self).setdefault("_lost", _Lost(self))
+        """Set when the grant is over, for any reason, and before the deadline at the latest.
+
+        An election also sets it at a drain, while the grant is still valid.
+        """
+        lost: threading.Event = vars(self).get("_lost") or vars(self).setdefault("_lost", Lost(self))
         return lost
+
+    @property
+    def draining(self) -> threading.Event:
+        """Set when an operator or a preemptor asks for the latch. The grant stays valid: finish, and release it."""
+        event: threading.Event = vars(self).get("_draining") or vars(self).setdefault("_draining", Draining(self))
+        return event
 
     def publish(self, value: str) -> None:
         """Shows a text of up to 1,024 bytes to `get` and `observe`, until the latch changes hands."""
@@ -292,6 +265,11 @@ class Client(BaseClient):
         min_interval: Seconds = 0,
         participant: str | None = None,
         value: str = "",
+        shared: bool = False,
+        priority: int = 0,
+        preempt: bool = False,
+        drain: Seconds | None = None,
+        also: Iterable[str] = (),
         reentrant: bool = False,
     ) -> Lock:
         """Makes a lock for `with`, for decorating functions, and for `acquire` and `release`. It takes nothing yet.
@@ -300,7 +278,8 @@ class Client(BaseClient):
 
         reentrant: whether the holder may take the lock again. The other arguments are those of `latch`.
         """
-        return Lock(self, name, reentrant, timeout, (ttl, slots, min_interval, participant, value))
+        mode = modes(shared, priority, preempt, drain, also)
+        return Lock(self, name, reentrant, timeout, (ttl, slots, min_interval, participant, value, mode))
 
     def latch(
         self,
@@ -312,6 +291,11 @@ class Client(BaseClient):
         min_interval: Seconds = 0,
         participant: str | None = None,
         value: str = "",
+        shared: bool = False,
+        priority: int = 0,
+        preempt: bool = False,
+        drain: Seconds | None = None,
+        also: Iterable[str] = (),
     ) -> Grant:
         """Waits for a latch, and returns its grant. Two calls exclude each other, also in one thread.
 
@@ -321,8 +305,13 @@ class Client(BaseClient):
         min_interval: raise `Skipped` if a term of the latch began less than this long ago.
         participant: the name that others see. Default: host name and process id.
         value: a text to publish with the grant.
+        shared: hold as a reader, together with other readers. Any other participant holds alone.
+        priority: wait before all of lower priority.
+        preempt: also ask a holder of lower priority to drain. It gets the time `drain`, by default 30 s.
+        also: further latches. The call gets all or none, and the loss of one ends all.
         """
-        core, wish = self._core, Wish(self._latch(name), timeout, ttl, slots, min_interval, participant, value)
+        mode = modes(shared, priority, preempt, drain, also)
+        core, wish = self._core, Wish(self._latch(name), timeout, ttl, slots, min_interval, participant, value, mode)
         return Grant(core, core.take_job(wish).wait())
 
     def elect(
@@ -334,6 +323,11 @@ class Client(BaseClient):
         min_interval: Seconds = 0,
         participant: str | None = None,
         value: str = "",
+        shared: bool = False,
+        priority: int = 0,
+        preempt: bool = False,
+        drain: Seconds | None = None,
+        also: Iterable[str] = (),
     ) -> Election:
         """Takes part in a latch for good. The arguments are those of `latch`, but it waits out a `min_interval`.
 
@@ -342,7 +336,8 @@ class Client(BaseClient):
                     while not grant.lost.wait(1):
                         schedule(fence=grant.token)
         """
-        return Election(self, Wish(self._latch(name), None, ttl, slots, min_interval, participant, value))
+        mode = modes(shared, priority, preempt, drain, also)
+        return Election(self, Wish(self._latch(name), None, ttl, slots, min_interval, participant, value, mode))
 
     def get(self, name: str) -> LatchState:
         """Reads a latch. The answer contains every change that was acknowledged before the call."""

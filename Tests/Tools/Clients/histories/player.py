@@ -4,7 +4,8 @@ import math
 import sys
 
 from latchd._errors import failure_of
-from latchd._rules import LeaseRules, Loss, Place
+from latchd._member import Drain, Loss, Place
+from latchd._rules import LeaseRules
 
 # The gRPC status of each reason.
 CODES = {"invalid": 3, "denied": 7, "limit": 8, "overloaded": 8, "slots-mismatch": 9, "unknown-session": 9,
@@ -24,11 +25,13 @@ class Player:
         rules, member = self.rules, self.members.get(event.get("who"))
         if do in ("renewed", "news"):
             losses = [Loss(one["who"], one["token"], one["cause"]) for one in event["losses"]]
-            rules.news(now, event["count"], event["index"], losses)
+            drains = [Drain(one["who"], one["token"], one["kind"]) for one in event.get("drains", ())]
+            rules.news(now, event["count"], event["index"], losses, drains)
         if do in ("lease", "tick"):
             rules.advance(now)
         elif do == "join":
-            self.members[event["who"]] = rules.join(now, now + event.get("wait", math.inf) / 1000)
+            limit = now + event.get("wait", math.inf) / 1000
+            self.members[event["who"]] = rules.join(now, limit, size=event.get("size", 1))
         elif do == "ask":
             self.asks[event["n"]] = rules.ask(now, member)
         elif do == "place":
@@ -58,7 +61,7 @@ class Player:
             return {"state": state, "release": member.must_release}
         state = "doubted" if member.must_ask else "jeopardy" if self.rules.is_in_doubt(now) else "holding"
         return {"state": self.rules.fault(member, now) or state, "release": member.must_release, "token": member.token,
-                "deadline": milliseconds(self.rules.deadline_of(member))}
+                "deadline": milliseconds(self.rules.deadline_of(member)), "draining": bool(member.drain)}
 
 
 if __name__ == "__main__":

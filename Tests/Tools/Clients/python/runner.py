@@ -27,14 +27,26 @@ def reporting(tag):
         say(tag, "error", KINDS.get(type(error), "refused"), *str(error).split())
 
 
-def options(tag, ttl, wait="-1", slots="1", interval="0"):
+def modes(words):
+    found = {}
+    for key, _, value in (word.partition("=") for word in words):
+        if key == "also":
+            found.setdefault(key, []).append(value)
+        elif key == "preempt":
+            found |= {key: True, "drain": int(value) / 1000}
+        else:
+            found[key] = True if key == "shared" else int(value)
+    return found
+
+
+def options(tag, ttl, wait, slots, interval, *words):
     return {"participant": tag, "ttl": int(ttl) / 1000, "timeout": None if wait == "-1" else int(wait) / 1000,
-            "slots": int(slots), "min_interval": int(interval) / 1000}
+            "slots": int(slots), "min_interval": int(interval) / 1000, **modes(words)}
 
 
 def held(tag, grant):
     grants[tag] = grant
-    say(tag, "held", grant.token, grant.slot)
+    say(tag, "held", *(number for name, token in grant.tokens.items() for number in (token, grant.slots[name])))
 
 
 def lost(tag, grant):
@@ -59,24 +71,29 @@ class Threads:
     def __init__(self):
         self.client, self.stops, self.threads = latchd.Client(), {}, []
 
-    def hold(self, tag, grant):
+    def hold(self, tag, grant, steps_down=False):
         held(tag, grant)
-        grant.lost.wait()
+        while not grant.draining.is_set() and not grant.lost.wait(0.05):
+            pass
+        if grant.draining.is_set():
+            say(tag, "draining")
+        while not steps_down and grant.valid:
+            time.sleep(0.005)
         lost(tag, grant)
 
     def take(self, tag, latch, *numbers):
-        if numbers[1:] == ("-1", "1", "0"):
+        if numbers[1:4] == ("-1", "1", "0"):
             # Only an election lets another thread end its wait.
-            return self.elect(tag, latch, numbers[0], is_once=True)
+            return self.elect(tag, latch, numbers[0], *numbers[4:], is_once=True)
         with self.client.latch(latch, **options(tag, *numbers)) as grant:
             self.stops[tag] = grant.release
             self.hold(tag, grant)
 
-    def elect(self, tag, latch, ttl, is_once=False):
-        with self.client.elect(latch, ttl=int(ttl) / 1000, participant=tag) as election:
+    def elect(self, tag, latch, ttl, *words, is_once=False):
+        with self.client.elect(latch, ttl=int(ttl) / 1000, participant=tag, **modes(words)) as election:
             self.stops[tag] = election.close
             for grant in election:
-                self.hold(tag, grant)
+                self.hold(tag, grant, steps_down=not is_once)
                 if is_once:
                     break
 
@@ -116,9 +133,14 @@ class Tasks:
 
     async def hold(self, tag, grant):
         held(tag, grant)
+        is_told = False
         try:
+            is_told = await grant.draining.wait()
+            say(tag, "draining")
             await asyncio.Event().wait()
         finally:
+            if grant.draining.is_set() and not is_told:
+                say(tag, "draining")
             lost(tag, grant)
 
     async def take(self, tag, latch, *numbers):
@@ -126,8 +148,9 @@ class Tasks:
             async with self.client.latch(latch, **options(tag, *numbers)) as grant:
                 await self.hold(tag, grant)
 
-    async def elect(self, tag, latch, ttl):
-        await self.client.elect(latch, lambda grant: self.hold(tag, grant), ttl=int(ttl) / 1000, participant=tag)
+    async def elect(self, tag, latch, ttl, *words):
+        await self.client.elect(
+            latch, lambda grant: self.hold(tag, grant), ttl=int(ttl) / 1000, participant=tag, **modes(words))
 
     async def publish(self, tag, value):
         await grants[tag].publish(value)

@@ -317,7 +317,8 @@ class Documents(Case):
         for page in ("README.md", "Clients/python/README.md"):
             snippets = re.findall(r"(?s)```python\n(.*?)```", (ROOT / page).read_text())
             self.assertTrue(snippets)
-            for snippet in snippets:
+            # Tests/Tools/Testing runs the snippet for pytest.
+            for snippet in (one for one in snippets if "latchd_server" not in one):
                 with self.subTest(snippet):
                     program = re.sub(r'"10\.0\.0\.11:7401[^"]*"', repr(self.nodes.endpoints), snippet)
                     self.assertRegex(self.python(prelude + program), r"^(fence|writing with token) [1-9]")
