@@ -43,6 +43,8 @@ type wait struct {
 	// The holder that the participant last waited for, and the last failure since.
 	holder  string
 	setback error
+	// awaited is the index of the latch that holder holds.
+	awaited int
 	// timer logs a long wait.
 	timer *time.Timer
 }
@@ -74,6 +76,8 @@ func (w *wait) cause() (_ string, isOwn bool) {
 	switch {
 	case w.setback != nil:
 		return w.setback.Error(), false
+	case w.holder != "" && w.awaited > 0:
+		return fmt.Sprintf("its further latch %q is held by %q", w.name(w.awaited), w.holder), false
 	case w.holder != "":
 		return fmt.Sprintf("it is held by %q", w.holder), false
 	}
@@ -120,10 +124,10 @@ func (c *Client) acquire(ctx context.Context, w *wait) (*Grant, error) {
 }
 
 // Elect takes part in a latch for a long time, and runs work under each grant. The context of work
-// ends with the grant and with ctx, and work must then return soon. Elect releases the grant after
-// work has returned.
+// ends with the grant, with ctx, and at a drain, and work must then return soon. Elect releases the
+// grant after work has returned.
 //
-// Elect joins again after a loss, outlasts outages and limits, and waits for the end of a
+// Elect joins again after a loss or a drain, outlasts outages and limits, and waits for the end of a
 // [MinInterval]. It returns the result of a work that ends by itself, the error of ctx, or a final
 // error such as [ErrDenied].
 func (c *Client) Elect(
@@ -160,13 +164,22 @@ func (c *Client) Elect(
 	}
 }
 
-// run releases the grant even if work panics. loss is nil if the grant has lasted.
+// run releases the grant even if work panics. loss is nil if the grant has lasted without a drain.
 func (g *Grant) run(ctx context.Context, work func(context.Context, *Grant) error) (loss *Error, result error) {
 	defer g.Release()
 	result = work(g.bind(ctx), g)
 	if loss, _ = g.Err().(*Error); loss == errReleased {
 		// The work has released its grant itself.
-		return nil, result
+		loss = nil
 	}
+	g.handle.look(func(m *rules.Member) {
+		if kind := m.Drain(); loss == nil && kind != "" {
+			loss = newError(ErrLost, either(drainReasons[kind], LostOther), "the election has stepped down (%s)", kind)
+		}
+	})
 	return loss, result
+}
+
+var drainReasons = map[rules.DrainKind]string{
+	rules.HandOver: LostHandedOver, rules.Eviction: LostEvicted, rules.Preemption: LostPreempted,
 }

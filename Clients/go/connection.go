@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/protobuf/proto"
 
+	"example.com/latchd/internal/wire"
 	pb "example.com/latchd/latchdv1"
 )
 
@@ -169,7 +169,7 @@ func (c *Client) dial(n *node, lane lane) (err error) {
 		security = grpc.WithTransportCredentials(transport{credentials.NewTLS(nil), c, conn})
 	}
 	conn.ClientConn, err = grpc.Dial("passthrough:///"+n.address, security, grpc.WithNoProxy(),
-		grpc.WithDefaultCallOptions(grpc.ForceCodec(codec{}), grpc.MaxCallRecvMsgSize(64<<20)),
+		grpc.WithDefaultCallOptions(grpc.ForceCodec(wire.Codec{}), grpc.MaxCallRecvMsgSize(64<<20)),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff: grpcbackoff.Config{
 				BaseDelay: 50 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: time.Second,
@@ -228,13 +228,4 @@ func (c *connection) judge(err error, trailer metadata.MD) *Error {
 		return passing(ErrUnavailable, "certificate", "%s", *trouble)
 	}
 	return judge(err, trailer)
-}
-
-// codec is needed where gRPC has the first generation of Protobuf, as in Debian 12.
-type codec struct{}
-
-func (codec) Name() string                        { return "proto" }
-func (codec) Marshal(message any) ([]byte, error) { return proto.Marshal(message.(proto.Message)) }
-func (codec) Unmarshal(bytes []byte, message any) error {
-	return proto.Unmarshal(bytes, message.(proto.Message))
 }

@@ -46,6 +46,7 @@ const (
 	LostDeadline   = "deadline"    // No renewal was acknowledged in time.
 	LostEvicted    = "evicted"     // An operator took the participant out.
 	LostHandedOver = "handed-over" // An operator passed the latch on.
+	LostPreempted  = "preempted"   // A waiter of higher priority asked, and the time to drain is over.
 	LostDeleted    = "deleted"     // An operator deleted the latch.
 	LostEnded      = "ended"       // The lease is over on the servers, or the cluster was restored.
 	LostDenied     = "denied"      // The right to hold the latch was withdrawn.

@@ -145,3 +145,24 @@ func ExampleMinInterval() {
 	// machine 1 runs the job
 	// machine 2 skips the job
 }
+
+func ExampleAlso() {
+	client := connect()
+	defer client.Close()
+	ctx := context.Background()
+
+	grant, err := client.Acquire(ctx, "orders", latchd.Also("stock"), latchd.Participant("ada"))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer grant.Release()
+	for _, part := range grant.Parts() {
+		fmt.Println(part.Name, "has a token:", part.Token > 0)
+	}
+	_, err = client.TryAcquire(ctx, "prices", latchd.Also("stock"), latchd.Shared())
+	fmt.Println(err)
+	// Output:
+	// orders has a token: true
+	// stock has a token: true
+	// latchd: busy: the latch "stock" is held by "ada"
+}

@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"example.com/latchd/internal/wire"
 	pb "example.com/latchd/latchdv1"
 )
 
@@ -29,7 +30,7 @@ import (
 func TestMain(m *testing.M) {
 	flag.Parse()
 	// For the fake node.
-	encoding.RegisterCodec(codec{})
+	encoding.RegisterCodec(wire.Codec{})
 	os.Unsetenv("LATCHCTL_TLS")
 	os.Setenv("LATCHCTL_ENDPOINTS", either(os.Getenv("LATCHD_TEST_ENDPOINTS"), "none"))
 	if os.Getenv("LATCHD_TEST_ENDPOINTS") == "" {
@@ -60,7 +61,9 @@ type fake struct {
 	askedAt  time.Time
 	isLevel1 bool
 	acquire  func(*pb.AcquireRequest, pb.LatchService_AcquireServer) error
-	release  func(context.Context) error
+	// inMode answers AcquireInMode. Without it the fake is an old node.
+	inMode  func(*pb.AcquireRequest, pb.LatchService_AcquireServer) error
+	release func(context.Context) error
 	// beat may change the answer, or return false to leave it out.
 	beat func(*pb.KeepAliveResponse) bool
 
@@ -193,6 +196,17 @@ func (f *fake) Acquire(r *pb.AcquireRequest, stream pb.LatchService_AcquireServe
 		return answer(r, stream)
 	}
 	return stream.Send(holding(r.RequestId))
+}
+
+func (f *fake) AcquireInMode(r *pb.AcquireRequest, stream pb.LatchService_AcquireInModeServer) error {
+	f.mu.Lock()
+	answer := f.inMode
+	f.mu.Unlock()
+	if answer == nil {
+		return status.Error(codes.Unimplemented, "")
+	}
+	f.acquired <- r
+	return answer(r, stream)
 }
 
 func (f *fake) Release(ctx context.Context, r *pb.ReleaseRequest) (_ *pb.ReleaseResponse, err error) {

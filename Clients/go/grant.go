@@ -90,6 +90,40 @@ func (g *Grant) Jeopardy() (jeopardy <-chan struct{}) {
 	return jeopardy
 }
 
+// Draining returns a channel that is closed when an operator or a preemptor asks for the latch. The
+// grant stays valid: finish the work, and release it. The channel stays open if the grant ends
+// without such a request.
+func (g *Grant) Draining() (draining <-chan struct{}) {
+	p := g.handle.place
+	p.look(func(*rules.Member) {
+		if p.draining == nil {
+			if p.draining = make(chan struct{}); p.isDraining {
+				close(p.draining)
+			}
+		}
+		draining = p.draining
+	})
+	return draining
+}
+
+// A Part is the grant of one latch of a call.
+type Part struct {
+	Name        string
+	Token, Term uint64
+	Slot        int
+}
+
+// Parts returns the token of each latch, in the order of the call: the first, and then those of [Also].
+func (g *Grant) Parts() []Part {
+	p := g.handle.place
+	parts := []Part{{p.latch.Name, g.Token, g.Term, g.Slot}}
+	for i, name := range p.also {
+		one := p.answer.Grants[i+1]
+		parts = append(parts, Part{name, one.FencingToken, one.Term, int(one.Slot)})
+	}
+	return parts
+}
+
 // Publish shows a text of at most 1024 bytes to those who read the latch, until it changes hands.
 func (g *Grant) Publish(ctx context.Context, value string) error {
 	if err := checkText("value", value); err != nil {
@@ -185,12 +219,12 @@ func (p *place) publish(ctx context.Context, value string) error {
 	})
 }
 
-// bind returns the context of the work, which ends with parent and with the grant.
+// bind returns the context of the work, which ends with parent, with the grant, and at a drain.
 func (g *Grant) bind(parent context.Context) context.Context {
 	ctx, cancel := context.WithCancel(parent)
 	p := g.handle.place
 	p.look(func(*rules.Member) {
-		if p.cancelWork = cancel; p.over != nil {
+		if p.cancelWork = cancel; p.over != nil || p.isDraining {
 			go cancel()
 		}
 	})

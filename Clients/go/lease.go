@@ -82,6 +82,8 @@ func (c *Client) admit(ctx context.Context, p *place) error {
 		switch {
 		case current.err == nil:
 		case failure != nil && refusesLeases(failure) && !p.needsLease():
+		case failure != nil && failure.Reason == "upgrade-needed" && p.hasMode():
+			return errNoModes()
 		case failure != nil && failure.passing && !isOwn && now()-began < c.timeout/2:
 			// The call of another participant had used up most of its time before this one came.
 		case c.ctx.Err() != nil:
@@ -172,7 +174,7 @@ func (c *Client) startLease(a *attempt, l *lease, ttl time.Duration, validForMs 
 }
 
 func (l *lease) add(p *place) {
-	p.lease, p.member = l, l.core.Join(now(), p.until, p)
+	p.lease, p.member = l, l.core.JoinGroup(now(), p.until, 1+len(p.also), p)
 	p.member.HasInterval = p.minInterval > 0
 	l.settle()
 }

@@ -10,10 +10,23 @@ import (
 
 // A Latch is the state of a latch at one moment. It is empty if the latch does not exist.
 type Latch struct {
-	// Holders is in the order of the slots. Without [Slots] there is at most one.
+	// Holders is in the order of the slots. Without [Slots] or [Shared] there is at most one.
 	Holders []Holder
 	// Waiting has the names of the other participants. The first is next.
 	Waiting []string
+	// WaitingModes has the mode of each of Waiting. It is nil if all are ordinary.
+	WaitingModes []Mode
+	// PrioritiesPaused is true while the cluster ignores priorities, because preferred holders failed
+	// again and again.
+	PrioritiesPaused bool
+}
+
+// A Mode is what a participant has asked for.
+type Mode struct {
+	Shared, Preempts bool
+	Priority         int
+	// GroupSize counts the latches of a call with [Also]. It is 0 for any other.
+	GroupSize int
 }
 
 // A Holder is a participant with a grant.
@@ -24,18 +37,42 @@ type Holder struct {
 	Slot  int
 	// Value is the text that the holder has published.
 	Value string
+	Mode  Mode
+	// Drain is the running drain: "hand-over", "eviction", "preemption" or empty. Successor is to hold next.
+	Drain, Successor string
 }
 
 func newLatch(state *pb.LatchState) (latch Latch) {
 	for _, h := range state.GetHolders() {
-		latch.Holders = append(latch.Holders, Holder{h.Name, h.FencingToken, h.Term, int(h.Slot), h.Value})
+		latch.Holders = append(latch.Holders, Holder{
+			Name: h.Name, Token: h.FencingToken, Term: h.Term, Slot: int(h.Slot), Value: h.Value,
+		})
 	}
 	if state != nil && state.Holder != nil && len(latch.Holders) == 0 {
-		latch.Holders = []Holder{{*state.Holder, state.FencingToken, state.Term, 0, state.Value}}
+		latch.Holders = []Holder{{Name: *state.Holder, Token: state.FencingToken, Term: state.Term, Value: state.Value}}
 	}
 	if all := state.GetParticipants(); len(all) > len(latch.Holders) {
 		latch.Waiting = all[len(latch.Holders):]
 	}
+	for _, m := range state.GetModes() {
+		mode := Mode{Shared: m.Shared, Preempts: m.Preempts, Priority: int(m.Priority), GroupSize: int(m.GroupSize)}
+		if at := int(m.Position) - len(latch.Holders); at < 0 {
+			latch.Holders[m.Position].Mode = mode
+		} else if at < len(latch.Waiting) && mode != (Mode{}) {
+			if latch.WaitingModes == nil {
+				latch.WaitingModes = make([]Mode, len(latch.Waiting))
+			}
+			latch.WaitingModes[at] = mode
+		}
+	}
+	for _, drain := range state.GetDrains() {
+		for i := range latch.Holders {
+			if h := &latch.Holders[i]; h.Slot == int(drain.Slot) {
+				h.Drain, h.Successor = string(drainKind(drain.Kind)), drain.Successor
+			}
+		}
+	}
+	latch.PrioritiesPaused = state.GetPriorityPauseMs() > 0
 	return latch
 }
 

@@ -56,6 +56,7 @@ type request struct {
 	hasLimit           bool
 	limit              time.Duration
 	onRetry            func(error)
+	modes
 	// caller is the place of the call in the program.
 	caller [1]uintptr
 }
@@ -92,6 +93,9 @@ func (c *Client) newRequest(name string, options []Option) (*request, error) {
 		if err := checkText(field[0], field[1]); err != nil {
 			return nil, err
 		}
+	}
+	if err := r.checkModes(); err != nil {
+		return nil, err
 	}
 	if r.minInterval > 0 && r.minInterval < time.Millisecond {
 		c.log.add(roomForWaits, "the interval of %v skips almost nothing: it is %s", r, withUnit(r.minInterval))
@@ -132,7 +136,7 @@ func checkText(what, text string) error {
 }
 
 // needsLease reports whether a session cannot do what the request asks for.
-func (r *request) needsLease() bool { return r.slots > 1 || r.minInterval > 0 }
+func (r *request) needsLease() bool { return r.slots > 1 || r.minInterval > 0 || r.hasMode() }
 
 func (r *request) report(err error) {
 	if r.onRetry != nil {

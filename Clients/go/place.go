@@ -34,7 +34,8 @@ type place struct {
 
 	// The signals of the grant are made at their first use. jeopardy is closed while isInJeopardy is set.
 	isHeld, isInJeopardy bool
-	jeopardy             chan struct{}
+	isDraining           bool
+	jeopardy, draining   chan struct{}
 	ctx                  context.Context
 	cancel, cancelWork   context.CancelFunc
 }
@@ -55,6 +56,9 @@ func (p *place) settle() {
 		if l.session != nil {
 			go p.followJoin(l.ctx)
 		}
+	}
+	if m.Drain() != "" && !p.isDraining {
+		p.beginDrain()
 	}
 	if m.End != "" && p.over == nil {
 		p.end(p.explain())
@@ -106,6 +110,16 @@ func (p *place) end(why *Error) {
 	}
 }
 
+// beginDrain signals the drain, and ends the work of an election.
+func (p *place) beginDrain() {
+	if p.isDraining = true; p.draining != nil {
+		close(p.draining)
+	}
+	if p.cancelWork != nil {
+		go p.cancelWork()
+	}
+}
+
 func (p *place) setJeopardy(isInJeopardy bool) {
 	if isInJeopardy && !p.isInJeopardy && p.jeopardy != nil {
 		close(p.jeopardy)
@@ -121,6 +135,7 @@ var (
 		rules.Deadline:    newError(ErrLost, LostDeadline, "no renewal was acknowledged before the deadline"),
 		rules.Evicted:     newError(ErrLost, LostEvicted, "an operator has evicted the participant"),
 		rules.HandedOver:  newError(ErrLost, LostHandedOver, "the latch was handed over"),
+		rules.Preempted:   newError(ErrLost, LostPreempted, "a participant of higher priority asked for the latch, and the time to drain is over"),
 		rules.Deleted:     newError(ErrLost, LostDeleted, "the latch was deleted"),
 		rules.Denied:      newError(ErrLost, LostDenied, "the right to hold the latch was withdrawn"),
 		rules.Unconfirmed: newError(ErrLost, LostOther, "more grants were lost than the servers can list"),
@@ -151,7 +166,7 @@ func (p *place) explain() *Error {
 	case end == rules.Busy && p.minInterval > 0 && p.answer.GetState() != pb.AcquireState_ACQUIRE_STATE_BUSY:
 		return p.errUnseenTerm()
 	case end == rules.Busy:
-		return p.errBusy(p.wait.holder)
+		return p.wait.errBusy(p.wait.holder)
 	case end == rules.Skipped:
 		age := duration(p.answer.SinceLastTermMs)
 		err := newError(ErrSkipped, "", "a term of the latch %q began %v ago", name, age)
@@ -164,11 +179,11 @@ func (p *place) explain() *Error {
 	return newError(ErrLost, LostOther, "the participant is no longer in the latch")
 }
 
-func (r *request) errBusy(holder string) *Error {
+func (w *wait) errBusy(holder string) *Error {
 	if holder == "" {
-		return newError(ErrBusy, "", "the latch %q was not granted in the time given", r.latch.Name)
+		return newError(ErrBusy, "", "the latch %q was not granted in the time given", w.name(w.awaited))
 	}
-	return newError(ErrBusy, "", "the latch %q is held by %q", r.latch.Name, holder)
+	return newError(ErrBusy, "", "the latch %q is held by %q", w.name(w.awaited), holder)
 }
 
 func (r *request) errUnseenTerm() *Error {

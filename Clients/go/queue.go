@@ -150,6 +150,9 @@ func (p *place) follow(a *attempt, goesOn func(rules.State, *pb.AcquireResponse)
 		}
 		l.step(func(at instant) {
 			if !answer.Heartbeat && !m.HasBegun && m.End == "" {
+				if awaited := int(answer.WaitsFor); awaited != p.wait.awaited {
+					p.wait.awaited, p.wait.holder = awaited, ""
+				}
 				p.answer, p.wait.holder, p.wait.setback = answer, either(answer.Holder, p.wait.holder), nil
 			}
 			if !answer.Heartbeat {
@@ -164,6 +167,9 @@ func (p *place) follow(a *attempt, goesOn func(rules.State, *pb.AcquireResponse)
 		a.establish(streamPatience)
 	}
 	failure := *a.judge(err)
+	if failure.Reason == "unimplemented" && p.hasMode() {
+		failure = *errNoModes()
+	}
 	l.step(func(at instant) {
 		if failure.status.EndsLease() && l.over == nil {
 			l.over = &failure
@@ -186,6 +192,8 @@ func (p *place) read(a *attempt, stream placeStream, answer *pb.AcquireResponse)
 	switch {
 	case answer.Heartbeat || place.State == rules.Queued || isSession && place.State == rules.Holding:
 		return place, nil
+	case place.State == rules.Holding && len(p.also) > 0 && len(answer.Grants) != 1+len(p.also):
+		return place, passing(ErrUnavailable, "", "the node has granted %d of %d latches", len(answer.Grants), 1+len(p.also))
 	case place.State == "":
 		return place, newError(ErrRefused, "", "the node answered with the unknown state %v", answer.State)
 	}
@@ -213,7 +221,7 @@ func (p *place) open(a *attempt) (placeStream, error) {
 	}
 	request := &pb.AcquireRequest{
 		LeaseId: l.id, RequestId: id, Latch: p.latch, Participant: p.participant, Value: p.value,
-		MinIntervalMs: milliseconds(p.minInterval),
+		MinIntervalMs: milliseconds(p.minInterval), HearsDrain: true,
 	}
 	if p.slots > 1 {
 		request.Slots = uint32(p.slots)
@@ -221,6 +229,10 @@ func (p *place) open(a *attempt) (placeStream, error) {
 	if p.hasLimit {
 		wait := milliseconds(p.until - now())
 		request.WaitMs = &wait
+	}
+	if p.hasMode() {
+		p.addModes(request)
+		return a.latches().AcquireInMode(a.ctx, request)
 	}
 	return a.latches().Acquire(a.ctx, request)
 }

@@ -151,7 +151,23 @@ var causes = map[pb.Cause]rules.State{
 	pb.Cause_CAUSE_HANDED_OVER: rules.HandedOver, pb.Cause_CAUSE_EXPIRED: rules.Expired,
 }
 
+func drainKind(kind pb.DrainKind) rules.DrainKind {
+	switch kind {
+	case pb.DrainKind_DRAIN_KIND_HAND_OVER:
+		return rules.HandOver
+	case pb.DrainKind_DRAIN_KIND_EVICTION:
+		return rules.Eviction
+	case pb.DrainKind_DRAIN_KIND_PREEMPTION:
+		return rules.Preemption
+	}
+	return rules.UnknownKind
+}
+
+// applyLosses applies the drains too.
 func (l *lease) applyLosses(at instant, news *pb.LeaseState) {
+	for _, drain := range news.Drains {
+		l.core.Drain(at, drain.RequestId, drain.FencingToken, drainKind(drain.Kind))
+	}
 	losses := make([]rules.Loss, len(news.Losses))
 	for i, loss := range news.Losses {
 		losses[i] = rules.Loss{ID: loss.RequestId, Token: loss.FencingToken, Cause: causes[loss.Cause]}

@@ -47,35 +47,56 @@ func ttl(text string) latchd.Option {
 	return latchd.TTL(time.Duration(number(text)) * time.Millisecond)
 }
 
+// worker_modes.go replaces these. Without it the worker builds with a released package, which has no modes.
+var (
+	modes    = func([]string) []latchd.Option { return nil }
+	draining = func(*latchd.Grant) <-chan struct{} { return nil }
+	further  = func(*latchd.Grant) []any { return nil }
+)
+
+// stop returns the record for the end of the work, or "" if it goes on.
+func stop(grant *latchd.Grant, lost <-chan struct{}, isCancelled bool) (word string) {
+	select {
+	case <-lost:
+		word = "lost"
+	default:
+		if isCancelled {
+			word = "lost"
+		}
+	}
+	select {
+	case <-draining(grant):
+		return "draining"
+	default:
+		return word
+	}
+}
+
 func take(job context.Context, name string, words []string) {
 	latch, how, steps, manner := words[0], words[3], number(words[4]), words[5]
 	options := []latchd.Option{
 		latchd.Slots(number(words[1])), ttl(words[2]), latchd.Participant(name),
 		latchd.OnRetry(func(err error) { log.Print(err) }),
 	}
+	options = append(options, modes(words[6:])...)
 	isFinished := false
 	work := func(ctx context.Context, grant *latchd.Grant) error {
-		record(now(), name, "begin", latch, grant.Slot, grant.Token)
+		record(now(), name, append([]any{"begin", latch, grant.Slot, grant.Token}, further(grant)...)...)
 		defer func() { record(now(), name, "end") }()
 		lost := ctx.Done()
 		for done := 0; done < steps; done++ {
 			at := now()
-			select {
-			case <-lost:
-			default:
-				if how == "elect" || job.Err() == nil {
-					if left := remaining(grant, done == 0 || manner == "checks"); left > 0 {
-						record(at, name, "step", int64(at+left))
-					} else {
-						record(at, name, "work")
-					}
-					time.Sleep(step)
-					continue
-				}
+			if word := stop(grant, lost, how != "elect" && job.Err() != nil); word != "" {
+				record(now(), name, word)
+				time.Sleep(lastStep)
+				return nil
 			}
-			record(now(), name, "lost")
-			time.Sleep(lastStep)
-			return nil
+			if left := remaining(grant, done == 0 || manner == "checks"); left > 0 {
+				record(at, name, "step", int64(at+left))
+			} else {
+				record(at, name, "work")
+			}
+			time.Sleep(step)
 		}
 		isFinished = true
 		return nil

@@ -17,11 +17,15 @@ type event struct {
 	At, TTL, Sent, Valid     float64
 	Wait                     *float64
 	Do, State, Cause, Reason string
-	Who, N                   int
+	Who, N, Size             int
 	Token, Index, Count      uint64
 	Losses                   []struct {
 		Who, Token uint64
 		Cause      rules.State
+	}
+	Drains []struct {
+		Who, Token uint64
+		Kind       rules.DrainKind
 	}
 }
 
@@ -34,6 +38,7 @@ var codes = map[string]uint32{
 type player struct {
 	lease   *rules.Lease
 	members []*rules.Member
+	byID    map[int]*rules.Member
 	asks    map[int]rules.Ticket
 	beats   map[int]rules.Instant
 }
@@ -54,6 +59,9 @@ func main() {
 
 func (p *player) play(e event, now rules.Instant) {
 	if e.Do == "renewed" || e.Do == "news" {
+		for _, drain := range e.Drains {
+			p.lease.Drain(now, drain.Who, drain.Token, drain.Kind)
+		}
 		var losses []rules.Loss
 		for _, loss := range e.Losses {
 			losses = append(losses, rules.Loss{ID: loss.Who, Token: loss.Token, Cause: loss.Cause})
@@ -62,7 +70,7 @@ func (p *player) play(e event, now rules.Instant) {
 	}
 	switch e.Do {
 	case "lease":
-		*p = player{asks: map[int]rules.Ticket{}, beats: map[int]rules.Instant{}}
+		*p = player{byID: map[int]*rules.Member{}, asks: map[int]rules.Ticket{}, beats: map[int]rules.Instant{}}
 		p.lease = rules.NewLease(now, duration(e.TTL), duration(e.Sent), duration(e.Valid))
 	case "tick":
 		p.lease.Advance(now)
@@ -71,19 +79,23 @@ func (p *player) play(e event, now rules.Instant) {
 		if e.Wait != nil {
 			limit = now + duration(*e.Wait)
 		}
-		p.members = append(p.members, p.lease.Join(now, limit, nil))
+		if e.Size == 0 {
+			e.Size = 1
+		}
+		p.byID[e.Who] = p.lease.JoinGroup(now, limit, e.Size, nil)
+		p.members = append(p.members, p.byID[e.Who])
 	case "ask":
-		p.asks[e.N] = p.members[e.Who-1].Ask(now)
+		p.asks[e.N] = p.byID[e.Who].Ask(now)
 	case "place":
-		p.members[e.Who-1].Place(now, p.asks[e.N], rules.Place{
+		p.byID[e.Who].Place(now, p.asks[e.N], rules.Place{
 			State: rules.State(e.State), Cause: rules.State(e.Cause), Token: e.Token, Index: e.Index,
 		})
 	case "fail":
-		p.members[e.Who-1].Fail(now, rules.Failure{Code: codes[e.Reason], Reason: e.Reason})
+		p.byID[e.Who].Fail(now, rules.Failure{Code: codes[e.Reason], Reason: e.Reason})
 	case "release":
-		p.members[e.Who-1].Release(now)
+		p.byID[e.Who].Release(now)
 	case "released":
-		p.members[e.Who-1].Released(now)
+		p.byID[e.Who].Released(now)
 	case "beat":
 		p.lease.Beat(now)
 		p.beats[e.N] = now
@@ -109,6 +121,7 @@ func (p *player) describe(now rules.Instant) map[string]any {
 		member := map[string]any{"state": m.State(), "release": m.MustRelease}
 		if m.HasBegun && m.End == "" {
 			member["token"], member["deadline"] = m.Token, milliseconds(m.Deadline())
+			member["draining"] = m.Drain() != ""
 		}
 		members = append(members, member)
 	}

@@ -46,12 +46,12 @@ type Lease struct {
 	// The cluster ends a wait itself. The client does it this much later, if the cluster is silent.
 	waitDelay time.Duration
 
-	// members has all that the cluster may have, by request id.
-	members      map[uint64]*Member
-	lastID       uint64
-	now, lastUse Instant
-	alarms       alarms
-	changed      []*Member
+	// members has all that the cluster may have, by request id. groups has their further ids.
+	members, groups map[uint64]*Member
+	lastID          uint64
+	now, lastUse    Instant
+	alarms          alarms
+	changed         []*Member
 }
 
 // NewLease takes the answer to a GrantLease that was sent at sent.
@@ -64,7 +64,7 @@ func NewLease(now Instant, ttl time.Duration, sent Instant, valid time.Duration)
 // NewSession stands in for a lease at cluster version 1, where only the client ends a wait.
 func NewSession(now Instant, ttl time.Duration, sent Instant, valid time.Duration) *Lease {
 	l := &Lease{TTL: ttl, Period: ttl / 3, deadline: -Never, confirmed: -Never, beatSent: -Never, lastUse: now}
-	l.members = map[uint64]*Member{}
+	l.members, l.groups = map[uint64]*Member{}, map[uint64]*Member{}
 	l.confirm(sent, valid)
 	l.Advance(now)
 	return l
@@ -76,7 +76,7 @@ func (l *Lease) lead() time.Duration { return Least(l.TTL/20, 250*time.Milliseco
 func (l *Lease) jeopardyAt() Instant { return l.confirmed + l.TTL*3/5 }
 
 // HasRoom reports whether the lease can take a member at all.
-func (l *Lease) HasRoom() bool { return !l.IsOver && len(l.members) < capacity }
+func (l *Lease) HasRoom() bool { return !l.IsOver && len(l.members)+len(l.groups) < capacity }
 
 // Admits is false if a renewal is late, because a grant would then begin with little time.
 func (l *Lease) Admits(now Instant) bool { return l.HasRoom() && now < l.confirmed+l.TTL*5/12 }
@@ -237,10 +237,46 @@ func (l *Lease) confirm(sent Instant, valid time.Duration) {
 	}
 }
 
-// A Loss is a grant that an operator has ended.
+// A DrainKind says who asks for a drain.
+type DrainKind string
+
+const (
+	HandOver    DrainKind = "hand-over"
+	Eviction    DrainKind = "eviction"
+	Preemption  DrainKind = "preemption"
+	UnknownKind DrainKind = "unknown"
+)
+
+// Drain applies a request to release a grant. It must come before the News of the same response.
+func (l *Lease) Drain(now Instant, id, token uint64, kind DrainKind) {
+	l.Advance(now)
+	m := l.living(id)
+	if m == nil {
+		return
+	}
+	if m.drains == nil {
+		m.drains = map[uint64]DrainKind{}
+	}
+	before := m.Drain()
+	if m.drains[m.drainKey(token)] = kind; m.Drain() != before {
+		l.touch(m)
+	}
+}
+
+// living returns the member with a request id, unless it is over.
+func (l *Lease) living(id uint64) *Member {
+	for _, m := range [...]*Member{l.members[id], l.groups[id]} {
+		if m != nil && m.End == "" {
+			return m
+		}
+	}
+	return nil
+}
+
+// A Loss is a grant that the cluster has ended.
 type Loss struct {
 	ID, Token uint64
-	// Cause is Evicted, Deleted, HandedOver, Expired if the right was withdrawn, or empty.
+	// Cause is Evicted, Deleted, HandedOver, Expired if the grant was withdrawn, or empty.
 	Cause State
 }
 
@@ -256,9 +292,12 @@ func (l *Lease) News(now Instant, count, index uint64, losses []Loss) {
 	if unknown < listed {
 		losses = losses[listed-unknown:]
 	}
-	for _, loss := range losses {
-		if m := l.members[loss.ID]; m != nil && m.End == "" {
-			m.lose(loss)
+	// The loss that has withdrawn the other latches of a group has the better reason, so it goes first.
+	for _, isLast := range [...]bool{false, true} {
+		for _, loss := range losses {
+			if m := l.living(loss.ID); m != nil && isLast == (m.isGroup() && loss.Cause == Expired) {
+				m.lose(loss)
+			}
 		}
 	}
 	if unknown <= listed {

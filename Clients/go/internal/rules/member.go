@@ -17,6 +17,7 @@ const (
 	Evicted     State = "evicted"
 	Deleted     State = "deleted"
 	HandedOver  State = "handed-over"
+	Preempted   State = "preempted"
 	Denied      State = "denied"
 	Unconfirmed State = "unconfirmed"
 	Ended       State = "ended"
@@ -43,7 +44,8 @@ func (s State) or(other State) State {
 // isGone reports whether the cluster has no such participant after this cause.
 func (s State) isGone() bool { return s == Evicted || s == Deleted }
 
-// A Member is one place in a latch, with at most one grant. The driver only reads its fields.
+// A Member is one place in a latch, with at most one grant. A group is one member with several
+// request ids. The driver only reads its fields.
 type Member struct {
 	// Owner is the driver's own object.
 	Owner any
@@ -61,6 +63,10 @@ type Member struct {
 	MustRelease bool
 
 	lease *Lease
+	// size counts the request ids.
+	size uint64
+	// drains has the kinds of the reported drains, by drainKey. A drain may come before its grant.
+	drains map[uint64]DrainKind
 	// index is the log index of the newest place.
 	index uint64
 	// doubt says why renewals may not keep the grant. Its deadline is then frozen. doubts counts such news.
@@ -80,14 +86,20 @@ type Member struct {
 }
 
 // Join adds a member whose wait ends at limit.
-func (l *Lease) Join(now, limit Instant, owner any) *Member {
+func (l *Lease) Join(now, limit Instant, owner any) *Member { return l.JoinGroup(now, limit, 1, owner) }
+
+// JoinGroup is Join for so many latches.
+func (l *Lease) JoinGroup(now, limit Instant, size int, owner any) *Member {
 	l.Advance(now)
-	l.lastID++
-	m := &Member{Owner: owner, ID: l.lastID, Limit: limit, lease: l, frozen: Never, alarm: Never}
+	m := &Member{Owner: owner, ID: l.lastID + 1, Limit: limit, lease: l, size: uint64(size), frozen: Never, alarm: Never}
+	l.lastID += m.size
 	if l.IsOver {
 		m.end(Ended)
 	} else {
 		l.members[m.ID] = m
+		for id := m.ID + 1; id < m.ID+m.size; id++ {
+			l.groups[id] = m
+		}
 	}
 	return m
 }
@@ -114,6 +126,24 @@ func (m *Member) Deadline() Instant { return Least(m.lease.deadline, m.frozen) }
 
 // EndsAt returns the moment at which the grant ends without a further renewal.
 func (m *Member) EndsAt() Instant { return m.Deadline() - m.lease.lead() }
+
+// Drain returns the kind of the request to release the grant, or "".
+func (m *Member) Drain() DrainKind {
+	if !m.HasBegun {
+		return ""
+	}
+	return m.drains[m.drainKey(m.Token)]
+}
+
+// drainKey is the same for all tokens of a group, because that has only one grant.
+func (m *Member) drainKey(token uint64) uint64 {
+	if m.isGroup() {
+		return 0
+	}
+	return token
+}
+
+func (m *Member) isGroup() bool { return m.size > 1 }
 
 // IsKnown reports whether the cluster may have the member, now or later.
 func (m *Member) IsKnown() bool { return m.lease.members[m.ID] == m }
@@ -159,13 +189,13 @@ func (m *Member) Place(now Instant, ticket Ticket, place Place) {
 	case place.State == Busy || place.State == Skipped:
 		m.vanish(place.State)
 	case place.State == Out && !m.isPlaced:
-		m.vanish(UsedUp)
+		m.putOut(UsedUp)
 	case place.State == Out && place.Cause.isGone():
-		m.vanish(place.Cause)
+		m.putOut(place.Cause)
 	case place.State == Out && m.doubt == Denied:
-		m.vanish(Denied)
+		m.putOut(Denied)
 	case place.State == Out:
-		m.vanish(Ended)
+		m.putOut(Ended)
 	case place.Index >= m.index:
 		m.stand(ticket, place)
 	}
@@ -192,6 +222,8 @@ func (m *Member) stand(ticket Ticket, place Place) {
 		m.begin()
 	case !m.HasBegun:
 		m.Token = 0
+	case place.Token != m.Token && m.isGroup():
+		m.withdraw(HandedOver)
 	case place.Token != m.Token:
 		m.leave(HandedOver)
 	case isFresh && ticket == Ticket(m.doubts):
@@ -233,6 +265,12 @@ func (m *Member) begin() {
 
 func (m *Member) lose(loss Loss) {
 	switch {
+	case loss.Cause == Expired && m.drains[m.drainKey(loss.Token)] == Preemption:
+		m.withdraw(Preempted)
+	case loss.Cause == Expired && m.isGroup():
+		m.withdraw(Denied)
+	case m.isGroup():
+		m.withdraw(loss.Cause.or(Ended))
 	case loss.Cause == HandedOver:
 		if m.passedOn = Most(m.passedOn, loss.Token); m.Token <= loss.Token {
 			m.takeToken(HandedOver)
@@ -243,11 +281,27 @@ func (m *Member) lose(loss Loss) {
 		m.leave(Denied)
 	case loss.Cause.isGone():
 		m.vanish(loss.Cause)
-	case m.HasBegun:
-		// A newer server may have a cause that does not free the latch.
-		m.endUnderWork(Ended)
 	default:
-		m.leave(Ended)
+		// A newer server may have a cause that does not free the latch.
+		m.withdraw(Ended)
+	}
+}
+
+// withdraw ends a member that the cluster keeps until its Release.
+func (m *Member) withdraw(why State) {
+	if m.HasBegun {
+		m.endUnderWork(why)
+	} else {
+		m.leave(why)
+	}
+}
+
+// putOut applies Out. The other latches of a group are only withdrawn, so it needs its Release.
+func (m *Member) putOut(why State) {
+	if m.isGroup() {
+		m.withdraw(why)
+	} else {
+		m.vanish(why)
 	}
 }
 
@@ -322,6 +376,9 @@ func (m *Member) free() {
 func (m *Member) forget() {
 	if l := m.lease; m.IsKnown() {
 		delete(l.members, m.ID)
+		for id := m.ID + 1; id < m.ID+m.size; id++ {
+			delete(l.groups, id)
+		}
 		m.MustRelease, l.lastUse = false, l.now
 		m.setAlarm(Never)
 		l.touch(m)

@@ -64,7 +64,7 @@ func main() {
 			tasks[id] = t
 			start(func() {
 				defer close(t.done)
-				if err := command(t, ctx, arguments[0], numbers(arguments[1:])); ctx.Err() == nil {
+				if err := command(t, ctx, arguments[0], arguments[1:]); ctx.Err() == nil {
 					t.fail(err)
 				}
 			})
@@ -77,7 +77,7 @@ func main() {
 	client.Close()
 }
 
-var commands = map[string]func(t *task, ctx context.Context, latch string, numbers []int) error{
+var commands = map[string]func(t *task, ctx context.Context, latch string, words []string) error{
 	"take": (*task).take, "elect": (*task).elect, "get": (*task).get, "observe": (*task).observe,
 }
 
@@ -92,16 +92,35 @@ func numbers(words []string) (all []int) {
 	return all
 }
 
+func modes(words []string) (options []latchd.Option) {
+	for _, word := range words {
+		switch key, value, _ := strings.Cut(word, "="); key {
+		case "shared":
+			options = append(options, latchd.Shared())
+		case "priority":
+			options = append(options, latchd.Priority(numbers([]string{value})[0]))
+		case "preempt":
+			options = append(options, latchd.Preempt(time.Duration(numbers([]string{value})[0])*time.Millisecond))
+		case "also":
+			options = append(options, latchd.Also(value))
+		default:
+			log.Fatalf("the option %q is not known", word)
+		}
+	}
+	return options
+}
+
 func ms(count int) time.Duration { return time.Duration(count) * time.Millisecond }
 
-func (t *task) take(ctx context.Context, latch string, n []int) error {
+func (t *task) take(ctx context.Context, latch string, words []string) error {
+	n := numbers(words[:4])
 	options := []latchd.Option{
 		latchd.Participant(t.id), latchd.TTL(ms(n[0])), latchd.Slots(n[2]), latchd.MinInterval(ms(n[3])),
 	}
 	if n[1] >= 0 {
 		options = append(options, latchd.Wait(ms(n[1])))
 	}
-	grant, err := client.Acquire(ctx, latch, options...)
+	grant, err := client.Acquire(ctx, latch, append(options, modes(words[4:])...)...)
 	if err != nil {
 		return err
 	}
@@ -110,16 +129,30 @@ func (t *task) take(ctx context.Context, latch string, n []int) error {
 	return nil
 }
 
-func (t *task) elect(ctx context.Context, latch string, n []int) error {
+func (t *task) elect(ctx context.Context, latch string, words []string) error {
 	return client.Elect(ctx, latch, func(ctx context.Context, grant *latchd.Grant) error {
 		t.hold(ctx, grant)
 		return nil
-	}, latchd.Participant(t.id), latchd.TTL(ms(n[0])))
+	}, append(modes(words[1:]), latchd.Participant(t.id), latchd.TTL(ms(numbers(words[:1])[0])))...)
 }
 
 func (t *task) hold(ctx context.Context, grant *latchd.Grant) {
 	t.grant.Store(grant)
-	fmt.Println(t.id, "held", grant.Token, grant.Slot)
+	held := []any{t.id, "held"}
+	for _, part := range grant.Parts() {
+		held = append(held, part.Token, part.Slot)
+	}
+	fmt.Println(held...)
+	select {
+	case <-grant.Draining():
+	case <-ctx.Done():
+	case <-grant.Context().Done():
+	}
+	select {
+	case <-grant.Draining():
+		fmt.Println(t.id, "draining")
+	default:
+	}
 	select {
 	case <-ctx.Done():
 	case <-grant.Context().Done():
@@ -146,7 +179,7 @@ func (t *task) publish(value string) {
 	}
 }
 
-func (t *task) get(ctx context.Context, name string, _ []int) error {
+func (t *task) get(ctx context.Context, name string, _ []string) error {
 	latch, err := client.Get(ctx, name)
 	if err != nil {
 		return err
@@ -154,7 +187,7 @@ func (t *task) get(ctx context.Context, name string, _ []int) error {
 	return t.show(latch)
 }
 
-func (t *task) observe(ctx context.Context, name string, _ []int) error {
+func (t *task) observe(ctx context.Context, name string, _ []string) error {
 	return client.Observe(ctx, name, t.show)
 }
 

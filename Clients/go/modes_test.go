@@ -1,0 +1,145 @@
+package latchd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"testing"
+	"time"
+
+	pb "example.com/latchd/latchdv1"
+)
+
+// grantAll gives each latch its request id as the token.
+func grantAll(r *pb.AcquireRequest, stream acquireStream) error {
+	answer := holding(r.RequestId)
+	for i := 0; len(r.Also) > 0 && i <= len(r.Also); i++ {
+		answer.Grants = append(answer.Grants, &pb.GroupGrant{FencingToken: r.RequestId + uint64(i), Slot: uint32(i)})
+	}
+	return stream.Send(answer)
+}
+
+func drain(id uint64, kind pb.DrainKind) *pb.LeaseState {
+	return &pb.LeaseState{Drains: []*pb.DrainState{{RequestId: id, FencingToken: id, Kind: kind}}}
+}
+
+func TestSenselessModesNeedNoNetwork(t *testing.T) {
+	_, client, ctx := start(t)
+	var many []string
+	for i := 0; i < 64; i++ {
+		many = append(many, fmt.Sprint(i))
+	}
+	preempt := Preempt(DefaultDrain)
+	for want, options := range map[string][]Option{
+		"Shared cannot be combined with Slots":     {Shared(), Slots(2)},
+		"Shared cannot be combined with Priority":  {Shared(), Priority(-1)},
+		"Also cannot be combined with MinInterval": {Also("b"), MinInterval(time.Hour)},
+		"Also cannot be combined with Preempt":     {Also("b"), preempt},
+		"skip the work":                            {preempt, MinInterval(time.Hour)},
+		"only try":                                 {preempt, Wait(0)},
+		"not 0s":                                   {Preempt(0)},
+		"a bare number":                            {Preempt(30)},
+		`"a" is named twice`:                       {Also("b", "a")},
+		`"b" is named twice`:                       {Also("b"), Also("b")},
+		"is empty":                                 {Also("")},
+		"not 65":                                   {Also(many...)},
+	} {
+		_, err := client.Acquire(ctx, "a", options...)
+		expect(t, err, ErrInvalid, "")
+		expectText(t, err.Error(), want)
+	}
+}
+
+func TestModesNeverBecomeAPlainLock(t *testing.T) {
+	f, client, ctx := start(t)
+	for _, isLevel1 := range []bool{true, false} {
+		f.set(func() { f.isLevel1 = isLevel1 })
+		for _, option := range []Option{Shared(), Priority(1), Preempt(DefaultDrain), Also("b")} {
+			err := client.Elect(ctx, "a", nil, option)
+			expect(t, err, ErrRefused, "upgrade-needed")
+			expectText(t, err.Error(), "cluster version 3")
+		}
+	}
+	if len(f.acquired) > 0 {
+		t.Error("Acquire was sent")
+	}
+}
+
+func TestAGroupEndsWithAnyLatchAndIsReleasedAfterTheWork(t *testing.T) {
+	f, client, ctx := start(t)
+	f.set(func() { f.inMode = grantAll })
+	group, single := take(ctx, t, client, "a", Also("b", "c")), take(ctx, t, client, "d")
+	want := []Part{{"a", 1, 0, 0}, {"b", 2, 0, 1}, {"c", 3, 0, 2}}
+	if !reflect.DeepEqual(group.Parts(), want) || single.Token != 4 {
+		t.Fatal(group.Parts(), single.Token)
+	}
+	f.losses <- loss(1, 3, pb.Cause_CAUSE_EVICTED)
+	expectLoss(t, group, LostEvicted)
+	must(t, single.Release())
+	must(t, group.Release())
+	if first, second := next(t, f.released), next(t, f.released); first.RequestId != 4 || second.RequestId != 1 {
+		t.Error(first, second)
+	}
+}
+
+func TestAPlainGrantOnlyShowsADrain(t *testing.T) {
+	f, client, ctx := start(t)
+	grant := take(ctx, t, client, "a")
+	early := grant.Draining()
+	f.losses <- drain(1, pb.DrainKind_DRAIN_KIND_PREEMPTION)
+	next(t, early)
+	must(t, grant.Context().Err())
+	f.losses <- loss(1, 1, pb.Cause_CAUSE_EXPIRED)
+	expectLoss(t, grant, LostPreempted)
+	next(t, grant.Draining())
+}
+
+func TestAnElectionStepsDownAndQueuesAgain(t *testing.T) {
+	f, client, ctx := start(t)
+	done := errors.New("done")
+	var reasons []string
+	err := client.Elect(ctx, "a", func(ctx context.Context, grant *Grant) error {
+		if grant.Token == 3 {
+			return done
+		}
+		f.losses <- drain(grant.Token, pb.DrainKind_DRAIN_KIND_HAND_OVER)
+		next(t, ctx.Done())
+		must(t, grant.Err())
+		if len(f.released) != int(grant.Token)-1 {
+			t.Error("the latch was released under the work")
+		}
+		if grant.Token == 2 {
+			return grant.Release()
+		}
+		return ctx.Err()
+	}, OnRetry(func(err error) { reasons = append(reasons, reasonOf(err)) }))
+	if err != done || !reflect.DeepEqual(reasons, []string{LostHandedOver, LostHandedOver}) {
+		t.Error(err, reasons)
+	}
+}
+
+func TestALateRepetitionOfAPreemptorIsNoTry(t *testing.T) {
+	var r request
+	Preempt(DefaultDrain)(&r)
+	sent := &pb.AcquireRequest{WaitMs: new(uint64)}
+	if r.addModes(sent); sent.GetWaitMs() != 1 || sent.GetPreemptDrainMs() != 30_000 {
+		t.Error(sent)
+	}
+}
+
+func TestAViewHasModesAndDrains(t *testing.T) {
+	holder := "a"
+	got := newLatch(&pb.LatchState{
+		Holder: &holder, Participants: []string{"a", "b", "c"}, PriorityPauseMs: 5,
+		Modes:  []*pb.ParticipantMode{{GroupSize: 2, HearsDrain: true}, {Position: 2, Priority: -1, Preempts: true}},
+		Drains: []*pb.DrainState{{Kind: pb.DrainKind_DRAIN_KIND_HAND_OVER, Successor: "b"}},
+	})
+	want := Latch{
+		Holders: []Holder{{Name: "a", Mode: Mode{GroupSize: 2}, Drain: "hand-over", Successor: "b"}},
+		Waiting: []string{"b", "c"}, WaitingModes: []Mode{{}, {Priority: -1, Preempts: true}}, PrioritiesPaused: true,
+	}
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("%+v", got)
+	}
+}
