@@ -7,6 +7,17 @@ extension Metrics {
         page.counters(
             "latchd_terms_total", "Terms of latches that began, by cause.",
             Cause.allCases.map { (["cause": $0.word], reading.terms[$0] ?? 0) })
+        let ends: [DrainEnd] = [false, true].flatMap { isPreemption in
+            [false, true].map { DrainEnd(isForced: $0, isPreemption: isPreemption) }
+        }
+        page.counters(
+            "latchd_drains_total",
+            "Terms that ended during a drain, by who asked and how it ended.",
+            ends.map { end in
+                let asker: String = end.isPreemption ? "preemption" : "operator"
+                let way: String = end.isForced ? "forced" : "in_time"
+                return (["by": asker, "end": way], reading.drains[end] ?? 0)
+            })
         page.histogram(
             "latchd_failover_gap_seconds",
             "Time from the last sign of life of an expired holder to the next grant.",

@@ -30,6 +30,8 @@ package final class TermMeter: TermObserver, @unchecked Sendable {
         /// The longest time for which an evicted or replaced holder may have continued to act, in
         /// milliseconds.
         var overlaps = Histogram(bounds: Histogram.millisecondBounds)
+        /// The number of terms that ended during a drain.
+        var drains: [DrainEnd: UInt64] = [:]
         /// The changes, oldest first.
         var changes: [Change] = []
         /// The newest deleted latches, oldest first. Their numbers count with those of `changes`.
@@ -63,11 +65,17 @@ package final class TermMeter: TermObserver, @unchecked Sendable {
 
     package func termEnded(_ record: TermRecord, of name: PrimitiveName) {
         append(Change(number: count + 1, name: name, record: record, isEnd: true))
-        reading.incidents.note(record, of: name)
+        noteEnd(record, of: name, overlap: 0)
     }
 
     package func termPassedOn(_ record: TermRecord, of name: PrimitiveName, to next: TermRecord) {
-        reading.incidents.note(record, of: name, overlap: next.overlapBoundMilliseconds)
+        noteEnd(record, of: name, overlap: next.overlapBoundMilliseconds)
+    }
+
+    private func noteEnd(_ record: TermRecord, of name: PrimitiveName, overlap: UInt64) {
+        reading.incidents.note(record, of: name, overlap: overlap)
+        guard let drain = record.drain, record.ended?.index ?? 0 > lastOldIndex else { return }
+        reading.drains[drain, default: 0] &+= 1
     }
 
     package func latchDeleted(_ deleted: DeletedLatch) {

@@ -91,6 +91,13 @@ struct LaneTests {
         #expect(lane.shared == true && lane.tracks.map(\.terms.last?.shared) == [true, true])
         #expect(lane.waitingModes?.map { $0?.priority } == [5])
         #expect(lane.tracks.map(\.holder?.drain?.kind) == ["preemption", "preemption"])
+
+        for number in UInt64(1)...2 {
+            _ = await node.apply(.release(ParticipantKey(lease: lease, requestID: number)))
+        }
+        try await node.poll("/metrics") { _, body in
+            body.contains("latchd_drains_total{by=\"preemption\",end=\"in_time\"} 2\n") ? () : nil
+        }
         await node.stop()
     }
 
