@@ -114,6 +114,17 @@ struct StructureTests {
         #expect(wrong.map(\.path) == [])
     }
 
+    /// A debug build has ICU's data, so no other test would notice.
+    @Test("the programs use nothing that needs the data of ICU")
+    func noLocales() {
+        let needy =
+            #/\b(\w+Formatter|Calendar|TimeZone|Locale|NSRegularExpression)\b|\.formatted\((?!\.iso8601)/#
+            .wordBoundaryKind(.simple)
+        let wrong = SourceTree.swiftFiles.filter { $0.target != nil && $0.code.contains(needy) }
+        #expect(wrong.map(\.path) == [])
+        #expect("Date().formatted()".contains(needy) && "Calendar.current".contains(needy))
+    }
+
     @Test("a `default:` says which open set it stands for")
     func defaults() {
         expectNone(SourceTree.swiftFiles.filter { $0.target != nil }.flatMap(Checks.defaults))

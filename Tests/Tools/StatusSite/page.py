@@ -173,6 +173,8 @@ class Story:
             for words in ("worker-7 expired after 5.", "inner failed with exit status 3. Nobody took slot 1",
                           "deleted while <script>"):
                 expect(f"the changes tell {words}: {tab.text('#changes')}", words in tab.text("#changes"))
+            for words in ("host-b was evicted", "worker-7 expired", "inner failed with exit status 3"):
+                expect(f"the bad ends tell {words}: {tab.text('#incidents')}", words in tab.text("#incidents"))
         self.photograph("ends")
         self.visit(3, "#latch=pool", lambda other: "59 min" in other.text("#facts") and "skips" in other.text("#facts"))
         log = self.cluster.output(1)
@@ -247,6 +249,7 @@ class Story:
         tab = self.tabs[last]
         expect("nobody leads, and the age", "nobody leads: what is shown may be" in tab.text("#source"))
         expect("the check tells how many are needed", "2 of 3 members are needed" in tab.text("#members"))
+        until("the advice", 10, lambda: "latchd recover" in tab.text("#advice") and "--join" not in tab.text("#members"))
         expect("the latches are still there", len(self.names(tab)) == LATCHES + 1)
         tab.type("#search", "host-b")
         until("search without a quorum", 10, lambda: self.names(tab) == ["payments-primary"])
