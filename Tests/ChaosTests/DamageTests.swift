@@ -36,6 +36,8 @@ struct DamageTests {
         21 c5 n1 38ms..39ms grant-lease ttl=4s => opened session=20 @20
         22 c5 n1 40ms..41ms acquire "c" lease=20 request=1 participant="u" slots=2 interval=1s => \
         holding session=21 term=1 token=21 @21
+        23 c5 n1 42ms..43ms acquire "d" lease=20 request=3 participant="w" hears => \
+        holding session=22 term=1 token=22 @22
         """
 
     private func history() throws -> [ClientOperation] { try HistoryText.parse(Self.good) }

@@ -79,14 +79,28 @@ package enum Call: Hashable, Sendable {
     /// A publish by a holder that came by Acquire. Each attempt is a command of its own.
     case publishUnderLease(latch: String, lease: UInt64, token: UInt64, value: String)
 
+    /// An operator asks the holder with `token` to release. After so many milliseconds the latch is
+    /// handed over to `to`, or without it the holder is evicted.
+    case drain(latch: String, token: UInt64, to: String?, milliseconds: UInt64)
+
     /// A call of etcd's API. Its locks and leases are apart from all others.
     case keyed(KeyCall)
 }
 
-/// The number of slots and the minimum interval that an Acquire asks for.
+/// The number of slots, the minimum interval and the modes that an Acquire asks for.
 package struct Sharing: Hashable, Sendable {
     package var slots: UInt64
     package var intervalMilliseconds: UInt64
+    package var isReader = false
+    package var priority = 0
+    package var preemptMilliseconds: UInt64?
+    package var hearsDrain = false
+    /// The request ids of its group. Each latch of a group has operations of its own.
+    package var group: ClosedRange<UInt64>?
+
+    package var hasMode: Bool {
+        self != Sharing(slots: slots, intervalMilliseconds: intervalMilliseconds)
+    }
 
     package init(slots: UInt64 = 1, intervalMilliseconds: UInt64 = 0) {
         self.slots = slots
@@ -158,12 +172,14 @@ package struct RenewalAnswer: Hashable, Sendable {
     }
 }
 
-/// A grant of a lease that an operator has ended.
+/// A grant of a lease that the cluster has ended.
 package struct ReportedLoss: Hashable, Sendable {
     package enum Cause: String, CaseIterable, Hashable, Sendable {
         case evicted
         case handedOver = "handed-over"
         case deleted
+        /// By a preemption, or by the loss of another latch of the group.
+        case withdrawn
     }
 
     package var requestID: UInt64
@@ -220,7 +236,7 @@ extension Call {
             .evict(let latch, _, _, _), .read(let latch, _), .frame(let latch, _, _, _),
             .acquire(let latch, _, _, _, _, _, _), .handOverUnderLease(let latch, _, _, _),
             .publishUnderLease(let latch, _, _, _), .keyed(.lock(let latch, _)),
-            .keyed(.look(let latch, _)), .keyed(.unlock(let latch, _)):
+            .keyed(.look(let latch, _)), .keyed(.unlock(let latch, _)), .drain(let latch, _, _, _):
             latch
         case .grantLease, .renewLease, .revokeLease, .release, .keyed: ""
         }
@@ -236,7 +252,7 @@ extension Call {
             .publishUnderLease(_, let lease, _, _):
             lease
         case .grantLease, .openSession, .keepAlive, .closeSession, .deleteLatch, .join, .leave,
-            .handOver, .publish, .evict, .read, .frame, .keyed:
+            .handOver, .publish, .evict, .read, .frame, .keyed, .drain:
             nil
         }
     }
@@ -247,7 +263,7 @@ extension Call {
         case .grantLease, .renewLease, .revokeLease, .release: true
         case .acquire, .handOverUnderLease, .publishUnderLease, .openSession, .keepAlive,
             .closeSession, .deleteLatch, .join, .leave, .handOver, .publish, .evict, .read, .frame,
-            .keyed:
+            .keyed, .drain:
             false
         }
     }
@@ -256,7 +272,7 @@ extension Call {
     package var session: UInt64? {
         switch self {
         case .openSession, .deleteLatch, .evict, .grantLease, .renewLease, .revokeLease, .acquire,
-            .release, .handOverUnderLease, .publishUnderLease, .keyed:
+            .release, .handOverUnderLease, .publishUnderLease, .keyed, .drain:
             nil
         case .keepAlive(_, let session), .closeSession(_, let session),
             .join(_, let session, _, _), .leave(_, let session, _, _),
@@ -272,7 +288,7 @@ extension Call {
         case .join(_, _, let request, _), .leave(_, _, let request, _),
             .handOver(_, _, let request, _, _), .publish(_, _, let request, _, _):
             request
-        case .evict, .handOverUnderLease, .publishUnderLease: 0
+        case .evict, .handOverUnderLease, .publishUnderLease, .drain: 0
         case .openSession, .keepAlive, .closeSession, .deleteLatch, .read, .frame, .grantLease,
             .renewLease, .revokeLease, .acquire, .release, .keyed:
             nil

@@ -133,9 +133,11 @@ private struct LineParser {
                 latch: try quoted(), lease: try value("lease="), requestID: try value("request="),
                 participant: try text("participant="), value: try optionalText("value=") ?? "",
                 wait: skip("wait=") ? try milliseconds("") : nil,
-                sharing: Sharing(
-                    slots: try optional("slots=") ?? 1,
-                    intervalMilliseconds: skip("interval=") ? try milliseconds("") : 0))
+                sharing: try sharing())
+        case "drain":
+            return .drain(
+                latch: try quoted(), token: try value("token="), to: try optionalText("to="),
+                milliseconds: try milliseconds("time="))
         case "release":
             return .release(lease: try value("lease="), requestID: try value("request="))
         case "etcd-grant": return .keyed(.grant(ttlMilliseconds: try milliseconds("ttl=")))
@@ -147,6 +149,21 @@ private struct LineParser {
         default:  // default: open set (words of a file)
             throw LineFailure("there is no call \"\(verb)\"")
         }
+    }
+
+    private mutating func sharing() throws(LineFailure) -> Sharing {
+        var sharing = Sharing(
+            slots: try optional("slots=") ?? 1,
+            intervalMilliseconds: skip("interval=") ? try milliseconds("") : 0)
+        sharing.isReader = skip("reader")
+        if skip("priority=") { sharing.priority = try integer(try word("a number"), "priority") }
+        if skip("preempt=") { sharing.preemptMilliseconds = try milliseconds("") }
+        sharing.hearsDrain = skip("hears")
+        guard let first = try optional("first=") else { return sharing }
+        let last = try value("last=")
+        guard last > first, last - first < 64 else { throw LineFailure("a group has 2 to 64 ids") }
+        sharing.group = first...last
+        return sharing
     }
 
     private mutating func outcome() throws(LineFailure) -> Outcome {

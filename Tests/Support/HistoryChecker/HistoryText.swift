@@ -76,7 +76,10 @@ package enum HistoryText {
             if sharing.intervalMilliseconds > 0 {
                 words.append("interval=\(length(sharing.intervalMilliseconds))")
             }
-            return words
+            return words + Self.words(ofModes: sharing)
+        case .drain(_, let token, let target, let time):
+            return ["drain", latch, "token=\(token)"] + (target.map { ["to=\(quote($0))"] } ?? [])
+                + ["time=\(length(time))"]
         case .release(let lease, let request):
             return ["release", "lease=\(lease)", "request=\(request)"]
         case .handOverUnderLease(_, let lease, let token, let target):
@@ -90,6 +93,15 @@ package enum HistoryText {
         case .keyed(.look(_, let key)): return ["etcd-look", latch, "key=\(key)"]
         case .keyed(.unlock(_, let key)): return ["etcd-unlock", latch, "key=\(key)"]
         }
+    }
+
+    private static func words(ofModes sharing: Sharing) -> [String] {
+        var words = sharing.isReader ? ["reader"] : []
+        if sharing.priority != 0 { words.append("priority=\(sharing.priority)") }
+        if let time = sharing.preemptMilliseconds { words.append("preempt=\(length(time))") }
+        if sharing.hearsDrain { words.append("hears") }
+        return words + optional("first", sharing.group?.first)
+            + optional("last", sharing.group?.last)
     }
 
     private static func length(_ milliseconds: UInt64) -> String {

@@ -19,7 +19,8 @@ extension LeaseScans {
                 return fail("a grant is lost once: lease \(id)", [known.position])
             }
             if let acquisition = facts.acquisitions[key], !hasCause(known, acquisition) {
-                return fail("only an operator's call causes a loss: lease \(id)", [known.position])
+                return fail(
+                    "each loss has its cause, and none is early: lease \(id)", [known.position])
             }
         }
         // Two slots can have one token, so a token names no grant of a shared latch.
@@ -58,18 +59,25 @@ extension LeaseScans {
         return nil
     }
 
-    /// Returns whether an operator has sent a call that explains the loss.
+    /// Returns whether a call explains the loss.
     private func hasCause(_ known: Known, _ acquisition: Leases.Acquisition) -> Bool {
-        let calls: [Int] =
-            switch known.loss.cause {
-            case .evicted: facts.evicts[acquisition.name, default: []]
-            case .deleted: facts.deletes[acquisition.latch, default: []]
-            case .handedOver:
-                facts.handOvers[acquisition.latch, default: []].filter {
-                    isOperatorsHandOver($0, of: known.loss.token)
-                }
-            }
-        return facts.firstSent(calls, for: acquisition) <= arrival(known.position)
+        let (token, seen) = (known.loss.token, arrival(known.position))
+        func isSent(_ calls: [Int]?) -> Bool {
+            facts.firstSent(calls ?? [], for: acquisition) <= seen
+        }
+        let isMoved =
+            isSent(
+                facts.handOvers[acquisition.latch]?.filter { isOperatorsHandOver($0, of: token) })
+            || facts.forcedFrom(acquisition, token: token) <= seen
+        return switch known.loss.cause {
+        case .deleted: isSent(facts.deletes[acquisition.latch])
+        case .handedOver: isMoved
+        case .withdrawn: facts.withdrawalFrom(acquisition) <= seen
+        // A hand-over takes a member or a withdrawn grant out.
+        case .evicted:
+            isSent(facts.evicts[acquisition.name])
+                || isMoved && facts.shared.contains(acquisition.latch)
+        }
     }
 
     private func isOperatorsHandOver(_ position: Int, of token: UInt64) -> Bool {

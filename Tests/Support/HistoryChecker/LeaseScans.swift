@@ -140,7 +140,11 @@ struct LeaseScans {
                 $0.requestID == acquisition.key.request && $0.cause != .handedOver
             }
         }
-        for place in presence(of: acquisition) {
+        // A withdrawn grant is out for its client, and stays in its latch for a while. So may a
+        // member of a group, unless the group has only tried.
+        let isRefused = acquisition.isTry && acquisition.id == nil
+        let lingers = acquisition.sharing.hasMode && !isRefused
+        for place in lingers ? places(of: acquisition) : presence(of: acquisition) {
             guard let end = ends.first(where: { includes(place, $0) }) else { continue }
             return fail(
                 "a used-up request id never holds or waits again: \(describe(acquisition.key))",

@@ -58,6 +58,8 @@ struct Leases: Sendable {
     }
 
     let history: [ClientOperation]
+    /// How much faster than the clients' clock the cluster's may be, in nanoseconds.
+    let tolerance: UInt64
     private(set) var leases: [UInt64: Lease] = [:]
     private(set) var acquisitions: [Key: Acquisition] = [:]
     /// The ids of all sessions that make a call.
@@ -68,13 +70,17 @@ struct Leases: Sendable {
     private(set) var deletes: [String: [Int]] = [:]
     /// For each latch, the hand-overs that may have taken effect.
     private(set) var handOvers: [String: [Int]] = [:]
-    /// The latches for which an Acquire has asked for several slots or an interval.
+    /// For each latch, the drains that may have taken effect, and the acquisitions that preempt.
+    private(set) var drains: [String: [Int]] = [:]
+    private(set) var preemptors: [String: [Key]] = [:]
+    /// The latches with a drain, or with an Acquire for several slots, an interval or a mode.
     private(set) var shared: Set<String> = []
     private var names: [Name: [Key]] = [:]
     private var joined: Set<Name> = []
 
     init(_ history: [ClientOperation], tolerance: UInt64) {
-        self.history = history
+        (self.history, self.tolerance) = (history, tolerance)
+        for case .drain(let latch, _, _, _) in history.lazy.map(\.call) { shared.insert(latch) }
         guard history.contains(where: { $0.call.lease != nil }) else { return }
         for position in history.indices {
             noteLife(at: position)
@@ -87,7 +93,10 @@ struct Leases: Sendable {
         }
         for (position, operation) in history.enumerated() {
             if case .release(let lease, let request) = operation.call, operation.mayHaveEffect {
-                acquisitions[Key(lease: lease, request: request)]?.releases.append(position)
+                let group = acquisitions[Key(lease: lease, request: request)]?.sharing.group
+                for request in group ?? request...request {
+                    acquisitions[Key(lease: lease, request: request)]?.releases.append(position)
+                }
             } else if case .acquire(_, let lease, let request, _, _, _, _) = operation.call,
                 operation.outcome == .refused(reason: "limit")
             {
@@ -176,6 +185,8 @@ struct Leases: Sendable {
             deletes[latch, default: []].append(position)
         case .handOver(let latch, _, _, _, _), .handOverUnderLease(let latch, _, _, _):
             handOvers[latch, default: []].append(position)
+        case .drain(let latch, _, _, _):
+            drains[latch, default: []].append(position)
         case .openSession, .keepAlive, .closeSession, .leave, .publish, .read, .frame, .grantLease,
             .renewLease, .revokeLease, .release, .publishUnderLease, .keyed:
             break
@@ -187,6 +198,9 @@ struct Leases: Sendable {
         if facts.attempts.isEmpty {
             names[facts.name, default: []].append(facts.key)
             leases[facts.key.lease]?.acquisitions.append(facts.key)
+            if facts.sharing.preemptMilliseconds != nil {
+                preemptors[facts.latch, default: []].append(facts.key)
+            }
         }
         facts.attempts.append(position)
         facts.sent = min(facts.sent, history[position].invoked)

@@ -44,7 +44,7 @@ extension HistoryChecker {
                     (.handOver, .state), (.handOver, .done), (.handOver, .denied),
                     (.publish, .state), (.publish, .done), (.publish, .denied(.tokenMoved)),
                     (.evict, .state), (.evict, .done), (.evict, .denied),
-                    (.read, .state),
+                    (.drain, .state), (.drain, .done), (.drain, .denied), (.read, .state),
                     (.frame, .state), (.frame, .streamOpened), (.frame, .streamClosed):
                     true
                 case (.grantLease, .opened), (.renewLease, .renewed), (.revokeLease, .closed),
@@ -286,7 +286,7 @@ extension HistoryChecker {
         func isCommand(_ position: Int) -> Bool {
             switch history[position].call {
             case .openSession, .join, .leave, .handOver, .publish, .evict, .grantLease,
-                .handOverUnderLease, .publishUnderLease:
+                .handOverUnderLease, .publishUnderLease, .drain:
                 true
             case .keepAlive, .closeSession, .deleteLatch, .read, .frame, .renewLease, .revokeLease,
                 .acquire, .release, .keyed:

@@ -1,10 +1,10 @@
-/// The scans for latches with several slots or a minimum interval: never more than N holders, and
-/// never two terms within the interval. The replay and the search leave these latches out.
+/// The scans for latches with several slots, a minimum interval or a mode: never more than N
+/// holders, and never two terms within the interval. The replay and the search leave them out.
 ///
 /// A token is the number of its entry, so the tokens give the order of the grants.
 struct SlotScans {
     /// One term of one slot, as its client has seen it.
-    private struct Grant {
+    struct Grant {
         let acquisition: Leases.Acquisition
         let slot, term, token: UInt64
         /// The first answer that shows it, and the arrival of that answer.
@@ -21,7 +21,7 @@ struct SlotScans {
     let facts: Leases
     /// How much faster than the clients' clock an interval may pass, in nanoseconds.
     let tolerance: UInt64
-    private var history: [ClientOperation] { facts.history }
+    var history: [ClientOperation] { facts.history }
 
     func run() -> Report? {
         let shared = facts.acquisitions.values.filter { facts.shared.contains($0.latch) }
@@ -32,12 +32,12 @@ struct SlotScans {
             if let report = slotsHaveOneHolder(grants) ?? holdersAgree(grants) { return report }
             if let report = tokensGrow(grants, in: latch) { return report }
             if let report = intervalsPass(grants, in: latch) { return report }
-            if let report = skipsHaveAnInterval(all) { return report }
+            if let report = skipsHaveAnInterval(all) ?? scanModes(all, grants) { return report }
         }
         return nil
     }
 
-    private func fail(_ claim: String, _ grants: Grant...) -> Report {
+    func fail(_ claim: String, _ grants: Grant...) -> Report {
         let latch = HistoryText.quote(grants[0].acquisition.latch)
         return HistoryChecker.report(
             .scan, "\(claim): latch \(latch)", grants.map(\.position), of: history)
@@ -84,7 +84,8 @@ struct SlotScans {
         return grants
     }
 
-    /// A grant ends by its release, with its lease, by a hand-over, or by an operator.
+    /// A grant ends by its release, with its lease, by a hand-over, by an operator, or some time
+    /// after its withdrawal.
     private func earliestEnd(of token: UInt64, _ acquisition: Leases.Acquisition) -> UInt64 {
         let handOvers = facts.handOvers[acquisition.latch, default: []].filter { position in
             if case .handOver(_, _, _, token, _) = history[position].call { return true }
@@ -93,7 +94,8 @@ struct SlotScans {
         }
         return min(
             (acquisition.releases + handOvers).map { history[$0].invoked }.min() ?? .max,
-            facts.leases[acquisition.key.lease]?.mayEndFrom ?? 0, facts.removalFrom(acquisition))
+            facts.leases[acquisition.key.lease]?.mayEndFrom ?? 0, facts.removalFrom(acquisition),
+            facts.forcedFrom(acquisition, token: token), facts.withdrawnUntil(acquisition))
     }
 
     /// Whether a delete may stand between two grants. It ends intervals, and terms begin again.
@@ -108,7 +110,7 @@ struct SlotScans {
     private func slotsHaveOneHolder(_ grants: [Grant]) -> Report? {
         var last: [UInt64: Grant] = [:]
         for grant in grants {
-            guard grant.slot < grant.sharing.slots else {
+            guard grant.slot < (grant.sharing.isReader ? 1_000 : grant.sharing.slots) else {
                 return fail("a slot's number is below the number of slots", grant)
             }
             guard let former = last.updateValue(grant, forKey: grant.slot),

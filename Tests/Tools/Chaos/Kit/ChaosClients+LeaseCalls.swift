@@ -15,6 +15,8 @@ struct OwnLease: Sendable {
     var knownLosses: UInt64 = 0
     var lastRenewed = ContinuousClock.now
     var isOver = false
+    /// Whether the last renewal has reported a drain.
+    var isAsked = false
 
     /// Returns the next acquisition. No other one has its participant's name.
     mutating func next(_ latch: String, wait: UInt64?, hasValue: Bool) -> OwnAcquisition {
@@ -36,6 +38,29 @@ struct OwnAcquisition: Sendable {
     let value: String
     let wait: UInt64?
     var sharing = Sharing()
+    /// The further latches of its group.
+    var also: [String] = []
+
+    /// The calls of the history: one for each latch.
+    func calls(under lease: UInt64) -> [Call] {
+        zip([latch] + also, requestID...).map { latch, requestID in
+            .acquire(
+                latch: latch, lease: lease, requestID: requestID, participant: participant,
+                value: value, wait: wait, sharing: sharing)
+        }
+    }
+
+    func request(under lease: UInt64) -> Latchd_V1_AcquireRequest {
+        .with {
+            ($0.leaseID, $0.requestID, $0.latch) = (lease, requestID, ChaosClients.name(latch))
+            ($0.participant, $0.value, $0.also) = (participant, value, also.map(ChaosClients.name))
+            if let wait { $0.waitMs = wait }
+            ($0.slots, $0.minIntervalMs) = (UInt32(sharing.slots), sharing.intervalMilliseconds)
+            ($0.shared, $0.priority) = (sharing.isReader, Int32(sharing.priority))
+            if let time = sharing.preemptMilliseconds { $0.preemptDrainMs = time }
+            $0.hearsDrain = sharing.hearsDrain
+        }
+    }
 }
 
 // The calls of leases. Each attempt is recorded.
@@ -80,6 +105,10 @@ extension ChaosClients {
             }
             if let state = result.answer {
                 if state.lossCount > lease.knownLosses { recorder.count(.loss) }
+                for drain in state.drains {
+                    recorder.count(drain.kind == .preemption ? .preemption : .drain)
+                }
+                lease.isAsked = !state.drains.isEmpty
                 (lease.lastRenewed, lease.knownLosses) = (sent, state.lossCount)
                 return
             }
@@ -160,42 +189,43 @@ extension ChaosClients {
         _ acquisition: OwnAcquisition, _ lease: OwnLease, follows: Bool
     ) async -> AcquireAnswer? {
         let node = pickNode()
-        let call = Call.acquire(
-            latch: acquisition.latch, lease: lease.id, requestID: acquisition.requestID,
-            participant: acquisition.participant, value: acquisition.value, wait: acquisition.wait,
-            sharing: acquisition.sharing)
-        let request = Latchd_V1_AcquireRequest.with {
-            $0.leaseID = lease.id
-            $0.requestID = acquisition.requestID
-            $0.latch = Self.name(acquisition.latch)
-            $0.participant = acquisition.participant
-            $0.value = acquisition.value
-            if let wait = acquisition.wait { $0.waitMs = wait }
-            $0.slots = UInt32(acquisition.sharing.slots)
-            $0.minIntervalMs = acquisition.sharing.intervalMilliseconds
-            $0.reportPosition = random(below: 2) == 0
-        }
+        let calls = acquisition.calls(under: lease.id)
+        var request = acquisition.request(under: lease.id)
+        request.reportPosition = random(below: 2) == 0
         var options = attempt(at: node).options
         if follows { options.timeout = .milliseconds(lease.ttlMilliseconds / 3) }
         let last = Mutex<AcquireAnswer?>(nil)
         let invoked = recorder.now()
-        do {
-            try await connections[node].latchV1.acquire(request, options: options) { response in
-                for try await message in response.messages where !message.heartbeat {
-                    let answer = try AcquireAnswer(message)
-                    self.recorder.record(
-                        call, lease.client, node + 1, invoked, self.recorder.now(),
-                        .acquired(answer), message.index)
-                    last.withLock { $0 = answer }
-                    if !follows { return }
+        @Sendable func listen(
+            _ response: StreamingClientResponse<Latchd_V1_AcquireResponse>
+        ) async throws {
+            for try await message in response.messages where !message.heartbeat {
+                let (answers, returned) = (try AcquireAnswer.all(in: message), recorder.now())
+                // A HOLDING that lacks a latch leaves that one out, and the checker finds it.
+                let isHeld = message.state == .holding
+                for (number, call) in calls.enumerated() where !isHeld || number < answers.count {
+                    recorder.record(
+                        call, lease.client, node + 1, invoked, returned,
+                        .acquired(answers[isHeld ? number : 0]), message.index)
                 }
+                last.withLock { $0 = answers[0] }
+                if !follows { return }
+            }
+        }
+        do {
+            let stub = connections[node].latchV1
+            if acquisition.sharing.hasMode {
+                try await stub.acquireInMode(request, options: options, onResponse: listen)
+            } else {
+                try await stub.acquire(request, options: options, onResponse: listen)
             }
         } catch {
             // After a response, only the end of the lease is news.
-            if last.withLock({ $0 }) == nil || (error as? RPCError)?.reason == "unknown-session",
-                recorder.record(error, of: call, lease.client, node + 1, invoked) == nil
-            {
-                avoid(node)
+            if last.withLock({ $0 }) == nil || (error as? RPCError)?.reason == "unknown-session" {
+                for call in calls
+                where recorder.record(error, of: call, lease.client, node + 1, invoked) == nil {
+                    avoid(node)
+                }
             }
         }
         return last.withLock { $0 }
@@ -244,6 +274,16 @@ extension ChaosClients {
 }
 
 extension AcquireAnswer {
+    /// The answer, and for a group that holds those for its further latches.
+    fileprivate static func all(in response: Latchd_V1_AcquireResponse) throws -> [Self] {
+        [try Self(response)]
+            + response.grants.dropFirst().map {
+                .holding(
+                    session: response.sessionID, term: $0.term, token: $0.fencingToken,
+                    slot: UInt64($0.slot))
+            }
+    }
+
     fileprivate init(_ response: Latchd_V1_AcquireResponse) throws {
         switch response.state {
         case .queued:
@@ -266,7 +306,7 @@ extension RenewalAnswer {
     /// A loss with another cause is left out, so the checker finds the list incomplete.
     fileprivate init(_ state: Latchd_V1_LeaseState) {
         let causes: [Latchd_V1_Cause: ReportedLoss.Cause] = [
-            .evicted: .evicted, .handedOver: .handedOver, .deleted: .deleted,
+            .evicted: .evicted, .handedOver: .handedOver, .deleted: .deleted, .expired: .withdrawn,
         ]
         let losses = state.losses.compactMap { loss in
             causes[loss.cause].map {

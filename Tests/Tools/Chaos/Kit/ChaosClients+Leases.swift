@@ -94,7 +94,10 @@ extension ChaosClients {
 
     private func count(_ answer: AcquireAnswer?, to acquisition: OwnAcquisition) {
         switch answer {
-        case .holding(_, _, _, let slot): recorder.count(slot == 0 ? .grant : .secondSlot)
+        case .holding(_, _, _, let slot):
+            let further: LeaseEvent = acquisition.sharing.isReader ? .secondReader : .secondSlot
+            recorder.count(slot == 0 ? .grant : further)
+            if !acquisition.also.isEmpty { recorder.count(.group) }
         case .skipped: recorder.count(.skip)
         case .busy: recorder.count(acquisition.wait == 0 ? .failedTry : .timeout)
         case .queued, .out, nil: break
@@ -221,7 +224,7 @@ extension ChaosClients {
     }
 
     /// Waits on one node after another until the participant holds or is out, and holds a moment.
-    private func takeTurn(_ acquisition: OwnAcquisition, _ lease: inout OwnLease) async
+    func takeTurn(_ acquisition: OwnAcquisition, _ lease: inout OwnLease) async
         -> AcquireAnswer?
     {
         var answer: AcquireAnswer?

@@ -15,7 +15,7 @@ package final class ChaosClients: Sendable {
         package var watchersPerLatch = 1
         package var leaseWorkers = 8
         package var leaseContendersPerLatch = 2
-        /// The number of clients of a semaphore, and of jobs with an interval.
+        /// The number of clients of a semaphore, of jobs with an interval, and of the modes.
         package var sharers = 4
         /// The pause between two calls of one client.
         package var pause: Duration = .milliseconds(20)
@@ -80,7 +80,9 @@ package final class ChaosClients: Sendable {
             for worker in 0..<mix.sharers {
                 group.addTask { await self.workInPool(client: 6_000 + worker) }
                 group.addTask { await self.runJob(client: 7_000 + worker) }
+                group.addTask { await self.contendInMode(client: 8_000 + worker) }
             }
+            if mix.sharers > 0 { group.addTask { await self.stepDown(client: 9_000) } }
             for number in 0..<mix.sharedLatches {
                 for contender in 0..<mix.leaseContendersPerLatch {
                     let client = 5_000 + number * 100 + contender

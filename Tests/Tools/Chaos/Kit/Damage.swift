@@ -27,6 +27,8 @@ package enum Damage: String, CaseIterable, Sendable {
     case slotGivenTwice = "a slot given twice"
     /// A job begins at once after its last run.
     case runsTwice = "twice within the interval"
+    /// A reader gets a slot of its own while a writer holds.
+    case readsBesideWriter = "a reader beside a writer"
 
     /// Returns the operations of one latch and its leases with this damage, or nil if the history
     /// does not allow it.
@@ -37,8 +39,8 @@ package enum Damage: String, CaseIterable, Sendable {
         for latch in latches.keys.sorted().reversed() {
             // After a delete the terms start again, so some of these errors could be true.
             guard let own = latches[latch], !own.contains(where: \.isDelete) else { continue }
-            guard own.contains(where: \.isSharing) == [.slotGivenTwice, .runsTwice].contains(self)
-            else { continue }
+            let needsSharing = [.slotGivenTwice, .runsTwice, .readsBesideWriter].contains(self)
+            guard own.contains(where: \.isSharing) == needsSharing else { continue }
             let ids = Set(own.compactMap(\.call.lease)).sorted()
             if let damaged = damage(own + ids.flatMap { leases[$0] ?? [] }) { return damaged }
         }
@@ -61,6 +63,10 @@ package enum Damage: String, CaseIterable, Sendable {
         case .outlivesLease: outlivesLease(operations)
         case .slotGivenTwice: grantAgain(operations, isReleased: false) { $0.slots > 1 }
         case .runsTwice: grantAgain(operations, isReleased: true) { $0.intervalMilliseconds > 100 }
+        case .readsBesideWriter:
+            grantAgain(operations, isReleased: false) {
+                $0.hasMode && !$0.isReader && $0.group == nil
+            }
         }
     }
 
@@ -223,11 +229,14 @@ package enum Damage: String, CaseIterable, Sendable {
                 damaged.append(
                     damaged.next(.release(lease: lease, requestID: id), .done, index: nil))
             }
+            var twin = sharing
+            twin.isReader = self == .readsBesideWriter
             let call = Call.acquire(
                 latch: latch, lease: lease, requestID: id + 1, participant: "twin", value: "",
-                wait: nil, sharing: sharing)
+                wait: nil, sharing: twin)
             let again = AcquireAnswer.holding(
-                session: token + 2, term: term + 1, token: token + 2, slot: slot)
+                session: token + 2, term: term + 1, token: token + 2,
+                slot: twin.isReader ? 1 : slot)
             return damaged + [damaged.next(call, .acquired(again), index: nil)]
         }
         return nil

@@ -23,4 +23,9 @@ package enum LeaseEvent: String, CaseIterable, Sendable {
     case skip
     /// A grant with an interval, after the same client was skipped.
     case runAfterSkip = "run after a skip"
+    /// A reader's grant of another slot than the first.
+    case secondReader = "second reader"
+    case group
+    /// A renewal that reports the request of an operator, or of a waiter.
+    case drain, preemption
 }

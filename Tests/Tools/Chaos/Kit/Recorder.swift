@@ -238,6 +238,7 @@ extension Call {
         case .release: "release"
         case .handOverUnderLease: "lease's hand-over"
         case .publishUnderLease: "lease's publish"
+        case .drain: "drain"
         case .keyed: "etcd's call"
         }
     }
