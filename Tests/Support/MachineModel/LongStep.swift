@@ -88,6 +88,12 @@ package struct LongStep: Sendable, CustomStringConvertible {
             meter.apply(.revokeLease(meter.lease(meter.limits.contendersPerLatch - 1, in: 0..<1)))
             meter.measure(.release(ParticipantKey(lease: holder, requestID: 1)))
         },
+        LongStep("wake 1,000 readers") { meter in
+            let writer = meter.lease(1, in: 0..<1)
+            let count = min(meter.scale.slots, meter.limits.contendersPerLatch - 1)
+            meter.lease(count, in: 0..<1, mode: Mode(isShared: true))
+            meter.measure(.release(ParticipantKey(lease: writer, requestID: 1)))
+        },
         LongStep("withdraw the right to 200,000 latches") { meter in
             let (count, most) = (meter.limits.acquisitionsPerLease, meter.limits.workPerEntry)
             let lease = meter.lease(count, in: 0..<count, timeout: 1_000)

@@ -11,7 +11,7 @@ extension MachineDrill {
     mutating func seldom() -> Bool { generator.happens(permille: 60) }
 
     /// The first latch gets most commands, so that it has a queue.
-    private mutating func name() -> PrimitiveName {
+    mutating func name() -> PrimitiveName {
         if usesKeys, seldom() { return latchOfKeys() }
         return generator.happens(permille: 600) ? Self.names[0] : generator.pick(Self.names)
     }
@@ -21,8 +21,8 @@ extension MachineDrill {
         return queue.isEmpty || seldom() ? "p" : generator.pick(queue).name
     }
 
-    private mutating func slot(of name: PrimitiveName) -> Int {
-        guard isSharing, entriesAtLevelOne <= 0 else { return 0 }
+    mutating func slot(of name: PrimitiveName) -> Int {
+        guard isSharing || themes.contains(.readers), entriesAtLevelOne <= 0 else { return 0 }
         let held = model.latches[name]?.heldSlots ?? []
         return held.isEmpty || seldom() ? generator.pick([0, 0, 1, 999]) : generator.pick(held)
     }
@@ -73,6 +73,12 @@ extension MachineDrill {
     private mutating func wholeCommand(at time: UInt64) -> Command {
         if !recent.isEmpty, generator.happens(permille: 100) { return generator.pick(recent) }
         if model.nextExpiry <= time, generator.happens(permille: 400) { return expiry(at: time) }
+        if !themes.isEmpty, entriesAtLevelOne <= 0, generator.happens(permille: 600),
+            let command = commandInMode()
+        {
+            recent = recent.suffix(11) + [command]
+            return command
+        }
         let ids = model.sessions.keys.sorted()
         var command: Command
         var caller = generator.pick(["", "", "admin", "admin"] + Self.callers)
@@ -247,7 +253,7 @@ extension MachineDrill {
     }
 
     /// Mostly the number that the participants have, and seldom one at or beyond a limit.
-    private mutating func slotCount(for name: PrimitiveName) -> Int {
+    mutating func slotCount(for name: PrimitiveName) -> Int {
         guard isSharing else { return 1 }
         if seldom() { return generator.pick([0, 1, 2, 300, 1_000, 1_001]) }
         guard let latch = model.latches[name], !latch.isEmpty else {
@@ -256,7 +262,7 @@ extension MachineDrill {
         return latch.slotCount
     }
 
-    private mutating func interval() -> UInt64 {
+    mutating func interval() -> UInt64 {
         guard isSharing, generator.happens(permille: 400) else { return 0 }
         let longest: UInt64 = 400 * 86_400_000
         return generator.pick(seldom() ? [longest, longest + 1] : [1, 3, 8, 20, 60])
@@ -269,7 +275,8 @@ extension Command {
         switch self {
         case .leaderElected, .restore, .closeGap, .expire, .withdraw, .by, .sweep: false
         case .openSession, .renew, .closeSession, .delete, .sequenced, .handOverByOperator, .evict,
-            .changeRules, .brief, .grantLease, .acquire, .release, .inSlot, .keyed, .inPortions:
+            .changeRules, .brief, .grantLease, .acquire, .release, .inSlot, .keyed, .inPortions,
+            .drain:
             true
         }
     }

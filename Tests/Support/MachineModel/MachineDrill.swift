@@ -24,12 +24,15 @@ package struct MachineDrill {
     private(set) var queuesKeys = false
     /// Whether most commands that can take long go in portions.
     private(set) var usesPortions = false
+    /// The modes that half of the commands use.
+    private(set) var themes: [Theme] = []
     /// The wall clock in milliseconds since 1970, some time after 1 January 2026.
     private var wallTime = MachineDrill.epoch
     /// A machine with the same digest, and another state.
     private var twin: LatchMachine?
     /// The machine as it would be without its restarts.
     private var unbroken: LatchMachine?
+    private var promises = ModeChecks()
     package private(set) var marks: [Mark] = []
 
     private static let epoch: UInt64 = 1_767_225_600_000
@@ -76,6 +79,13 @@ package struct MachineDrill {
         usesPortions = other.happens(permille: 500)
         queuesKeys = usesKeys && own.happens(permille: 500)
         if usesKeys { entriesAtLevelOne = min(entriesAtLevelOne, 40) }
+        var modes = SeededGenerator(seed: seed &* 37 &+ 1)
+        guard !usesKeys, modes.happens(permille: 450) else { return }
+        themes = Theme.allCases.filter { _ in modes.happens(permille: 650) }
+        // A node uses portions at the level of the modes.
+        if !themes.isEmpty {
+            (entriesAtLevelOne, usesPortions) = (min(entriesAtLevelOne, 40), true)
+        }
     }
 
     /// - Parameter observe: Gets each record with its outcomes, and the drill right after it.
@@ -121,6 +131,7 @@ package struct MachineDrill {
         var outcomes: [Outcome] = []
         machine.apply(record, at: index, raftTerm: term, into: &outcomes)
         model.apply(record, at: index, in: term)
+        if !themes.isEmpty { try promises.note(outcomes, machine) }
         try model.compare(outcomes, of: record.command, by: machine)
         if var other = unbroken.take() {
             var theirs: [Outcome] = []
@@ -141,6 +152,10 @@ package struct MachineDrill {
         let (now, due) = (model.logTime, model.nextExpiry)
         if generator.happens(permille: 80), (now..<now + 100).contains(due) {
             return due + generator.draw(upTo: 1)
+        }
+        // A pause lasts for seconds, and the failures before it count for minutes.
+        if themes.contains(.priorities), generator.happens(permille: 6) {
+            return now + generator.pick([10_001, 10_001, 61_000, 700_000])
         }
         // A lease of etcd's API lives for seconds.
         if usesKeys, generator.happens(permille: 15) { return now + generator.draw(upTo: 3_000) }
@@ -228,7 +243,7 @@ package struct MachineDrill {
             origin: 0, number: 0, logTimeMilliseconds: 0, wallTimeMilliseconds: now,
             command: .restore(incarnation: UInt16(age / Self.day)))
         model.apply(record, at: index, in: snapshot.lastIncludedTerm.rawValue)
-        (twin, unbroken) = (nil, nil)
+        (twin, unbroken, promises) = (nil, nil, ModeChecks())
         marks.append(.beganNewLife)
         try load(snapshot.data)
     }
@@ -328,7 +343,7 @@ extension Outcome {
         case .frame(let key, let frame): .frame(key, frame.numbers)
         case .departed(let key, _): key.isOfLease ? .departed(key, .timedOut) : nil
         case .streamTaken, .sessionEnded, .leaseChanged: self
-        case .changed, .acquisitionBegan, .slotChanged, .keysChanged: nil
+        case .changed, .acquisitionBegan, .slotChanged, .keysChanged, .groupChanged: nil
         }
     }
 }
@@ -345,6 +360,7 @@ extension Answer {
             return .placed(place)
         case .keyed(_, let revision): return .keyed(.done, revision: revision)
         case .refused(.limit): return .refused(.limit(""))
+        case .refused(.wrongMode): return .refused(.wrongMode(""))
         case .refused(.slotsMismatch): return .refused(.slotsMismatch(""))
         case .done, .sessionOpened, .renewed, .closed, .deleted, .applied, .leaseGranted, .early,
             .refused:

@@ -15,7 +15,10 @@ extension MachineModel {
         _ actual: [Outcome], of command: Command, by machine: LatchMachine
     ) throws(Violation) {
         var changes: [KeyChange] = []
+        try expect(notices.filter { !actual.contains($0) && !isMoot($0) }, [], "\(command)")
+        let outcomes = outcomes.filter { !isNotice($0) }
         let actual = actual.compactMap { outcome -> Outcome? in
+            if isNotice(outcome) { return nil }
             guard case .keysChanged(let events) = outcome else { return outcome.withoutProse }
             changes += events.map { KeyChange($0) }
             return nil
@@ -44,10 +47,42 @@ extension MachineModel {
         for case .changed(let name) in outcomes { try compare(machine.view(name), of: name) }
     }
 
+    /// Whether the machine may give the outcome any number of times.
+    private func isNotice(_ outcome: Outcome) -> Bool {
+        if case .groupChanged = outcome { return true }
+        guard case .leaseChanged(let id) = outcome else { return false }
+        return notices.contains(outcome) || !drains(of: id).isEmpty
+    }
+
+    /// Whether a notice is for a lease that ended in an earlier entry.
+    private func isMoot(_ notice: Outcome) -> Bool {
+        guard case .leaseChanged(let id) = notice else { return false }
+        return sessions[id] == nil && !outcomes.contains(notice)
+    }
+
+    private func compare(modesOf view: LatchView, _ latch: Latch) throws(Violation) {
+        let (name, queue) = (view.name, latch.queue)
+        try expect(view.drains.map { KnownDrain($0) }, drains(in: latch), "the drains of \(name)")
+        try expect(view.isShared, latch.isRead, "the reading of \(name)")
+        let pause = latch.failures.flatMap { $0.isPaused ? remaining(until: $0.end) : nil }
+        try expect(view.priorityPauseMilliseconds, pause ?? 0, "the pause of \(name)")
+        let modes = view.modes()
+        let positions = queue.indices.filter { queue[$0].mode != Mode() || queue[$0].group != nil }
+        try expect(modes.map(\.position), positions, "the modes in \(name)")
+        for shown in modes {
+            let known = queue[shown.position]
+            try expect(shown.mode, known.mode, "the mode of \(known)")
+            if let size = known.group.map({ groups[$0]?.latches.count }) ?? 0 {
+                try expect(shown.groupSize, size, "the group of \(known)")
+            }
+        }
+    }
+
     private func compare(_ view: LatchView?, of name: PrimitiveName) throws(Violation) {
         try expect(view?.state, latches[name]?.shownState, "\(name)")
         guard let view, let latch = latches[name] else { return }
         try expect(view.participantSessions, latch.queue.map(\.id), "the ids in \(name)")
+        if layout >= 9 { try compare(modesOf: view, latch) }
         let ledgers = view.ledgers
         try expect(
             [view.slotCount, ledgers.count] + view.holders.map(\.slot),
@@ -115,11 +150,13 @@ extension MachineModel {
         try expect(machine.owners(in: name, all: true), keys, "the owners in \(name)")
         let first = [latch.slots[0].holder?.key, latch.waiters.first?.key].compactMap { $0 }
         try expect(machine.owners(in: name, all: false), first, "the holder and the next one")
-        for (position, one) in latch.queue.enumerated() {
-            var place = latch.place(at: position)
+        // Only its first key has the place of a group.
+        for one in latch.queue where one.group ?? one.key == one.key {
+            var place = self.place(of: one.key, named: one.name, in: name)
             if let cause = remains[one.key.owner]?.cause {
                 place = latch.place(at: nil)
-                (place.standing, place.isOwnerOver) = (.out(cause), true)
+                place?.standing = .out(cause)
+                place?.isOwnerOver = true
             }
             try expect(
                 machine.place(of: one.key, named: one.name, in: name), place,
@@ -152,6 +189,7 @@ extension MachineModel {
     private func compare(
         lease: Session, _ id: LeaseID, with machine: LatchMachine
     ) throws(Violation) {
+        try expect(machine.drains(of: id).map { KnownDrain($0) }, drains(of: id), "lease \(id)")
         let losses = machine.losses(of: id)
         try expect(losses?.count, UInt64(lease.losses.count), "the losses of \(id)")
         for known in [0, index % 4] {
@@ -227,7 +265,8 @@ extension MachineModel.Record {
             holder: record.holder, slot: record.slot, term: record.term, token: record.fencingToken,
             session: record.session, began: edge(record.began), ended: record.ended.map(edge),
             endedBy: record.endedBy, exitStatus: record.exitStatus, gap: record.gapMilliseconds,
-            overlap: record.overlapBoundMilliseconds)
+            overlap: record.overlapBoundMilliseconds, isShared: record.isShared,
+            drain: record.drain)
     }
 }
 
@@ -248,6 +287,7 @@ extension Answer {
         if case .keyed(.refused(.limit), let revision) = self {
             return .keyed(.refused(.limit("")), revision: revision)
         }
+        if case .refused(.wrongMode) = self { return .refused(.wrongMode("")) }
         guard case .refused(.slotsMismatch(let text)) = self else { return self }
         return .refused(.slotsMismatch(text.split { !$0.isNumber }.joined(separator: " ")))
     }

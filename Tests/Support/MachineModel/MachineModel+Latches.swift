@@ -1,99 +1,15 @@
 import LatchMachine
 
-// The model's latches: their slots, their queues and their ledgers.
+// The model's latches: the commands that change their participants.
 extension MachineModel {
-    // MARK: Terms
-
-    private func edge(_ cause: Cause) -> Edge {
-        Edge(cause: cause, index: index, raftTerm: raftTerm, logTime: logTime, wallTime: wallTime)
-    }
-
-    /// Ends the term of a slot's holder.
-    ///
-    /// - Parameter idleSince: The last sign of life of a holder that has expired.
-    private mutating func vacate(
-        _ number: Int, of name: PrimitiveName, _ cause: Cause, byOperator: Bool = false,
-        idleSince: UInt64? = nil, exitStatus: UInt8? = nil
-    ) {
-        guard var slot = latches[name]?.slots[number], let former = slot.holder.take() else {
-            return
-        }
-        let last = slot.ledger.count - 1
-        slot.ledger[last].ended = edge(cause)
-        slot.ledger[last].endedBy = byOperator ? caller : ""
-        slot.ledger[last].exitStatus = exitStatus
-        slot.idleSince = idleSince ?? logTime
-        slot.believedUntil = (byOperator ? sessions[former.key.owner] : nil).map(lastMoment) ?? 0
-        latches[name]?.slots[number] = slot
-        endedGrants.append((former.key, slot.token, byOperator))
-        if number > 0 { outcomes.append(.slotChanged(name, number)) }
-        if byOperator { noteLoss(of: former.key, token: slot.token, cause) }
-    }
-
-    /// Gives a free slot to the first waiter whose interval is over. Those before it depart.
-    private mutating func fill(_ slot: Int, of name: PrimitiveName, _ cause: Cause) {
-        while let next = latches[name]?.waiters.first {
-            latches[name]?.waiters.removeFirst()
-            if let cause = remains[next.key.owner]?.cause {
-                marks.append(.passedEndedWaiter)
-                depart(next.key, .out(cause))
-                continue
-            }
-            guard let since = latches[name]?.tooSoon(for: next.interval, at: logTime) else {
-                if next.key.isOfLease { marks.append(.acquiredAfterWait) }
-                return grant(slot, of: name, to: next, cause)
-            }
-            marks.append(.skippedAtTurn)
-            latches[name]?.start(interval: next.interval)
-            depart(next.key, .skipped(sinceMilliseconds: since))
-        }
-    }
-
-    private mutating func grant(
-        _ number: Int, of name: PrimitiveName, to holder: Participant, _ cause: Cause
-    ) {
-        guard var latch = latches[name] else { return }
-        var slot = latch.slots[number]
-        noteMarks(ofGrant: number, in: latch, to: holder)
-        (slot.holder, slot.term, slot.token) = (holder, slot.term + 1, self.number)
-        slot.ledger.append(
-            Record(
-                holder: holder.name, slot: number, term: slot.term, token: slot.token,
-                session: holder.id, began: edge(cause),
-                gap: slot.ledger.isEmpty ? 0 : logTime - slot.idleSince,
-                overlap: max(slot.believedUntil, logTime) - logTime))
-        let kept = max(2, min(64, limits.termsInAllLedgers / slotTotal, 1_024 / latch.slotCount))
-        if slot.ledger.count > kept {
-            slot.ledger.removeFirst(slot.ledger.count - kept)
-            slot.hasDroppedRecords = true
-        }
-        (latch.slots[number], latch.newestBeginning) = (slot, logTime)
-        latch.start(interval: holder.interval)
-        latches[name] = latch
-        if number > 0 { outcomes.append(.slotChanged(name, number)) }
-    }
-
-    private mutating func noteMarks(ofGrant slot: Int, in latch: Latch, to holder: Participant) {
-        if slot > 0 { marks.append(.grantedFurtherSlot) }
-        if latch.slots.contains(where: { $0.token == number }) { marks.append(.filledSeveralSlots) }
-        if holder.interval > 0, latch.newestBeginning != nil { marks.append(.ranAfterInterval) }
-        guard let former = endedGrants.last?.key, former.isOfLease != holder.key.isOfLease else {
-            return
-        }
-        marks.append(former.isOfLease ? .passedFromLeaseToSession : .passedFromSessionToLease)
-    }
-
-    /// Adds a participant: in the lowest free slot, or else behind the waiters.
+    /// Adds a participant: in the lowest free slot, or else among the waiters.
     mutating func add(_ new: Participant, to name: PrimitiveName, slots: Int) -> Rejection? {
-        if let slot = latches[name]?.freeSlot(among: slots) {
+        if let slot = latches[name]?.slot(forNew: new.mode, among: slots) {
             guard latches[name]?.slots[slot].token != number else { return .limit("grants") }
             if latches[name]?.slotCount != slots { marks.append(.changedSlotCount) }
             latches[name]?.slotCount = slots
-            if new.key.isOfLease { marks.append(.acquiredAtOnce) }
-            grant(slot, of: name, to: new, .joined)
-        } else {
-            latches[name]?.waiters.append(new)
         }
+        settle(name, newcomer: new)
         announce(name)
         return nil
     }
@@ -105,20 +21,24 @@ extension MachineModel {
         exitStatus: UInt8? = nil
     ) -> Bool {
         guard let latch = latches[name] else { return false }
+        let key = latch.queue[position].key
+        // The end of a grant that is withdrawn for good is no operator's act.
+        let byOperator = cause == .evicted && departure == nil
+        if byOperator { endGroup(of: key, .out(.evicted)) }
         // Only an operator changes the end of a lease that is over.
-        let over = cause == .evicted ? nil : remains[latch.queue[position].key.owner]
+        let over = byOperator ? nil : remains[key.owner]
         let (cause, exitStatus) = (over?.cause ?? cause, over == nil ? exitStatus : nil)
         if let slot = latch.slot(at: position) {
             guard latch.waiters.isEmpty || latch.slots[slot].token != number else { return false }
             vacate(
-                slot, of: name, cause, byOperator: cause == .evicted && over == nil,
-                idleSince: over?.idleSince, exitStatus: exitStatus)
-            fill(slot, of: name, cause)
+                slot, of: name, cause, byOperator: byOperator, idleSince: over?.idleSince,
+                exitStatus: exitStatus)
         } else {
-            latches[name]?.waiters.remove(at: position - latch.heldSlots.count)
+            removeWaiters(from: name, where: latch.queue[position].isSame)
         }
+        settle(name)
         announce(name)
-        depart(latch.queue[position].key, departure ?? .out(cause))
+        depart(key, over == nil || departure == .timedOut ? departure ?? .out(cause) : .out(cause))
         return true
     }
 
@@ -139,7 +59,7 @@ extension MachineModel {
         return isBrief ? .applied(index: index) : fullAnswer(name)
     }
 
-    private func fullAnswer(_ name: PrimitiveName) -> Answer {
+    func fullAnswer(_ name: PrimitiveName) -> Answer {
         .latched(latches[name]?.state ?? LatchState(), index: index)
     }
 
@@ -174,6 +94,7 @@ extension MachineModel {
             if holder.key.isOfLease { marks.append(.publishedUnderLease) }
             guard holder.value != value.text else { return nil }
             latches[name]?.slots[slot].holder?.value = value.text
+            settle(name)
             announce(name)
             return nil
         case .openStream:
@@ -186,26 +107,54 @@ extension MachineModel {
         _ name: PrimitiveName, to target: String, byOperator: Bool
     ) -> Rejection? {
         let slot = namedSlot
-        guard let latch = latches[name], var former = latch.slots[slot].holder,
-            let position = latch.waiters.firstIndex(where: {
-                $0.name == target && remains[$0.key.owner] == nil
-            })
-        else { return .noSuchParticipant }
-        let next = latch.waiters[position]
+        guard let latch = latches[name], let former = latch.slots[slot].holder else {
+            return .noSuchParticipant
+        }
+        guard byOperator || former.group == nil else { return .wrongMode("") }
+        if let rejection = objection(toHanding: former, in: latch, to: target) {
+            return byOperator || former.key.isOfLease ? rejection : .noSuchParticipant
+        }
         guard latch.slots[slot].token != number else { return .limit("grants") }
-        guard latch.tooSoon(for: next.interval, at: logTime) == nil else {
+        guard let next = successor(named: target, in: latch), mayHold(next, in: latch) else {
             return .noSuchParticipant
         }
         if former.key.isOfLease, !byOperator { marks.append(.handedOverUnderLease) }
-        vacate(slot, of: name, .handedOver, byOperator: byOperator)
+        handOver(slot, of: name, to: next, byOperator: byOperator)
+        return nil
+    }
+
+    /// The first waiter of a name that can take a latch over: no reader, and in no group.
+    func successor(named target: String, in latch: Latch) -> Participant? {
+        latch.waiters.first {
+            $0.name == target && remains[$0.key.owner] == nil && !$0.mode.isShared
+                && $0.group == nil
+        }
+    }
+
+    func objection(toHanding holder: Participant, in latch: Latch, to target: String) -> Rejection?
+    {
+        guard !holder.mode.isShared else { return .wrongMode("") }
+        guard successor(named: target, in: latch) == nil else { return nil }
+        let waits = latch.waiters.contains { $0.name == target && remains[$0.key.owner] == nil }
+        return waits ? .wrongMode("") : .noSuchParticipant
+    }
+
+    /// The former holder waits again, unless it is in a group or withdrawn for good.
+    mutating func handOver(
+        _ slot: Int, of name: PrimitiveName, to next: Participant, byOperator: Bool
+    ) {
+        guard var former = latches[name]?.slots[slot].holder else { return }
+        let leaves = former.group != nil || stay(former.key)?.finalCause != nil
+        endGroup(of: former.key, .out(.evicted))
+        vacate(slot, of: name, .handedOver, byOperator: byOperator, loss: leaves ? .evicted : nil)
         former.value = ""
-        latches[name]?.waiters.remove(at: position)
-        latches[name]?.waiters.append(former)
-        grant(slot, of: name, to: next, .handedOver)
+        if !leaves { enqueue(former, in: name) }
+        turnover.heirs = [(slot, next)]
+        settle(name)
         announce(name)
+        guard !leaves else { return depart(former.key, .out(.evicted)) }
         outcomes.append(.departed(former.key, .handedOver))
         if stay(former.key)?.isWithdrawn == false { setLimit(nil, of: former.key) }
-        return nil
     }
 
     /// Ends sessions and leases together. Each of their slots passes on once, the lowest first.
@@ -237,12 +186,12 @@ extension MachineModel {
     mutating func takeOut(_ cause: Cause, idleSince: (ParticipantKey) -> UInt64?) {
         for (name, latch) in latches where latch.queue.contains(where: { idleSince($0.key) != nil })
         {
-            latches[name]?.waiters.removeAll { idleSince($0.key) != nil }
+            removeWaiters(from: name) { idleSince($0.key) != nil }
             for (number, slot) in latch.slots.enumerated() {
                 guard let holder = slot.holder, let since = idleSince(holder.key) else { continue }
                 vacate(number, of: name, cause, idleSince: since)
-                fill(number, of: name, cause)
             }
+            settle(name)
             announce(name)
         }
     }
@@ -283,6 +232,7 @@ extension MachineModel {
             latches[name]?.unusedSince = logTime
         }
         latches[name]?.waiters = all
+        turnover = Change()
         announce(name)
     }
 
@@ -332,7 +282,10 @@ extension MachineModel {
             endedGrants.append((key, slot.token, true))
             noteLoss(of: key, token: slot.token, .deleted)
         }
-        for key in latch.queue.map(\.key) where key.isOfLease { depart(key, .out(.deleted)) }
+        for key in latch.queue.map(\.key) where key.isOfLease {
+            endGroup(of: key, .out(.deleted))
+            depart(key, .out(.deleted))
+        }
         for (id, session) in sessions where session.latch == name { _ = remove(session: id) }
         latches[name] = nil
         outcomes.append(.changed(name))
@@ -343,7 +296,7 @@ extension MachineModel {
     // MARK: Unused latches
 
     /// The slots of all latches. Each counts as a latch for the limits.
-    private var slotTotal: Int { latches.values.reduce(0) { $0 + $1.slots.count } }
+    var slotTotal: Int { latches.values.reduce(0) { $0 + $1.slots.count } }
 
     /// Creates a latch if it is new. Returns false if there is no room.
     mutating func use(_ name: PrimitiveName) -> Bool {

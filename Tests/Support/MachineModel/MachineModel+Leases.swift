@@ -20,8 +20,7 @@ extension MachineModel {
     }
 
     /// The latch of an acquisition, and its position there.
-    private func find(_ key: ParticipantKey) -> (name: PrimitiveName, latch: Latch, position: Int)?
-    {
+    func find(_ key: ParticipantKey) -> (name: PrimitiveName, latch: Latch, position: Int)? {
         guard let name = stay(key)?.latch, let latch = latches[name] else { return nil }
         return latch.queue.firstIndex { $0.key == key }.map { (name, latch, $0) }
     }
@@ -29,41 +28,69 @@ extension MachineModel {
     mutating func acquire(_ request: Acquisition) -> Answer {
         let (key, name) = (request.key, request.latch)
         guard key.requestID > 0, !request.participant.isEmpty, (1...1_000).contains(request.slots),
-            request.intervalMilliseconds <= 400 * 86_400_000
+            request.intervalMilliseconds <= 400 * 86_400_000, request.makesSense
         else { return .refused(.invalid) }
         guard let lease = session(key.owner), lease.isLease else {
             return .refused(.unknownSession)
         }
+        guard request.also.isEmpty else { return acquireGroup(request, under: lease) }
         if !lease.usedRequestIDs.contains(key.requestID), isClosed(name) {
             return .refused(.beingDeleted)
         }
         guard sessions[key.owner]?.usedRequestIDs.insert(key.requestID).inserted == true else {
             return repeated(request)
         }
-        guard lease.stays.count < limits.acquisitionsPerLease,
-            acquisitionCount < limits.acquisitions
-        else {
-            marks.append(.acquisitionLimit)
-            return .refused(.limit("acquisitions"))
-        }
+        if let rejection = objection(toMore: 1, under: lease) { return .refused(rejection) }
         guard !isForKeys(name) else { return .refused(.onlyForKeys) }
         guard use(name), let latch = latches[name] else { return .refused(.limit("latches")) }
         if let mismatch = latch.mismatch(with: request.slots) {
             marks.append(.slotsMismatch)
             return .refused(mismatch)
         }
-        if latch.freeSlot(among: request.slots) == latch.slots.count {
+        let slot = latch.slot(forNew: request.mode, among: request.slots)
+        if slot == latch.slots.count, !request.mode.isShared {
             guard makeRoom() else { return .refused(.limit("latches")) }
             latches[name]?.slots.append(Slot(term: highestForgottenTerm))
         }
         return enter(latch, for: request)
     }
 
+    mutating func objection(toMore count: Int, under lease: Session) -> Rejection? {
+        let room = min(
+            limits.acquisitionsPerLease - lease.stays.count, limits.acquisitions - acquisitionCount)
+        guard count > room else { return nil }
+        marks.append(.acquisitionLimit)
+        return .limit("acquisitions")
+    }
+
+    /// Gives the latch a slot for each of its readers, and this one. Returns false without room.
+    mutating func reserveSlot(in name: PrimitiveName, for mode: Mode) -> Bool {
+        guard mode.isShared, let latch = latches[name],
+            latch.slots.count < min(1_000, latch.queue.count(where: \.mode.isShared) + 1)
+        else { return true }
+        guard makeRoom() else { return false }
+        latches[name]?.slots.append(Slot(term: highestForgottenTerm))
+        return true
+    }
+
+    /// Adds one latch of a request. A request grants each latch once, so this cannot fail.
+    mutating func admit(_ key: ParticipantKey, to name: PrimitiveName, for request: Acquisition) {
+        let (wait, group) = (request.waitMilliseconds, request.also.isEmpty ? nil : request.key)
+        let waits = latches[name]?.slot(forNew: request.mode, among: request.slots) == nil
+        sessions[key.owner]?.stays[key.requestID] = Stay(
+            latch: name, since: index, limit: waits && wait != .max ? logTime + wait : nil,
+            group: group)
+        let new = Participant(
+            key: key, id: number, name: request.participant, value: request.value,
+            interval: request.intervalMilliseconds, mode: request.mode, group: group)
+        _ = add(new, to: name, slots: request.slots)
+        outcomes.append(.acquisitionBegan)
+    }
+
     private mutating func enter(_ latch: Latch, for request: Acquisition) -> Answer {
         let (key, name, wait) = (request.key, request.latch, request.waitMilliseconds)
-        let (interval, isFull) = (
-            request.intervalMilliseconds, latch.freeSlot(among: request.slots) == nil
-        )
+        let interval = request.intervalMilliseconds
+        let isFull = latch.slot(forNew: request.mode, among: request.slots) == nil
         latches[name]?.start(interval: interval)
         let since = latch.tooSoon(for: interval, at: logTime)
         if since != nil || isFull && wait == 0 {
@@ -75,13 +102,8 @@ extension MachineModel {
         guard latch.queue.count < limits.contendersPerLatch else {
             return .refused(.limit("participants"))
         }
-        let new = Participant(
-            key: key, id: number, name: request.participant, value: request.value,
-            interval: interval)
-        if let rejection = add(new, to: name, slots: request.slots) { return .refused(rejection) }
-        let limit = isFull && wait != .max ? logTime + wait : nil
-        sessions[key.owner]?.stays[key.requestID] = Stay(latch: name, since: index, limit: limit)
-        outcomes.append(.acquisitionBegan)
+        guard reserveSlot(in: name, for: request.mode) else { return .refused(.limit("latches")) }
+        admit(key, to: name, for: request)
         return .placed(find(key).map { $0.latch.place(at: $0.position) } ?? Place(.out(nil)))
     }
 
@@ -91,9 +113,12 @@ extension MachineModel {
             marks.append(.lateAcquire)
             return .placed(Place(.out(nil)))
         }
-        guard name == request.latch, latch.queue[position].name == request.participant else {
-            return .refused(.requestMismatch)
-        }
+        let known = latch.queue[position]
+        guard name == request.latch, known.name == request.participant, known.group == nil,
+            known.mode.isShared == request.mode.isShared,
+            known.mode.priority == request.mode.priority
+        else { return .refused(.requestMismatch) }
+        guard stay(key)?.finalCause == nil else { return .placed(Place(.out(.evicted))) }
         let isWithdrawn = stay(key)?.isWithdrawn == true
         marks.append(isWithdrawn ? .withdrawalTakenBack : .repeatedAcquire)
         if isWithdrawn { setLimit(nil, of: key) }
@@ -108,7 +133,9 @@ extension MachineModel {
         if sessions[key.owner]?.usedRequestIDs.insert(key.requestID).inserted == true {
             marks.append(.releasedBeforeAcquire)
         }
-        if let (name, _, position) = find(key) {
+        if let first = group(around: key) {
+            release(group: first, exitStatus: exitStatus)
+        } else if let (name, _, position) = find(key) {
             remove(at: position, from: name, .closed, exitStatus: exitStatus)
         }
         return .closed
@@ -118,6 +145,7 @@ extension MachineModel {
         guard let (name, latch, position) = find(key), stay(key)?.isWithdrawn == false,
             let lease = sessions[key.owner]
         else { return }
+        guard stay(key)?.group == nil else { return endGroup(of: key, .out(.expired)) }
         if let slot = latch.slot(at: position) {
             noteLoss(of: key, token: latch.slots[slot].token, .expired)
             setLimit(lastMoment(of: lease), of: key)
@@ -125,6 +153,17 @@ extension MachineModel {
             marks.append(.withdrawnWaiter)
             remove(at: position, from: name, .expired)
         }
+    }
+
+    /// Withdraws a grant so that no repetition brings it back. An earlier withdrawal keeps its time.
+    mutating func withdrawForGood(_ key: ParticipantKey, _ cause: Cause) {
+        guard let (_, latch, position) = find(key), let slot = latch.slot(at: position),
+            let lease = sessions[key.owner], stay(key)?.finalCause == nil
+        else { return }
+        sessions[key.owner]?.stays[key.requestID]?.finalCause = cause
+        guard stay(key)?.isWithdrawn == false else { return }
+        noteLoss(of: key, token: latch.slots[slot].token, .expired)
+        setLimit(lastMoment(of: lease), of: key)
     }
 
     /// Sets the end of a withdrawn grant, or takes any time limit away.
@@ -153,10 +192,12 @@ extension MachineModel {
             let most = isPortioned ? limits.workPerEntry : .max
             guard tally.add(crowd(around: key, in: name), upTo: most) else { return }
             if stay(key)?.isWithdrawn == true {
-                guard remove(at: position, from: name, .expired) else { return }
+                let cause = stay(key)?.finalCause ?? .expired
+                guard remove(at: position, from: name, cause, as: .out(cause)) else { return }
                 marks.append(.withdrawalEnded)
             } else if latch.slot(at: position) == nil {
                 marks.append(.timedOut)
+                endGroup(of: key, .timedOut)
                 remove(at: position, from: name, .expired, as: .timedOut)
             } else {
                 setLimit(nil, of: key)
@@ -174,5 +215,19 @@ extension MachineModel {
             .evicted: .lostByEviction, .handedOver: .lostByHandOver, .deleted: .lostByDeletion,
         ]
         marks.append(causes[cause] ?? .lostByWithdrawal)
+    }
+}
+
+extension Acquisition {
+    /// Whether its modes go together.
+    fileprivate var makesSense: Bool {
+        let isPlain = slots == 1 && intervalMilliseconds == 0 && mode.priority == 0
+        guard isPlain && !mode.preempts || !mode.isShared && also.isEmpty else { return false }
+        if let time = mode.preemptMilliseconds {
+            return (1...86_400_000).contains(time) && intervalMilliseconds == 0
+                && waitMilliseconds > 0
+        }
+        return Set(also + [latch]).count == also.count + 1 && also.count < 64
+            && key.requestID <= .max - UInt64(also.count)
     }
 }

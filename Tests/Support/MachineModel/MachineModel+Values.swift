@@ -9,6 +9,11 @@ extension MachineModel {
         let name: String
         var value = ""
         var interval: UInt64 = 0
+        var mode = Mode()
+        /// The first key of its group.
+        var group: ParticipantKey?
+
+        func isSame(as other: Participant) -> Bool { key == other.key && name == other.name }
     }
 
     package struct Slot: Sendable {
@@ -21,6 +26,7 @@ extension MachineModel {
         var idleSince: UInt64 = 0
         /// The log time until which the last holder may believe that it holds.
         var believedUntil: UInt64 = 0
+        var drain: Drain?
     }
 
     package struct Latch: Sendable {
@@ -37,11 +43,19 @@ extension MachineModel {
         var unusedSince: UInt64?
         /// Whether its participants are keys of etcd's API.
         var showsKeys = false
+        /// The latest `believedUntil` and `idleSince` of all readers that have gone.
+        var readersBelieveUntil: UInt64 = 0
+        var readersIdleSince: UInt64 = 0
+        /// The latest `believedUntil` of a writer that a reader has followed.
+        var writerBelievesUntil: UInt64 = 0
+        var failures: Failures?
 
         /// The holders by slot, then the waiters. A position is an index of this list.
         var queue: [Participant] { slots.compactMap(\.holder) + waiters }
         var heldSlots: [Int] { slots.indices.filter { slots[$0].holder != nil } }
         var isEmpty: Bool { slots.allSatisfy { $0.holder == nil } }
+
+        var isRead: Bool { slots.contains { $0.holder?.mode.isShared == true } }
 
         /// The state in the answers to sessions, and in their streams.
         package var state: LatchState { state(with: slots[0]) }
@@ -66,9 +80,17 @@ extension MachineModel {
         /// Nil for a waiter.
         func slot(at position: Int) -> Int? { heldSlots.dropFirst(position).first }
 
-        /// The lowest slot that a newcomer can get, if the latch has `count` slots.
-        func freeSlot(among count: Int) -> Int? {
-            (0..<count).first { $0 >= slots.count || slots[$0].holder == nil }
+        /// The lowest slot that the holders leave to this mode, if the latch has `count` slots.
+        func seat(for mode: Mode, among count: Int) -> Int? {
+            guard isEmpty || isRead == mode.isShared else { return nil }
+            let all = 0..<(mode.isShared ? 1_000 : count)
+            return all.first { $0 >= slots.count || slots[$0].holder == nil }
+        }
+
+        /// The same for a newcomer, which passes only waiters of a lower priority.
+        func slot(forNew mode: Mode, among count: Int) -> Int? {
+            waiters.allSatisfy { $0.mode.priority < mode.priority }
+                ? seat(for: mode, among: count) : nil
         }
 
         /// The place at a position. Nil stands for a participant that is not there.
@@ -114,6 +136,8 @@ extension MachineModel {
         var endedBy = ""
         var exitStatus: UInt8?
         let gap, overlap: UInt64
+        let isShared: Bool
+        var drain: DrainEnd?
     }
 
     package struct Edge: Equatable, Sendable {
@@ -133,8 +157,9 @@ extension Command {
     package var documentedLevel: UInt8 {
         switch self {
         case .keyed(.grant(_, _, isLong: true)), .leaderElected(_, idPrefix: 1...): 3
-        case .brief, .grantLease, .acquire, .release, .withdraw, .inSlot, .keyed: 2
-        case .inPortions, .sweep: 3
+        case .acquire(let request): request.mode == Mode() && request.also.isEmpty ? 2 : 3
+        case .brief, .grantLease, .release, .withdraw, .inSlot, .keyed: 2
+        case .inPortions, .sweep, .drain: 3
         case .by(_, let command): command.documentedLevel
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
             .closeGap, .expire, .handOverByOperator, .evict, .changeRules:

@@ -37,6 +37,10 @@ package struct MachineModel: Sendable {
         /// The log time after which its wait or its withdrawn grant ends.
         var limit: UInt64?
         package var isWithdrawn = false
+        /// The cause with which its term will end, if it is withdrawn for good.
+        var finalCause: Cause?
+        /// The first key of its group.
+        var group: ParticipantKey?
     }
 
     let limits: Limits
@@ -50,6 +54,8 @@ package struct MachineModel: Sendable {
     package var remains: [LeaseID: Remains] = [:]
     /// The latches whose deletion is under way, with its author.
     package var doomed: [PrimitiveName: String] = [:]
+    /// The groups that still have a member, by their first key.
+    var groups: [ParticipantKey: Group] = [:]
     var highestForgottenTerm: UInt64 = 0
     private(set) var incarnation: UInt16 = 0
     private var idPrefix: UInt16 = 0
@@ -73,6 +79,10 @@ package struct MachineModel: Sendable {
     package var keyChanges: [KeyChange] = []
     /// The stream that the entry's own command opens. Its frames are in the answer.
     var opening: StreamKey?
+    /// The outcomes that only wake a client. The machine must give these, and may give more.
+    var notices: Set<Outcome> = []
+    var hasEndedGroup = false
+    var turnover = Change()
 
     package init(limits: Limits) { self.limits = limits }
 
@@ -84,7 +94,7 @@ package struct MachineModel: Sendable {
     package mutating func apply(_ record: LogRecord?, at index: UInt64, in term: UInt64) {
         (self.index, raftTerm, caller, outcomes, opening) = (index, term, "", [], nil)
         (namedSlot, endedGrants, marks, keyChanges) = (0, [], [], [])
-        isPortioned = false
+        (isPortioned, hasEndedGroup, notices) = (false, false, [])
         guard let record else { return }
         logTime = max(logTime, record.logTimeMilliseconds)
         wallTime = record.wallTimeMilliseconds
@@ -93,6 +103,8 @@ package struct MachineModel: Sendable {
         if layout < 8, needed >= 8, incarnation > 0 { etcd.droppedThrough = index - 1 }
         layout = max(layout, needed)
         let answer = perform(record.command)
+        if hasEndedGroup { finishGroups() }
+        groups = groups.filter { sessions[$0.key.owner] != nil && !members(of: $0.key).isEmpty }
         outcomes.append(.answer(answer))
         for (name, latch) in latches {
             let isUsed = !latch.isEmpty || sessions.values.contains { $0.latch == name }
@@ -116,7 +128,9 @@ package struct MachineModel: Sendable {
         case .inPortions(let command):
             isPortioned = true
             return perform(command)
-        case .sweep: sweep()
+        case .sweep:
+            sweep()
+            hasEndedGroup = true
         case .leaderElected(let length, let prefix):
             idPrefix = max(idPrefix, prefix)
             grace = (logTime, max(logTime + length, grace.start + grace.length) - logTime)
@@ -145,6 +159,7 @@ package struct MachineModel: Sendable {
         case .expire(let listed):
             end(listed.filter(dueSessions(at: logTime).contains).map(\.session), .expired)
             endOverdueStays()
+            endOverdueDrains()
             forgetUnused()
         case .handOverByOperator(let name, let token, let target):
             return handOverByOperator(name, token: token, to: target)
@@ -154,6 +169,7 @@ package struct MachineModel: Sendable {
             return rules.change(revision, adding: added, removing: removed, by: caller)
         case .keyed(let command): return .keyed(perform(keys: command), revision: index)
         case .acquire(let request): return acquire(request)
+        case .drain(let order): return drain(order)
         case .release(let key, let exitStatus): return release(key, exitStatus: exitStatus)
         case .inSlot(let slot, let command):
             namedSlot = slot
@@ -182,7 +198,8 @@ package struct MachineModel: Sendable {
             .sorted { $0.session < $1.session }
     }
 
-    /// The log time after which a wait, a withdrawn grant or an unused latch is over.
+    /// The log time after which a wait, a withdrawn grant, a drain, a pause or an unused latch is
+    /// over.
     package var nextTimeLimit: UInt64 {
         var next =
             latches.values.lazy.compactMap(\.unusedSince).min()
@@ -190,7 +207,7 @@ package struct MachineModel: Sendable {
         for (_, stays) in allStays {
             for stay in stays.values { next = min(next, stay.limit ?? .max) }
         }
-        return next
+        return latches.values.reduce(next) { min($0, $1.nextDeadline) }
     }
 
     /// Whether a leader must write log time: a session lives, or a minimum interval runs.
@@ -243,6 +260,7 @@ package struct MachineModel: Sendable {
         for (number, stream) in session.streams {
             close(stream, StreamKey(session: id, stream: number))
         }
+        if !groups.isEmpty { groups = groups.filter { $0.key.owner != id } }
         outcomes.append(session.isLease ? .leaseChanged(id) : .sessionEnded(id))
         return session
     }

@@ -86,6 +86,16 @@ package enum Mark: Int, CaseIterable, Sendable {
     // Slots and intervals
     case grantedFurtherSlot, filledSeveralSlots, changedSlotCount, slotsMismatch, joinedSemaphore
     case skippedAtOnce, skippedAtTurn, ranAfterInterval, ranAfterOutage
+    // Modes
+    case readTogether, wokeSeveralReaders, readerBehindWriter, readerAfterDepartedWriter
+    case writerAfterEvictedReader
+    case groupHeldAtOnce, groupHeldAfterWait, groupWasBusy, groupTimedOut, groupsMet, repeatedGroup
+    case groupOfReaders, groupWithdrawn, groupEndedInPortions, groupFoundNoRoom
+    case drainedInTime, drainedByForce, drainLapsed, replacedDrain, heirPassedQueue
+    case passedLowerPriority, beganPreemption, preemptionCalledOff, sparedDeafHolder
+    case preemptedByForce, preemptedReader, preemptedGroup, preemptedInSemaphore
+    case pausedPriorities, passedFailingWaiter, pauseEnded
+    case heardDrain, lostGroup
     // Keys
     case heldKeyLock, expiredKey, revokedKey, evictedKey, foreignKey, shortenedPromise
     case keyEvent, keyEventInSnapshot, keyStateForEvents, compactedWatch, dismissedWatch
@@ -105,6 +115,9 @@ package enum Mark: Int, CaseIterable, Sendable {
         }
         return words
     }
+
+    /// The marks of readers, groups, drains and priorities.
+    package static let ofModes = Array(allCases[readTogether.rawValue...pauseEnded.rawValue])
 
     package var position: Int { rawValue }
 }

@@ -116,14 +116,14 @@ package struct StepMeter {
     @discardableResult
     mutating func lease(
         _ count: Int, in latches: Range<Int>, timeout: UInt64 = 86_400_000,
-        wait: UInt64 = Acquisition.withoutLimit, slots: Int = 1
+        wait: UInt64 = Acquisition.withoutLimit, slots: Int = 1, mode: Mode = Mode()
     ) -> LeaseID {
         let lease = apply(.grantLease(timeoutMilliseconds: timeout))
         for number in 0..<count {
             let request = Acquisition(
                 Self.name(latches.lowerBound + number % latches.count), lease: lease,
                 requestID: UInt64(number + 1), participant: "host-4711-9c1e",
-                waitMilliseconds: wait, slots: slots)
+                waitMilliseconds: wait, slots: slots, mode: mode)
             apply(.acquire(request))
         }
         return lease

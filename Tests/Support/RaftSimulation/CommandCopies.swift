@@ -43,7 +43,7 @@ struct CommandCopies: Sendable {
         case .renew(let renewals):
             for renewal in renewals { try noteApplied(.renew([renewal]), record.origin) }
         case .openSession, .closeSession, .delete, .sequenced, .handOverByOperator, .evict,
-            .changeRules, .by, .brief, .grantLease, .acquire, .release, .keyed:
+            .changeRules, .by, .brief, .grantLease, .acquire, .release, .keyed, .drain:
             try noteApplied(record.command, record.origin)
         }
     }
@@ -76,8 +76,8 @@ extension NodeFailure {
 }
 
 extension Command {
-    /// The command without its caller, its slot, its portions and a lease id that a node has drawn,
-    /// in the full form. A node may choose either form.
+    /// The command without its caller, its slot, its portions, `hearsDrain` and a lease id that a
+    /// node has drawn, in the full form. A node may choose either form.
     var plain: Command {
         if case .by(_, let command) = self { return command.plain }
         if case .inSlot(_, let command) = self { return command.plain }
@@ -85,10 +85,21 @@ extension Command {
             return .keyed(.grant(0, seconds: seconds, isLong: isLong))
         }
         if case .inPortions(let command) = self { return command }
+        if case .acquire(var request) = self {
+            request.mode.hearsDrain = false
+            return .acquire(request)
+        }
         guard case .brief(let name, let session, let requestID, let command) = self else {
             return self
         }
         return .sequenced(name, session, requestID: requestID, command)
+    }
+
+    /// The latches for which a plain command uses a mode.
+    var latchesInMode: [PrimitiveName] {
+        if case .drain(let order) = self { return [order.latch] }
+        guard case .acquire(let request) = self, documentedLevel == 3 else { return [] }
+        return request.latches
     }
 
     /// The session and the request id of a session's command. The id is 0 if the command has no

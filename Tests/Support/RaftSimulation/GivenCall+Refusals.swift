@@ -57,6 +57,7 @@ extension GivenCall {
             guard var command = purpose.command else { return false }
             // A node leaves out the brief form at level 1, but never a slot.
             if case .brief = command { command = command.plain }
+            if case .acquire = command { command = command.plain }
             let level = command == NextRelease.command ? NextRelease.level : command.documentedLevel
             return simulation.members.configuration(at: applied).level < level
         // No second cluster runs here.

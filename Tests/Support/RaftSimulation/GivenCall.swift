@@ -348,7 +348,8 @@ extension Command {
         case .closeSession, .sequenced(_, _, _, .leave), .release, .grantLease, .keyed: []
         case .openSession(let name, _), .sequenced(let name, _, _, _), .brief(let name, _, _, _):
             [(.hold, name)]
-        case .acquire(let request): [(.hold, request.latch)]
+        case .acquire(let request): request.latches.map { (.hold, $0) }
+        case .drain(let order): [(.operate, order.latch)]
         case .delete(let names, _): names.map { (.operate, $0) }
         case .handOverByOperator(let name, _, _), .evict(let name, _, _, _): [(.operate, name)]
         case .changeRules, .renew, .leaderElected, .restore, .closeGap, .expire, .by, .withdraw,
@@ -366,7 +367,8 @@ extension Command {
     /// Whether the state keeps the name of the caller, as an owner or as an author.
     fileprivate var hasAuthor: Bool {
         switch self {
-        case .openSession, .grantLease, .delete, .handOverByOperator, .evict, .changeRules, .keyed:
+        case .openSession, .grantLease, .delete, .handOverByOperator, .evict, .changeRules, .keyed,
+            .drain:
             true
         case .closeSession, .sequenced, .brief, .acquire, .release, .renew, .leaderElected,
             .restore, .closeGap, .expire, .by, .withdraw, .inSlot, .inPortions, .sweep:

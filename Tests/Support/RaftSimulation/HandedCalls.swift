@@ -50,7 +50,8 @@ extension Command {
         case .sequenced(_, _, _, .openStream): true
         case .sequenced(_, _, let requestID, _), .brief(_, _, let requestID, _): requestID > 0
         case .acquire, .release, .withdraw, .sweep: true
-        case .openSession, .delete, .evict, .handOverByOperator, .grantLease, .keyed: false
+        case .openSession, .delete, .evict, .handOverByOperator, .grantLease, .keyed, .drain:
+            false
         case .leaderElected, .restore, .renew, .closeSession, .closeGap, .expire, .changeRules: true
         case .inPortions(let command): command.mayBeAppliedTwice
         case .by(_, let command), .inSlot(_, let command): command.mayBeAppliedTwice

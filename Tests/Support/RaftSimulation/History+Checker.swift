@@ -172,6 +172,10 @@ extension History.Operation {
             .evict(
                 latch: "\(name)", participant: participant,
                 session: session > 0 ? session : nil, token: token > 0 ? token : nil)
+        case .drain(let order):
+            .drain(
+                latch: "\(order.latch)", token: order.fencingToken, to: order.successor,
+                milliseconds: order.milliseconds)
         case .leaderElected, .restore, .renew, .sequenced(_, _, _, .openStream), .closeGap, .expire,
             .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw, .inSlot, .keyed,
             .inPortions, .sweep:
@@ -223,6 +227,7 @@ extension History.Operation {
         case .refused(.gap): .refused(reason: "gap")
         case .refused(.requestMismatch): .refused(reason: "mismatch")
         case .refused(.slotsMismatch): .refused(reason: "slots-mismatch")
+        case .refused(.wrongMode): .refused(reason: "wrong-mode")
         case .refused(.invalid): .refused(reason: "invalid")
         case .refused(.limit(let text)): .refused(reason: text)
         case .refused(.tooManyEarly): .refused(reason: "too many early")

@@ -103,8 +103,10 @@ final class JoinSink: PlaceSink, @unchecked Sendable {
     }
 
     private func truePlace(at index: UInt64) -> Place? {
-        guard let latch = simulation.truth.models[index].latches[interest.latch] else { return nil }
-        return latch.position(of: interest.key, named: interest.participant).map(latch.place)
+        let place = simulation.truth.models[index].place(
+            of: interest.key, named: interest.participant, in: interest.latch)
+        // A withdrawn grant and an ended group are gone for their client.
+        return place?.session == 0 ? nil : place
     }
 
     private func check(_ place: Place, at index: UInt64) {
@@ -118,6 +120,12 @@ final class JoinSink: PlaceSink, @unchecked Sendable {
             return expect(place == truth, "is shown \(place) at \(index), not \(truth)")
         }
         let (facts, key) = (simulation.truth.leases, interest.key)
+        let model = simulation.truth.models[index]
+        if model.place(of: key, named: interest.participant, in: interest.latch)?.standing
+            == place.standing
+        {
+            return
+        }
         // A snapshot does not say why an acquisition is gone. A hand-over in the same turn may hide
         // the reason too.
         let isCauseKnown =
@@ -141,7 +149,7 @@ final class JoinSink: PlaceSink, @unchecked Sendable {
         var delay = Simulation.deliveryDelay
         if case .queued(let position) = standing {
             guard interest.reportsPosition else { return }
-            if position > 1 { delay = Self.positionDelay }
+            if position > 1 || interest.groupSize > 1 { delay = Self.positionDelay }
         }
         simulation.after(delay, ifUndisturbed: process) { [self] in
             guard !isEnded, let shown else { return }

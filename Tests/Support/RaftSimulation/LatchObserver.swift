@@ -27,7 +27,8 @@ struct LatchObserver: Sendable {
                 case .tokenMoved, .noSuchParticipant, .limit, .invalid, .slotsMismatch:
                     self = .denied(rejection)
                 case .unknownSession, .alreadyAcknowledged, .gap, .requestMismatch,
-                    .tooManyEarly, .noSuchPrimitive, .rulesMoved, .onlyForKeys, .beingDeleted:
+                    .tooManyEarly, .noSuchPrimitive, .rulesMoved, .onlyForKeys, .beingDeleted,
+                    .wrongMode:
                     return nil
                 }
             case .done, .sessionOpened, .renewed, .closed, .deleted, .streamOpened, .early,
@@ -99,7 +100,7 @@ struct LatchObserver: Sendable {
             decidedUpTo[session] = max(decidedUpTo[session] ?? 0, requestID)
         case .sequenced(_, _, _, .openStream), .leaderElected, .openSession, .renew, .closeGap,
             .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw, .inSlot,
-            .keyed, .inPortions, .sweep:
+            .keyed, .inPortions, .sweep, .drain:
             break
         case .sequenced(let name, _, _, _), .closeSession(let name, _),
             .handOverByOperator(let name, _, _), .evict(let name, _, _, _):
@@ -113,8 +114,10 @@ struct LatchObserver: Sendable {
             joined[name, default: [:]][participant.text, default: []].append(session)
         }
         if case .acquire(let request) = record.command {
-            joined[request.latch, default: [:]][request.participant, default: []].append(
-                request.key.owner)
+            for name in request.latches {
+                joined[name, default: [:]][request.participant, default: []].append(
+                    request.key.owner)
+            }
         }
         // The entry's own command comes before those that it releases, and its answer comes last.
         for outcome in outcomes.suffix(1) + outcomes.dropLast() {
@@ -157,7 +160,8 @@ struct LatchObserver: Sendable {
                 frame.responseID <= last + 1, "I17 event streams",
                 "\(key) jumps from frame \(last) to \(frame.responseID)")
             lastFrame[key] = max(last, frame.responseID)
-        case .streamTaken, .changed, .departed, .acquisitionBegan, .slotChanged, .keysChanged,
+        case .streamTaken, .changed, .departed, .acquisitionBegan, .slotChanged, .groupChanged,
+            .keysChanged,
             .leaseChanged:
             break
         case .sessionEnded(let session):
@@ -187,7 +191,8 @@ struct LatchObserver: Sendable {
         case (.leaderElected, _), (.restore, _), (.openSession, _), (.closeSession, _),
             (.delete, _), (.closeGap, _), (.expire, _), (.renew, _), (.handOverByOperator, _),
             (.evict, _), (.changeRules, _), (.by, _), (.brief, _), (.grantLease, _), (.acquire, _),
-            (.release, _), (.withdraw, _), (.inSlot, _), (.keyed, _), (.inPortions, _), (.sweep, _):
+            (.release, _), (.withdraw, _), (.inSlot, _), (.keyed, _), (.inPortions, _), (.sweep, _),
+            (.drain, _):
             break
         }
     }

@@ -10,21 +10,21 @@ extension LeaseClient {
 
     /// Sends one attempt. `answer` gets its result, unless the node fails it or the reply is lost.
     private func send(
-        _ request: SimulatedClient.Request, operation: Int? = nil,
+        _ request: SimulatedClient.Request, operations numbers: [Int] = [],
         answer: @escaping (NodeResult) -> Void = { _ in }
     ) {
-        if let operation, case .command(let command, _) = request {
-            operations.append((operation, command.plain))
+        if case .command(let command, _) = request {
+            operations += numbers.map { ($0, command.plain) }
         }
         let process = simulation.server()
         simulation.trace.note("client \(number) → \(process.id): \(request)")
         simulation.submit(to: process, request, as: caller) { [self] result in
             simulation.trace.note("client \(number) < \(process.id): \(result)")
             guard case .failed(let failure) = result else { return answer(result) }
-            // A cluster has no leases at level 1.
+            // A cluster has no leases at level 1, and no modes at level 2.
             failure == .notUnderstood
                 ? simulation.mark(.leaseAtLevelOne) : simulation.note(failure)
-            if let operation, failure.isDefinite { simulation.history.drop(operation) }
+            for number in numbers where failure.isDefinite { simulation.history.drop(number) }
         }
     }
 
@@ -58,7 +58,7 @@ extension LeaseClient {
         _ command: Command, as kind: Kind, then: @escaping (Answer) -> Void = { _ in }
     ) {
         let operation = simulation.history.begin(number, kind, at: simulation.now)
-        send(.command(command), operation: operation) { [self] result in
+        send(.command(command), operations: [operation]) { [self] result in
             guard case .answer(let answer, let index) = result else { return }
             simulation.history.end(operation, .answer(answer), index: index, at: simulation.now)
             then(answer)
@@ -89,7 +89,7 @@ extension LeaseClient {
         let (sentAt, known) = (simulation.now, lease.knownLosses)
         self.lease?.renewAt = sentAt + lease.timeoutMilliseconds / 4
         let operation = begin(.renewLease(lease: lease.id, knownLosses: known))
-        send(.renew(Renewal(lease: lease.id)), operation: operation) { [self] result in
+        send(.renew(Renewal(lease: lease.id)), operations: [operation]) { [self] result in
             guard case .lease(let report) = result else { return }
             if let losses = report.losses {
                 end(operation, .renewed(RenewalAnswer(losses, after: known)), index: report.index)
@@ -121,9 +121,7 @@ extension LeaseClient {
     }
 
     func revoke(_ lease: Lease) {
-        for wish in lease.wishes.values {
-            simulation.truth.leases.beliefs.noteDoubt(of: wish.request.key)
-        }
+        for wish in lease.wishes.values { doubt(wish.request.key) }
         forgetLease()
         send(.revokeLease(lease.id), as: .ofLease(.revokeLease(lease: lease.id)))
     }
@@ -133,7 +131,7 @@ extension LeaseClient {
     func acquire(_ request: Acquisition) {
         let (key, sentAt) = (request.key, simulation.now)
         self[key]?.retryAt = nextRetry
-        let operation = begin(Call(request))
+        let numbers = request.calls.map { begin($0) }
         var shown = 0
         let attempt = SimulatedClient.Request.acquire(request, reportsPosition: draw(0...1) == 0) {
             [self] place, index in
@@ -141,23 +139,27 @@ extension LeaseClient {
             let isFirst = shown == 1
             deliver { [self] in
                 simulation.trace.note("client \(number) < \(key): \(place) at \(index)")
-                let response = isFirst ? operation : begin(Call(request), at: sentAt)
-                if place.isOwnerOver {
-                    end(response, .unknownSession)
-                } else {
-                    end(response, .acquired(AcquireAnswer(place, isFirst: isFirst)), index: index)
+                let responses = isFirst ? numbers : request.calls.map { begin($0, at: sentAt) }
+                for (member, response) in responses.enumerated() {
+                    if place.isOwnerOver {
+                        end(response, .unknownSession)
+                    } else {
+                        let answer = AcquireAnswer(place.ofMember(member), isFirst: isFirst)
+                        end(response, .acquired(answer), index: index)
+                    }
                 }
                 take(place, of: key, sentAt: sentAt, isFirst: isFirst)
             }
         }
-        send(attempt, operation: operation) { [self] result in
+        send(attempt, operations: numbers) { [self] result in
             guard case .answer(.refused(let rejection), _) = result else { return }
             if rejection == .unknownSession {
-                end(operation, .unknownSession)
+                for number in numbers { end(number, .unknownSession) }
                 if lease?.id == key.owner { forgetLease() }
             } else {
                 let isMismatch = if case .slotsMismatch = rejection { true } else { false }
-                end(operation, .refused(reason: isMismatch ? "slots-mismatch" : "limit"))
+                let reason = isMismatch ? "slots-mismatch" : "limit"
+                for number in numbers { end(number, .refused(reason: reason)) }
                 finish(key)
             }
         }
@@ -175,7 +177,8 @@ extension LeaseClient {
         self[key]?.retryAt = nextRetry
         let operation = begin(.release(lease: key.owner, requestID: key.requestID))
         let status = simulation.options.clients.slots > 0 ? UInt8(clamping: key.requestID) : nil
-        send(.command(.release(key, exitStatus: status)), operation: operation) { [self] result in
+        send(.command(.release(key, exitStatus: status)), operations: [operation]) {
+            [self] result in
             guard case .answer(.closed, let index) = result else { return }
             end(operation, .done, index: index)
             finish(key)
@@ -228,20 +231,8 @@ extension SimulatedClient.Request {
     ) -> Self {
         let interest = Interest(
             request.latch, request.key, participant: request.participant,
-            reportsPosition: reportsPosition)
+            reportsPosition: reportsPosition, groupSize: request.keys.count)
         return .command(.acquire(request), showing: .changes(interest, onPlace))
-    }
-}
-
-extension Call {
-    init(_ request: Acquisition) {
-        let wait = request.waitMilliseconds
-        self = .acquire(
-            latch: "\(request.latch)", lease: request.key.owner, requestID: request.key.requestID,
-            participant: request.participant, value: request.value,
-            wait: wait == Acquisition.withoutLimit ? nil : wait,
-            sharing: Sharing(
-                slots: UInt64(request.slots), intervalMilliseconds: request.intervalMilliseconds))
     }
 }
 
@@ -262,10 +253,10 @@ extension AcquireAnswer {
 }
 
 extension RenewalAnswer {
-    /// Leaves out withdrawals. The checked history ends before the first one.
+    /// The checked history ends before the first withdrawal of a right.
     fileprivate init(_ losses: Losses, after known: UInt64) {
         let causes: [Cause: ReportedLoss.Cause] = [
-            .evicted: .evicted, .handedOver: .handedOver, .deleted: .deleted,
+            .evicted: .evicted, .handedOver: .handedOver, .deleted: .deleted, .expired: .withdrawn,
         ]
         let news = losses.after(known)
         self.init(

@@ -16,6 +16,8 @@ final class LeaseClient {
         /// The token of the grant that the client believes in.
         var token: UInt64?
         var slot = 0
+        /// The tokens of a group's further latches.
+        var otherTokens: [UInt64] = []
         /// The tokens of grants that were handed over.
         var spentTokens: [UInt64] = []
         /// The time at which the client learned that its right was withdrawn.
@@ -53,7 +55,7 @@ final class LeaseClient {
     }
 
     func draw(_ range: ClosedRange<UInt64>) -> UInt64 { simulation.generator.draw(from: range) }
-    private func happens(_ permille: UInt64) -> Bool {
+    func happens(_ permille: UInt64) -> Bool {
         simulation.generator.happens(permille: permille)
     }
     private var options: SwarmOptions.Clients { simulation.options.clients }
@@ -123,14 +125,15 @@ final class LeaseClient {
             let halves: [UInt64] = [0, 1, 2, 2, 2]
             interval = options.intervalMilliseconds / 2 * simulation.generator.pick(halves)
         }
-        let request = Acquisition(
+        let plain = Acquisition(
             SimulatedClient.names[isShared ? 2 : simulation.generator.below(options.latchNames)],
             lease: lease.id, requestID: requestID,
             participant: happens(50) ? "shared" : "a\(lease.id)-\(requestID)",
             value: happens(300) ? "w\(requestID)" : "",
             waitMilliseconds: simulation.generator.pick(waits),
             slots: slots, intervalMilliseconds: interval)
-        self.lease?.nextRequestID = requestID + 1
+        let request = inMode(plain)
+        self.lease?.nextRequestID = requestID + UInt64(request.keys.count)
         self.lease?.wishes[requestID] = Wish(request: request)
         acquire(request)
         // The Release may overtake the Acquire.
@@ -156,10 +159,11 @@ final class LeaseClient {
         let position = happens(600) ? 0 : simulation.generator.below(all.count)
         let holder = holders[min(position, holders.count - 1)]
         let token = holder.fencingToken
+        let target = all[(all.count + holders.count - 1) / 2]
+        guard !drain(holder, of: name, to: target) else { return }
         switch simulation.generator.below(7) {
         case 0: command(.delete([name]))
         case 1..<4:
-            let target = all[(all.count + holders.count - 1) / 2]
             command(
                 Command.handOverByOperator(name, fencingToken: token, to: target)
                     .addressed(toSlot: holder.slot))
@@ -186,15 +190,22 @@ final class LeaseClient {
         grantAt = simulation.now + draw(0...100)
     }
 
+    /// Stops acting as the holder of all latches of an acquisition.
+    func doubt(_ key: ParticipantKey) {
+        for key in self[key]?.request.keys ?? [key] {
+            simulation.truth.leases.beliefs.noteDoubt(of: key)
+        }
+    }
+
     func finish(_ key: ParticipantKey) {
         guard let wish = self[key] else { return }
-        simulation.truth.leases.beliefs.noteDoubt(of: key)
+        doubt(key)
         finished = finished.suffix(3) + [wish.request]
         self[key] = nil
     }
 
-    private func giveUp(_ key: ParticipantKey) {
-        simulation.truth.leases.beliefs.noteDoubt(of: key)
+    func giveUp(_ key: ParticipantKey) {
+        doubt(key)
         self[key]?.token = nil
         self[key]?.isReleasing = true
         release(key)
@@ -204,7 +215,7 @@ final class LeaseClient {
     private func lose(_ key: ParticipantKey, token: UInt64) {
         self[key]?.spentTokens.append(token)
         guard self[key]?.token == token else { return }
-        simulation.truth.leases.beliefs.noteDoubt(of: key)
+        doubt(key)
         self[key]?.token = nil
     }
 
@@ -226,6 +237,7 @@ final class LeaseClient {
             }
             self[key]?.token = token
             self[key]?.slot = place.slot
+            self[key]?.otherTokens = place.grants.dropFirst().map(\.fencingToken)
             believe(in: key)
         }
     }
@@ -237,7 +249,10 @@ final class LeaseClient {
         for loss in losses.after(known.knownLosses).losses {
             if sentAt != nil { simulation.mark(.renewalReportedLoss) }
             let key = ParticipantKey(lease: id, requestID: loss.requestID)
-            if loss.cause == .expired {
+            if let group = wish(around: key)?.request, !group.also.isEmpty {
+                simulation.mark(.lostGroup)
+                happens(500) ? giveUp(group.key) : finish(group.key)
+            } else if loss.cause == .expired {
                 self[key]?.withdrawnAt = simulation.now
             } else if loss.cause == .handedOver {
                 lose(key, token: loss.fencingToken)
@@ -246,6 +261,7 @@ final class LeaseClient {
             }
         }
         lease?.knownLosses = max(known.knownLosses, losses.count)
+        hear(report.drains, of: id)
         if let sentAt { confirm(sentAt) }
     }
 
@@ -266,8 +282,11 @@ final class LeaseClient {
         guard let lease, let wish = self[key], let token = wish.token, wish.withdrawnAt == nil
         else { return }
         simulation.check { () throws(Violation) in
-            try simulation.truth.leases.beliefs.noteBelief(
-                of: key, token: token, until: lease.deadline, timeout: lease.timeoutMilliseconds)
+            for (key, token) in zip(wish.request.keys, [token] + wish.otherTokens) {
+                try simulation.truth.leases.beliefs.noteBelief(
+                    of: key, token: token, until: lease.deadline,
+                    timeout: lease.timeoutMilliseconds)
+            }
         }
     }
 }

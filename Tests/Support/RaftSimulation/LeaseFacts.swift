@@ -53,6 +53,10 @@ extension ModelLog {
     func check(_ report: LeaseReport, of id: LeaseID) throws(Violation) {
         try require(report.index <= lastIndex, "I40 losses", "\(report) is not committed")
         let expected = losses(of: id, at: report.index)
+        let drains = expected == nil ? [] : self[report.index].drains(of: id)
+        try require(
+            report.drains.map { MachineModel.KnownDrain($0) } == drains, "I55 drains",
+            "lease \(id) is shown as \(report), its drains are \(drains)")
         let timeout = expected == nil ? 0 : self[report.index].sessions[id]?.timeout
         let shown = report.losses?.newest.map { MachineModel.KnownLoss($0) }
         let newest = expected.map { Array($0.suffix(256)) }

@@ -52,7 +52,7 @@ extension SimulatedClient {
             return .command(command.briefly, showing: .latch(name))
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
             .closeGap, .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release,
-            .withdraw, .inSlot, .keyed, .inPortions, .sweep:
+            .withdraw, .inSlot, .keyed, .inPortions, .sweep, .drain:
             return .command(command.briefly)
         }
     }

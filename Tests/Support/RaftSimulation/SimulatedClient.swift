@@ -427,7 +427,7 @@ final class SimulatedClient {
         case .refused(.alreadyAcknowledged), .refused(.gap), .refused(.requestMismatch),
             .refused(.limit), .refused(.tokenMoved), .refused(.noSuchParticipant),
             .refused(.noSuchPrimitive), .refused(.invalid), .refused(.rulesMoved),
-            .refused(.slotsMismatch), .refused(.onlyForKeys):
+            .refused(.slotsMismatch), .refused(.onlyForKeys), .refused(.wrongMode):
             noteAnswered(command.request?.stream)
         case .refused(.unknownSession):
             simulation.mark(.unknownSession)
@@ -450,7 +450,7 @@ extension Rejection {
         switch self {
         case .tokenMoved, .noSuchParticipant, .noSuchPrimitive: true
         case .unknownSession, .alreadyAcknowledged, .gap, .requestMismatch, .limit, .tooManyEarly,
-            .invalid, .rulesMoved, .slotsMismatch, .onlyForKeys, .beingDeleted:
+            .invalid, .rulesMoved, .slotsMismatch, .onlyForKeys, .beingDeleted, .wrongMode:
             false
         }
     }

@@ -60,7 +60,7 @@ extension Simulation {
         let name = SimulatedClient.names[client.number % options.clients.latchNames]
         let request = Acquisition(name, lease: id, requestID: 1, participant: "a\(id)-1")
         if case .placed(let place)? = try noteOld(.acquire(request)) {
-            record(Call(request), .acquired(AcquireAnswer(place, isFirst: true)))
+            record(request.calls[0], .acquired(AcquireAnswer(place, isFirst: true)))
         }
         client.lease = LeaseClient.Lease(
             id: id, timeoutMilliseconds: timeout, nextRequestID: 2,

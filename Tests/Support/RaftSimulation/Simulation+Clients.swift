@@ -154,7 +154,7 @@ extension Simulation {
         case .sequenced, .handOverByOperator, .evict: noteMove(record.command, outcomes.last)
         case .changeRules: if case .answer(.done)? = outcomes.last { mark(.changedRules) }
         case .renew, .expire, .openSession, .closeSession, .restore, .by, .brief, .grantLease,
-            .acquire, .release, .withdraw, .inSlot, .keyed, .inPortions, .sweep:
+            .acquire, .release, .withdraw, .inSlot, .keyed, .inPortions, .sweep, .drain:
             break
         }
         if truth.ledgers.isFull { mark(.ledgerFull) }
@@ -170,7 +170,7 @@ extension Simulation {
         case .evict: mark(.evicted)
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
             .closeGap, .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release,
-            .withdraw, .inSlot, .keyed, .inPortions, .sweep:
+            .withdraw, .inSlot, .keyed, .inPortions, .sweep, .drain:
             break
         }
     }
@@ -192,7 +192,8 @@ extension Simulation {
         case .sessionEnded:
             if case .expire = command { mark(.expiredSession) }
             if case .closeSession = command { mark(.closedHolder) }
-        case .streamTaken, .changed, .departed, .acquisitionBegan, .slotChanged, .keysChanged,
+        case .streamTaken, .changed, .departed, .acquisitionBegan, .slotChanged, .groupChanged,
+            .keysChanged,
             .leaseChanged:
             break
         }
@@ -216,7 +217,7 @@ extension Simulation {
         case .done, .sessionOpened, .renewed, .closed, .deleted, .streamOpened,
             .refused(.unknownSession), .refused(.requestMismatch), .refused(.invalid),
             .refused(.rulesMoved), .refused(.slotsMismatch), .refused(.onlyForKeys), .applied,
-            .refused(.beingDeleted),
+            .refused(.beingDeleted), .refused(.wrongMode),
             .leaseGranted, .placed, .keyed:
             break
         }

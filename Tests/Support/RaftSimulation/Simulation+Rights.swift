@@ -135,6 +135,11 @@ extension Simulation {
             .handOverByOperator(own, fencingToken: 1, to: "shared"),
             .changeRules(of: 1, adding: [], removing: []), .withdraw(1, requestIDs: [1]),
         ]
+        if !options.clients.themes.isEmpty {
+            let group = Acquisition(own, lease: 1, requestID: 1, participant: "g", also: [other])
+            let order = DrainOrder(own, fencingToken: 1, successor: nil, milliseconds: 1)
+            commands += [.acquire(group), .drain(order)]
+        }
         if guestRight == .observe { commands.append(.grantLease(timeoutMilliseconds: 100)) }
         return commands.map { .command($0) } + [
             .renew(Renewal(primitive: unheld, session: 1, acknowledgedRequestID: 0, streams: [])),

@@ -181,7 +181,7 @@ package final class Simulation: @unchecked Sendable {
         // The leader's clock may be up to 5 % fast.
         let longest = max(
             options.clients.sessionTimeoutMilliseconds.upperBound,
-            options.clients.intervalMilliseconds)
+            options.clients.intervalMilliseconds, options.clients.themes.isEmpty ? 0 : 300)
         try history.checkLinearizability(
             tolerance: options.areClocksDrifting ? longest / 20 + 1 : 0,
             until: truth.uses.explicableUntil, withdrawnAt: truth.leases.firstWithdrawal, &marks)

@@ -1,5 +1,6 @@
 package import LatchMachine
 import LatchNode
+package import MachineModel
 package import RaftCore
 
 /// The conditions of one seed's run. Each seed turns some faults on and others off, so that faults
@@ -94,6 +95,8 @@ package struct SwarmOptions: Sendable {
         package var hasCrowdedWatches = false
         /// Whether the administrator takes only rights that an acquisition relies on.
         var losesUsedRights: Bool = false
+        /// The modes that the clients with leases use.
+        package var themes: [Theme] = []
     }
 
     /// The wishes of people about the members.
@@ -249,6 +252,7 @@ package struct SwarmOptions: Sendable {
             }
         }
         shrinkSizes(for: seed)
+        drawModes(for: seed)
         let hasKeys = clients.keyClients > 0
         guard clients.leases > 0, generator.happens(permille: hasKeys ? 350 : 150) else { return }
         // A right can be lost only by a client that has come as far as using it.
@@ -265,6 +269,18 @@ package struct SwarmOptions: Sendable {
         thresholds.smallKeyEffort = generator.pick([0, thresholds.smallKeyEffort])
         maximumWaitingKeyEffort = generator.pick([1, maximumWaitingKeyEffort])
         if generator.happens(permille: 250) { maximumKeyWatches = 6 }
+    }
+
+    /// Lets clients with leases use the modes in some seeds, in place of clients with sessions.
+    private mutating func drawModes(for seed: UInt64) {
+        var generator = SeededGenerator(seed: ~seed &* 5)
+        guard clients.leases > 0, clients.keyClients == 0, generator.happens(permille: 350) else {
+            return
+        }
+        clients.themes = Theme.allCases.filter { _ in generator.happens(permille: 650) }
+        if clients.themes.isEmpty { clients.themes = Theme.allCases }
+        (clients.count, clients.leases) = (max(1, clients.count - 2), max(2, clients.leases))
+        clients.pauseMilliseconds = 2...20
     }
 
     private mutating func shrinkThresholds(_ generator: inout SeededGenerator) {

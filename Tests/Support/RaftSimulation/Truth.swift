@@ -11,6 +11,7 @@ struct Truth {
     private(set) var ledgers = LedgerChecks()
     private(set) var uses = UseChecks()
     var leases = LeaseFacts()
+    private var modes = ModeChecks()
     private(set) var models: ModelLog
     /// The first entry whose command needs each layout of a snapshot.
     private(set) var firstIndexes: [UInt8: UInt64] = [:]
@@ -93,6 +94,8 @@ struct Truth {
         let applied = Applied(
             record: record, index: index, outcomes: outcomes, machine: machine, times: times,
             now: now, level: level)
+        ledgers.semaphores.formUnion(record.command.latchesInMode)
+        if !ledgers.semaphores.isEmpty { try modes.note(outcomes, machine) }
         try ledgers.note(applied) { latches.safeUntil($0) }
         models.apply(whole, in: entry.term.rawValue)
         for lease in models.newest.remains.values {
@@ -153,7 +156,7 @@ struct Truth {
         case .release(let key, _): session = key.owner
         case .leaderElected, .restore, .openSession, .delete, .closeGap, .expire,
             .handOverByOperator, .evict, .changeRules, .by, .grantLease, .withdraw, .inSlot, .keyed,
-            .inPortions, .sweep:
+            .inPortions, .sweep, .drain:
             return
         }
         guard let owner = owners[session], owner != caller else { return }
@@ -180,7 +183,7 @@ struct Truth {
             if frames[key] == nil { try checkOpening(of: key, replay, at: index) }
             for frame in replay { try note(frame, of: key) }
         case .answer, .earlyAnswer, .streamTaken, .sessionEnded, .changed, .departed,
-            .acquisitionBegan, .slotChanged, .keysChanged, .leaseChanged:
+            .acquisitionBegan, .slotChanged, .groupChanged, .keysChanged, .leaseChanged:
             break
         }
     }
@@ -193,7 +196,7 @@ struct Truth {
         // If the same entry changed the latch, the state at the opening is unknown.
         guard let name = machine.primitive(of: key.session), let history = views[name],
             let newest = history.last, let latch = newest.view, !outcomes.contains(.changed(name)),
-            latch.slotCount == 1
+            latch.slotCount == 1, !latch.isShared
         else { return }
         let isCreation = history.dropLast().last?.view == nil && latch.state.holder == nil
         let isNews = !isCreation && newest.index > seenIndexes[key] ?? 0
@@ -279,7 +282,7 @@ struct Truth {
                 .earlyAnswer(let session, let requestID, .applied):
                 command.request == StreamKey(session: session, stream: requestID)
             case .answer, .earlyAnswer, .sessionEnded, .frame, .streamTaken, .changed, .departed,
-                .acquisitionBegan, .slotChanged, .keysChanged, .leaseChanged:
+                .acquisitionBegan, .slotChanged, .groupChanged, .keysChanged, .leaseChanged:
                 false
             }
         }
@@ -304,7 +307,7 @@ struct Truth {
             case .sessionEnded(let session):
                 answer == .refused(.unknownSession) && command.request?.session == session
             case .answer, .earlyAnswer, .frame, .streamTaken, .changed, .departed,
-                .acquisitionBegan, .slotChanged, .keysChanged, .leaseChanged:
+                .acquisitionBegan, .slotChanged, .groupChanged, .keysChanged, .leaseChanged:
                 false
             }
         }
@@ -428,6 +431,7 @@ extension Outcome {
         switch self {
         case .answer, .earlyAnswer, .sessionEnded: true
         case .frame, .streamTaken, .changed, .departed, .acquisitionBegan, .slotChanged,
+            .groupChanged,
             .keysChanged,
             .leaseChanged:
             false

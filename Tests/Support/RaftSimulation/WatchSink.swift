@@ -4,8 +4,8 @@ import NIOCore
 import RaftCore
 import Sockets
 
-/// The client's connection for one WatchLease (I40). The node must report each loss, and the end of
-/// the lease, in the turn that applies it.
+/// The client's connection for one WatchLease (I40). The node must report each loss, each drain and
+/// the end of the lease in the turn that applies it.
 final class WatchSink: ReplySink, LeaseSink, @unchecked Sendable {
     let loop: any EventLoop
     let canAskElsewhere = true
@@ -69,7 +69,23 @@ final class WatchSink: ReplySink, LeaseSink, @unchecked Sendable {
         node.submit(.cancel(.lease(lease, self)), from: .unchecked)
     }
 
+    /// I55: a request to a holder reaches its watch at once, unless it is over by then.
+    private func expectDrains(at applied: UInt64) {
+        func tokens(at index: UInt64) -> [UInt64] {
+            simulation.truth.models[index].drains(of: lease).map(\.token)
+        }
+        guard let index = shown?.index, index < applied,
+            !tokens(at: applied).allSatisfy(tokens(at: index).contains)
+        else { return }
+        simulation.after(Simulation.deliveryDelay, ifUndisturbed: process) { [self] in
+            guard !isEnded, shown?.index == index else { return }
+            simulation.fail(
+                Violation("I55 drains", "\(process.id) hides a drain at \(applied) from \(lease)"))
+        }
+    }
+
     private func expectNews(upTo applied: UInt64) {
+        expectDrains(at: applied)
         let count = simulation.truth.models.losses(of: lease, at: applied).map { UInt64($0.count) }
         guard shown?.losses?.count != count else { return }
         simulation.after(Simulation.deliveryDelay, ifUndisturbed: process) { [self] in

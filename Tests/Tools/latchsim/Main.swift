@@ -18,6 +18,7 @@ struct Main {
     private func run() async -> Int32 {
         if wishes.areStepsWanted { return measureSteps() }
         TrapReport.install()
+        if wishes.areDrillsWanted { return runDrills() }
         if let seed = wishes.shrink { return shrink(seed) }
         if let seed = wishes.seed { return tell(seed) }
         return await runMany()
@@ -34,6 +35,30 @@ struct Main {
             fflush(nil)
         }
         return 0
+    }
+
+    /// Lists the drills that fail. A single one also prints its entries.
+    private func runDrills() -> Int32 {
+        var (failures, reached) = (0, [Mark: Int]())
+        for seed in wishes.first..<wishes.first + wishes.seeds {
+            TrapReport.note(seed: seed, lane: 0)
+            var (drill, marks) = (MachineDrill(seed: seed), Set<Mark>())
+            do throws(Violation) {
+                try drill.run(entries: 300) { record, outcomes, drill in
+                    marks.formUnion(drill.model.marks)
+                    if wishes.seeds == 1 { print("\(drill.model.index) \(record): \(outcomes)") }
+                }
+            } catch {
+                failures += 1
+                print("drill \(seed): \(error)")
+            }
+            for mark in marks { reached[mark, default: 0] += 1 }
+        }
+        for mark in Mark.allCases where wishes.areMarksWanted {
+            if let count = reached[mark] { print("\(count) drills: \(mark.name)") }
+        }
+        print("\(failures) of \(wishes.seeds) drills fail")
+        return failures == 0 ? 0 : 1
     }
 
     // MARK: One seed

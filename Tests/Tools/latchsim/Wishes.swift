@@ -6,6 +6,7 @@ struct Wishes {
         usage: latchsim [--seeds N] [--first S] [--threads T] [--marks] [--quiet] [--keep-going]
                latchsim --seed S [--without PARTS]     one seed with its whole story
                latchsim --shrink S [--without PARTS]   the smallest world in which it fails
+               latchsim --drills [--seeds N] [--first S]   only drills, without a cluster
                latchsim --steps                        the longest steps of the state machine
         PARTS: a list such as crash,loss,clients=1,ms=400 of what to leave out:
           \(SwarmMask.Part.allCases.map(\.rawValue).joined(separator: " "))
@@ -21,6 +22,7 @@ struct Wishes {
     var mask = SwarmMask()
     var areMarksWanted = false
     var areStepsWanted = false
+    var areDrillsWanted = false
     /// Whether to print only the result, without progress and without shrinking.
     var isQuiet = false
     /// Whether to run all seeds and list every failure.
@@ -32,6 +34,7 @@ struct Wishes {
             switch word {
             case "--marks": areMarksWanted = true
             case "--steps": areStepsWanted = true
+            case "--drills": areDrillsWanted = true
             case "--quiet": isQuiet = true
             case "--keep-going": keepsGoing = true
             case "--without":

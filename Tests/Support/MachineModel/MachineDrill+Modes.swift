@@ -1,0 +1,69 @@
+import LatchMachine
+import RaftCore
+
+/// A mode that a run dwells on. Each would hide the others if all runs had them all.
+package enum Theme: CaseIterable, Sendable { case readers, groups, priorities, drains }
+
+// The commands of a drill that use the modes.
+extension MachineDrill {
+    /// Nil if the state offers nothing, so that any other command comes.
+    mutating func commandInMode() -> Command? {
+        let leases = model.sessions.filter { $1.isLease }.keys.sorted()
+        guard leases.count > 2 else {
+            return .grantLease(timeoutMilliseconds: generator.draw(from: 40...600))
+        }
+        let id = generator.pick(leases)
+        let held = model.sessions[id]?.stays.keys.sorted() ?? []
+        switch generator.below(10) {
+        case 0, 1: return themes.contains(.drains) ? drain() : nil
+        case 2: return .renew([Renewal(lease: id)])
+        case 3..<6 where !held.isEmpty || model.acquisitionCount > 8:
+            let name = generator.pick([Self.names[0], Self.names[0]] + Self.names)
+            let first = model.latches[name]?.queue.first?.key
+            let own = ParticipantKey(lease: id, requestID: generator.pick(held + [1]))
+            return .release(generator.pick([first, own]) ?? own, exitStatus: seldom() ? 1 : nil)
+        default: return .acquire(acquisition(under: id))  // default: open set (a draw)
+        }
+    }
+
+    private mutating func acquisition(under id: LeaseID) -> Acquisition {
+        let name = generator.happens(permille: 650) ? Self.names[0] : generator.pick(Self.names)
+        var (mode, also) = (Mode(hearsDrain: generator.happens(permille: 750)), [PrimitiveName]())
+        if themes.contains(.readers) { mode.isShared = generator.happens(permille: 550) }
+        if themes.contains(.groups), generator.happens(permille: 500) {
+            var others = Self.names.filter { $0 != name || seldom() }
+            for _ in 0...generator.below(3) {
+                also.append(others.remove(at: generator.below(others.count)))
+            }
+        }
+        var (slots, interval) = (1, UInt64(0))
+        if !mode.isShared && also.isEmpty || seldom() {
+            if themes.contains(.priorities) {
+                mode.priority = generator.pick(seldom() ? [.min, .max] : [-1, 0, 0, 1, 1, 2])
+                let times: [UInt64?] = [nil, nil, 1, 8, 30]
+                mode.preemptMilliseconds = generator.pick(seldom() ? Self.oddTimes : times)
+            }
+            slots = slotCount(for: name)
+            if !mode.preempts || seldom() { interval = self.interval() }
+        }
+        let newest = model.sessions[id]?.usedRequestIDs.max() ?? 0
+        return Acquisition(
+            name, lease: id, requestID: seldom() ? generator.draw(upTo: newest) : newest + 1,
+            participant: generator.pick(["p", "q", "r", "s"]),
+            waitMilliseconds: generator.pick([0, 10, 40, .max, .max, .max]), slots: slots,
+            intervalMilliseconds: interval, mode: mode, also: also)
+    }
+
+    private static let oddTimes: [UInt64?] = [0, 86_400_000, 86_400_001]
+
+    private mutating func drain() -> Command {
+        let name = name()
+        let slot = slot(of: name)
+        let times: [UInt64?] = seldom() ? Self.oddTimes : [1, 5, 15, 40]
+        let order = DrainOrder(
+            name, fencingToken: token(of: name, in: slot), slot: slot,
+            successor: generator.happens(permille: 650) ? participant(in: name) : nil,
+            milliseconds: generator.pick(times) ?? 0)
+        return generator.happens(permille: 500) ? .by("admin", .drain(order)) : .drain(order)
+    }
+}
