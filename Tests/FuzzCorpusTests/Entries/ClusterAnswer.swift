@@ -111,7 +111,7 @@ enum ClusterAnswer {
         case .acquire(let request): .answer(.placed(Self.place(of: request.key)), index: index)
         case .delete(let names, _):
             .answer(.deleted(names.map { _ in view == nil ? .missing : .spared }), index: index)
-        case .sequenced, .handOverByOperator, .evict:
+        case .sequenced, .handOverByOperator, .evict, .drain:
             .answer(.latched(Self.view.state, index: 5), index: index)
         case .leaderElected, .restore, .renew, .closeGap, .expire, .changeRules, .by, .withdraw,
             .keyed, .inPortions, .sweep:

@@ -23,7 +23,7 @@ extension ServiceCall {
             if case .absent = answer { return try checkJoin(stage) }
         case .openSession, .closeSession, .leave, .handOver, .publish, .evict, .delete, .history,
             .checkToken, .listLatches, .keepAlive, .reflect, .grantLease, .revokeLease, .watchLease,
-            .acquire, .release:
+            .acquire, .release, .acquireInMode, .drain:
             break
         }
         switch answer {
@@ -86,7 +86,7 @@ extension ServiceCall {
             guard reply.latches.count == (isAbsent ? 0 : request.pageSize),
                 reply.nextPageToken == (isAbsent ? "" : ClusterAnswer.view.name.pageToken)
             else { throw FuzzFinding("a page of \(request.pageSize) has \(reply.latches.count)") }
-        case .grantLease, .revokeLease, .watchLease, .acquire, .release:
+        case .grantLease, .revokeLease, .watchLease, .acquire, .release, .acquireInMode, .drain:
             try checkLeaseReply(stage, request, isOver: isAbsent)
         case .join, .observe, .keepAlive, .reflect: break
         }

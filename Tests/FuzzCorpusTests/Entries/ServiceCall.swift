@@ -13,7 +13,7 @@ enum ServiceCall: UInt8, CaseIterable {
     case openSession = 208
     case closeSession, join, leave, handOver, publish, evict, observe, history, checkToken
     case listLatches, getLatch, keepAlive, reflect, delete
-    case grantLease, revokeLease, watchLease, acquire, release
+    case grantLease, revokeLease, watchLease, acquire, release, acquireInMode, drain
 
     private var path: String {
         switch self {
@@ -36,6 +36,8 @@ enum ServiceCall: UInt8, CaseIterable {
         case .revokeLease: "/latchd.v1.LatchService/RevokeLease"
         case .watchLease: "/latchd.v1.LatchService/WatchLease"
         case .acquire: "/latchd.v1.LatchService/Acquire"
+        case .acquireInMode: "/latchd.v1.LatchService/AcquireInMode"
+        case .drain: "/latchd.v1.LatchService/Drain"
         case .release: "/latchd.v1.LatchService/Release"
         }
     }
@@ -53,7 +55,7 @@ enum ServiceCall: UInt8, CaseIterable {
             case .reflect: try runReflection(stage, reader.parts())
             case .openSession, .closeSession, .join, .leave, .handOver, .publish, .evict, .delete,
                 .observe, .history, .checkToken, .listLatches, .getLatch, .grantLease, .revokeLease,
-                .watchLease, .acquire, .release:
+                .watchLease, .acquire, .release, .acquireInMode, .drain:
                 try runOne(stage, ClusterAnswer(option), reader.remaining())
             }
             try stage.end()
@@ -234,7 +236,7 @@ enum ServiceCall: UInt8, CaseIterable {
             read.ask(.delete(names, evenIfHeld: request.evenIfHeld))
         case .observe, .history, .checkToken, .listLatches, .getLatch:
             try readQuestion(bytes, &read)
-        case .grantLease, .revokeLease, .watchLease, .acquire, .release:
+        case .grantLease, .revokeLease, .watchLease, .acquire, .release, .acquireInMode, .drain:
             try readLeaseRequest(bytes, &read)
         case .keepAlive, .reflect: break
         }
@@ -354,7 +356,8 @@ enum ServiceCall: UInt8, CaseIterable {
             let name = PrimitiveName(namespace: request.namespace, name: request.name)
             read.question = request.stale ? .localView(name) : .view(name)
         case .openSession, .closeSession, .join, .leave, .handOver, .publish, .evict, .keepAlive,
-            .reflect, .delete, .grantLease, .revokeLease, .watchLease, .acquire, .release:
+            .reflect, .delete, .grantLease, .revokeLease, .watchLease, .acquire, .release,
+            .acquireInMode, .drain:
             break
         }
     }

@@ -32,27 +32,64 @@ extension ServiceCall {
                 read.ask(.release(key, exitStatus: request.hasExitStatus ? status : nil))
             }
         }
-        if self == .acquire, let request = try message(Latchd_V1_AcquireRequest.self, bytes) {
-            Self.read(request, &read)
+        if isAcquire, let request = try message(Latchd_V1_AcquireRequest.self, bytes) {
+            self.read(request, &read)
+        }
+        if self == .drain, let request = try message(Latchd_V1_DrainRequest.self, bytes) {
+            read.isMessage = true
+            guard let name = Self.name(request.latch, request.hasLatch), request.fencingToken != 0,
+                request.slot < 1_000, (1...86_400_000).contains(request.drainMs),
+                request.evict ? request.to.isEmpty : Self.fits(request.to)
+            else { return }
+            let order = DrainOrder(
+                name, fencingToken: request.fencingToken, slot: Int(request.slot),
+                successor: request.evict ? nil : request.to, milliseconds: request.drainMs)
+            read.ask(.drain(order))
         }
     }
 
-    private static func read(_ request: Latchd_V1_AcquireRequest, _ read: inout Request) {
+    private var isAcquire: Bool { self == .acquire || self == .acquireInMode }
+
+    /// Whether this method takes the modes of the request, and they go together.
+    private func takesModes(of request: Latchd_V1_AcquireRequest) -> Bool {
+        let isCommon = request.shared || !request.also.isEmpty
+        let isRanked = request.priority != 0 || request.hasPreemptDrainMs
+        guard isCommon || isRanked else { return true }
+        guard self == .acquireInMode else { return false }
+        if isCommon {
+            return !isRanked && request.slots <= 1 && request.minIntervalMs == 0
+                && request.also.count < 64 && request.requestID <= .max - UInt64(request.also.count)
+        }
+        return !request.hasPreemptDrainMs
+            || (1...86_400_000).contains(request.preemptDrainMs) && request.minIntervalMs == 0
+                && (!request.hasWaitMs || request.waitMs > 0)
+    }
+
+    private func read(_ request: Latchd_V1_AcquireRequest, _ read: inout Request) {
         read.isMessage = true
-        guard request.leaseID != 0, request.requestID != 0, fits(request.participant),
-            fits(request.value, from: 0), let name = name(request.latch, request.hasLatch),
-            request.slots <= 1_000, request.minIntervalMs <= 400 * 86_400_000
+        let also = request.also.compactMap { Self.name($0, true) }
+        guard request.leaseID != 0, request.requestID != 0, Self.fits(request.participant),
+            Self.fits(request.value, from: 0),
+            let name = Self.name(request.latch, request.hasLatch),
+            request.slots <= 1_000, request.minIntervalMs <= 400 * 86_400_000,
+            takesModes(of: request), Set(also + [name]).count == request.also.count + 1
         else { return }
+        let mode = Mode(
+            isShared: request.shared, priority: request.priority,
+            preemptMilliseconds: request.hasPreemptDrainMs ? request.preemptDrainMs : nil,
+            hearsDrain: request.hearsDrain)
         let acquisition = Acquisition(
             name, lease: request.leaseID, requestID: request.requestID,
             participant: request.participant, value: request.value,
             waitMilliseconds: request.hasWaitMs ? request.waitMs : .max,
-            slots: max(1, Int(request.slots)), intervalMilliseconds: request.minIntervalMs)
+            slots: max(1, Int(request.slots)), intervalMilliseconds: request.minIntervalMs,
+            mode: mode, also: also)
         read.key = acquisition.key
         read.ask(.acquire(acquisition))
         read.follows = {
             $0.latch == name && $0.key == acquisition.key && $0.participant == request.participant
                 && $0.reportsPosition == request.reportPosition && !$0.isOnce
+                && $0.groupSize == also.count + 1
         }
     }
 
@@ -79,7 +116,8 @@ extension ServiceCall {
                 throw FuzzFinding("a watch gets \(replies), not \(state)")
             }
         }
-        if self == .acquire { try checkAcquire(stage, request.key, isOver: isOver) }
+        if self == .drain { _ = try only(Latchd_V1_DrainResponse.self, stage) }
+        if isAcquire { try checkAcquire(stage, request.key, isOver: isOver) }
     }
 
     /// The response has the place and nothing else. Only the stream of a waiter stays open.

@@ -5,7 +5,7 @@ import SwiftProtobuf
 extension ServiceCall {
     /// Calls of each method with all the fields of their requests.
     static var seeds: [[UInt8]] {
-        singleSeeds + leaseSeeds + [
+        singleSeeds + leaseSeeds + modeSeeds + [
             keepAlive.seed(0, beats), keepAlive.seed(1, beats), keepAlive.seed(2, beats),
             keepAlive.seed(1, Array(repeating: beats[0], count: 40)),
             keepAlive.seed(0, [tooManySessions]), reflect.seed(0, reflections),
@@ -181,6 +181,40 @@ extension ServiceCall {
             self.publish.seed(0, publish), self.leave.seed(0, leave),
             keepAlive.seed(0, [beat, beat]), keepAlive.seed(2, [beat]),
         ]
+    }
+
+    /// Each mode alone and with each other one, in both methods, and drains at their limits.
+    private static var modeSeeds: [[UInt8]] {
+        let other = Latchd_V1_LatchName.with { $0.name = "other" }
+        let modes: [(inout Latchd_V1_AcquireRequest) -> Void] = [
+            { $0.shared = true }, { $0.priority = -1 }, { $0.preemptDrainMs = 86_400_000 },
+            { $0.also.append(other) }, { $0.hearsDrain = true }, { $0.waitMs = 0 },
+            { $0.slots = 2 }, { $0.minIntervalMs = 5 },
+        ]
+        var seeds: [[UInt8]] = []
+        for first in 0..<4 {
+            for second in first..<modes.count {
+                var request = Latchd_V1_AcquireRequest.with {
+                    ($0.leaseID, $0.requestID, $0.latch, $0.participant) = (3, 1, latch, "beta")
+                }
+                modes[first](&request)
+                if second == first { seeds.append(acquire.seed(0, request)) }
+                modes[second](&request)
+                seeds.append(acquireInMode.seed(0, request))
+            }
+        }
+        let orders: [(to: String, evicts: Bool, time: UInt64)] = [
+            ("alpha", false, 1), ("", true, 86_400_000), ("alpha", true, 1), ("", false, 1),
+            ("", true, 0), ("", true, 86_400_001),
+        ]
+        return seeds
+            + orders.map { order in
+                let request = Latchd_V1_DrainRequest.with {
+                    ($0.latch, $0.fencingToken, $0.slot) = (latch, 9, 999)
+                    ($0.to, $0.evict, $0.drainMs) = (order.to, order.evicts, order.time)
+                }
+                return drain.seed(0, request)
+            }
     }
 
     private static let beats: [Latchd_V1_KeepAliveRequest] = [

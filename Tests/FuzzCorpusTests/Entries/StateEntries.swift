@@ -171,6 +171,16 @@ private func acquire(
             waitMilliseconds: wait, slots: slots, intervalMilliseconds: interval))
 }
 
+private func acquire(
+    _ latch: PrimitiveName, _ lease: LeaseID, _ requestID: UInt64, _ mode: Mode,
+    also: [PrimitiveName] = []
+) -> Command {
+    .acquire(
+        Acquisition(
+            latch, lease: lease, requestID: requestID, participant: "p\(requestID)", mode: mode,
+            also: also))
+}
+
 private func leaseCommands(_ lease: LeaseID) -> [Command] {
     [
         acquire(name, lease, 1, "alpha"), acquire(name, lease, 6, "late", wait: 1),
@@ -179,6 +189,8 @@ private func leaseCommands(_ lease: LeaseID) -> [Command] {
         acquire(pool, lease, 8, "more", slots: 3),
         acquire(pool, lease, 9, "job", slots: 3, interval: 5),
         .release(ParticipantKey(lease: lease, requestID: 2), exitStatus: 1),
+        acquire(name, lease, 20, Mode(isShared: true), also: [pool]),
+        acquire(pool, lease, 22, Mode(priority: 9, preemptMilliseconds: 1)),
     ]
 }
 
@@ -264,6 +276,32 @@ private let portionStory: [Command] = {
     ]
 }()
 
+/// Readers with a writer behind them, a group that loses a latch, drains, and a preemptor that
+/// fails until priorities pause.
+private let modeStory: [Command] = {
+    let (first, second) = (number(1), number(2))
+    let (reads, preempts) = (
+        Mode(isShared: true, hearsDrain: true), Mode(priority: 2, preemptMilliseconds: 1_500)
+    )
+    func release(_ requestID: UInt64) -> Command {
+        .release(ParticipantKey(lease: second, requestID: requestID))
+    }
+    func drain(_ latch: PrimitiveName, _ index: UInt64, to successor: String?) -> Command {
+        let order = DrainOrder(
+            latch, fencingToken: number(index), successor: successor, milliseconds: 2_500)
+        return .by("team", .drain(order))
+    }
+    return [
+        .grantLease(timeoutMilliseconds: 90_000), .grantLease(timeoutMilliseconds: 90_000),
+        acquire(name, first, 1, reads, also: [pool]), acquire(name, first, 3, reads),
+        acquire(name, second, 1, preempts), release(1), acquire(name, second, 2, preempts),
+        release(2), acquire(pool, second, 3, Mode(), also: [name]), drain(pool, 3, to: nil),
+        .evict(name, participant: "p1", session: 0, fencingToken: 0), .sweep, .expire([]),
+        .release(ParticipantKey(lease: first, requestID: 3)),
+        acquire(name, first, 4, Mode(priority: -1)), drain(name, 14, to: "p4"), .sweep,
+    ]
+}()
+
 private func record(_ command: Command, at time: UInt64) -> [UInt8] {
     LogRecord(origin: 1, number: 1, logTimeMilliseconds: time, command: command).encoded()
 }
@@ -282,7 +320,9 @@ let logRecordSeeds: [[UInt8]] = {
     ]
     let stories: [[Command]] =
         ends.map { story + [$0] } + endsOfLeases.map { leaseStory + [$0] }
-        + endsOfSlots.map { slotStory + [$0] } + [keyStory, portionStory]
+        + endsOfSlots.map { slotStory + [$0] } + [
+            keyStory, portionStory, modeStory + [.expire([])],
+        ]
     return stories.map { commands in
         commands.enumerated().flatMap { number, command in
             let bytes = record(command, at: UInt64(number) * 1_000)
@@ -291,11 +331,11 @@ let logRecordSeeds: [[UInt8]] = {
     }
 }()
 
-/// The state after each step of five short histories, with the layouts 6 to 9.
+/// The state after each step of six short histories, with the layouts 6 to 9.
 let snapshotSeeds: [[UInt8]] =
     states(of: story) + Array(states(of: leaseStory).dropFirst(2))
     + Array(states(of: slotStory).dropFirst(4)) + Array(states(of: keyStory).suffix(5))
-    + Array(states(of: portionStory).suffix(6))
+    + Array(states(of: portionStory).suffix(6)) + Array(states(of: modeStory).dropFirst(3))
 
 private func states(of story: [Command]) -> [[UInt8]] {
     var machine = LatchMachine(incarnation: 1, limits: smallPortions)
