@@ -29,7 +29,8 @@ extension LatchNode {
         let logTime = duties.clock.advance(to: now)
         committed.freshness.leaderReported(committed: raft.commitIndex.rawValue, at: now)
         // The first command depends on the level, which a new cluster writes with its members.
-        guard acceptsCommands else { return }
+        // A command that a full backlog holds back would enter the log out of date.
+        guard acceptsCommands, !isBacklogFull else { return }
         // An expiry would give a latch to the next in line.
         let due = duties.commandsDue(
             in: raft.currentTerm, at: now, logTimeMilliseconds: logTime, for: &machine,

@@ -66,7 +66,8 @@ extension Simulation {
             leading.work = (record.applied, model.nextExpiry, model.needsLogTime)
         }
         let (next, logTime) = (leading.work.nextExpiry, leading.logTime.lowerBound)
-        if record.applied < leading.awaited || next == .max {
+        let isHeldBack = options.hasSmallBacklog && record.applied < raft.commitIndex.rawValue
+        if record.applied < leading.awaited || next == .max || isHeldBack {
             leading.expiryDueAt = nil
         } else if next < logTime {
             leading.expiryDueAt = min(leading.expiryDueAt ?? clock, clock)

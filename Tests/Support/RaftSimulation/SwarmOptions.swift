@@ -304,6 +304,9 @@ package struct SwarmOptions: Sendable {
         if hasSmallRoom { thresholds.smallRequestBytes = 0 }
     }
 
+    /// Whether a few entries that wait to be applied are enough to hold a leader's proposals back.
+    var hasSmallBacklog: Bool { thresholds.unappliedBytes <= 200 }
+
     /// Whether a few requests may use up the bytes that a node has for them.
     var hasSmallRoom: Bool { thresholds.pendingBytes < 1 << 20 }
 
