@@ -48,8 +48,9 @@ extension LatchMachine {
 
     /// Whether log time decides something: a session or lease lives, or a minimum interval runs.
     /// Then the leader must record it, because a failover loses the time since the last entry.
+    /// The latches of an ended lease count too, because their intervals are not listed yet.
     package var needsLogTime: Bool {
-        !state.sessions.isEmpty
+        !state.sessions.isEmpty || !state.endedLeases.isEmpty
             || state.unused.last?.sinceMilliseconds ?? 0 > state.time.nowMilliseconds
     }
 

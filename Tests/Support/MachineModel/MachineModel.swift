@@ -193,9 +193,11 @@ package struct MachineModel: Sendable {
         return next
     }
 
-    /// Whether a leader must write log time: a session lives, or a minimum interval runs.
+    /// Whether a leader must write log time: a session lives, an ended lease still has latches, or
+    /// a minimum interval runs.
     package var needsLogTime: Bool {
-        !sessions.isEmpty || latches.values.contains { $0.intervalEnd > logTime }
+        !sessions.isEmpty || !remains.isEmpty
+            || latches.values.contains { $0.intervalEnd > logTime }
     }
 
     /// The log time after which an expiry entry has work.
