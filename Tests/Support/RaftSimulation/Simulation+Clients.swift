@@ -30,7 +30,7 @@ extension Simulation {
             }
             noteAsked(process)
             node.submit(request.forNode(sink, of: process, in: self), from: caller)
-            expectAnswer(on: sink, from: process, rounds: request.rounds)
+            expectAnswer(to: request, on: sink, from: process)
         }
     }
 
@@ -49,16 +49,29 @@ extension Simulation {
         }
     }
 
-    /// C17: a running node must answer each call by the call's deadline.
-    private func expectAnswer(on sink: AnswerSink, from process: SimulatedProcess, rounds: UInt64) {
+    /// C17: a running node must answer each call by the call's deadline. Each portion moves the
+    /// deadline of a call whose work is unfinished.
+    private func expectAnswer(
+        to request: SimulatedClient.Request, on sink: AnswerSink, from process: SimulatedProcess
+    ) {
         guard process.isRunning else { return }
         // The node's clock may be 5 % slow, and the node collects keep-alives first.
         var bound = options.requestTimeoutMilliseconds * 106 / 100 + 200
         // A large request may wait for its turn first.
-        bound *= sink.call.isPaced ? 2 : rounds
+        bound *= sink.call.isPaced ? 2 : request.rounds
         if options.hasSmallTurns { bound += 4 * UInt64(process.record.unanswered.count) }
+        let before = process.record.applied
         after(bound, ifUndisturbed: process) { [self] in
             guard !sink.isCompleted else { return }
+            let applied = process.record.applied
+            if case .command(let command, _) = request,
+                let sweep = truth.sweeps.last(where: { $0 <= applied }), sweep > before,
+                [sweep - 1, applied].contains(where: {
+                    truth.models[$0].isUnfinished(command.plain)
+                })
+            {
+                return expectAnswer(to: request, on: sink, from: process)
+            }
             fail(
                 Violation(
                     "C17 answered once", "\(process.id) has not answered a call for \(bound) ms"))

@@ -14,6 +14,8 @@ struct Truth {
     private(set) var models: ModelLog
     /// The first entry whose command needs each layout of a snapshot.
     private(set) var firstIndexes: [UInt8: UInt64] = [:]
+    /// The indexes of the portions of long work.
+    private(set) var sweeps: [UInt64] = []
     private var times: SessionTimes
     /// The copies of clients' commands that the log may hold (I28).
     var copies = CommandCopies()
@@ -84,6 +86,7 @@ struct Truth {
         let level = whole.command.documentedLevel
         let layout = whole.command.documentedLayout
         if firstIndexes[layout] == nil { firstIndexes[layout] = index }
+        if case .sweep = whole.command { sweeps.append(index) }
         try checkOwner(whole.command, at: index)
         noteTold(record, at: now)
         try copies.noteApplied(record)
