@@ -10,15 +10,19 @@ package struct NodeConnection: Sendable {
 
     /// Runs `body` with a connection to `endpoint` ("host:port").
     ///
-    /// - Parameter directory: The directory with the client's certificate, if it has one.
+    /// - Parameters:
+    ///   - directory: The directory with the client's certificate, if it has one.
+    ///   - mayBeMute: Whether the node may never answer. Then the library's timeout for a connection
+    ///     counts. Otherwise only a call's timeout ends the wait, because the machine may be busy.
     package static func with<Result: Sendable>(
-        endpoint: String, tls directory: String? = nil,
+        endpoint: String, tls directory: String? = nil, mayBeMute: Bool = false,
         _ body: (NodeConnection) async throws -> Result
     ) async throws -> Result {
         guard let endpoint = Endpoint(endpoint) else {
             throw HarnessError("no endpoint: \(endpoint)")
         }
         var settings = NodeTransport.Settings()
+        if !mayBeMute { settings.connectTimeout = .seconds(hangGuard) }
         // Reconnect soon after a node comes back.
         settings.initialBackoff = .milliseconds(20)
         settings.maximumBackoff = .milliseconds(200)
@@ -35,7 +39,7 @@ package struct NodeConnection: Sendable {
         _ body: ([NodeConnection]) async throws -> Result
     ) async throws -> Result {
         guard let endpoint = endpoints.first else { return try await body(opened) }
-        return try await with(endpoint: endpoint) { connection in
+        return try await with(endpoint: endpoint, mayBeMute: true) { connection in
             try await withEach(
                 of: Array(endpoints.dropFirst()), opened: opened + [connection], body)
         }

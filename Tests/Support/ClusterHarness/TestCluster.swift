@@ -288,10 +288,14 @@ package actor TestCluster {
     }
 
     /// One node's own status.
-    package func status(of id: Int) async throws -> Latchd_V1_StatusResponse {
+    package func status(of id: Int, mayBeMute: Bool = false) async throws
+        -> Latchd_V1_StatusResponse
+    {
         let isSecure = (securities[id] ?? settings.security) != .plaintext
         let tls = isSecure ? folder.appendingPathComponent("admin").path : nil
-        return try await NodeConnection.with(endpoint: ownEndpoint(of: id), tls: tls) { @Sendable in
+        return try await NodeConnection.with(
+            endpoint: ownEndpoint(of: id), tls: tls, mayBeMute: mayBeMute
+        ) { @Sendable in
             try await $0.status(within: 30)
         }
     }
@@ -302,7 +306,7 @@ package actor TestCluster {
     ) async throws -> Int {
         try await eventually("a leader", within: seconds) {
             for id in ids where !excluded.contains(id) && isRunning(id) {
-                guard let status = try? await status(of: id) else { continue }
+                guard let status = try? await status(of: id, mayBeMute: true) else { continue }
                 if status.node.role == .leader, status.node.ready { return id }
             }
             return nil
