@@ -17,6 +17,14 @@ import tempfile
 import time
 from contextlib import ExitStack
 
+from modes import (
+    drained_hand_over,
+    forced_drains,
+    groups,
+    modes_at_old_nodes,
+    preferred_leader,
+    readers,
+)
 from nodes import PATIENCE, RELEASED_BACKUP, Nodes, expect, free_ports, get, until
 from refusals import full_latch, refusals
 from renewals import (
@@ -327,7 +335,8 @@ def level_1(stage):
     team.fails("try", "busy")
     team.take("b")
     stage.queue_is(team, "a", "b")
-    for tag, options in (("slots", {"slots": 2}), ("interval", {"interval": 60})):
+    for tag, options in (("slots", {"slots": 2}), ("interval", {"interval": 60}), ("reader", {"options": "shared"}),
+                         ("group", {"options": "also=@-other"}), ("preferred", {"options": "priority=1"})):
         team.take(tag, latch="@-new", **options)
         team.fails(tag, "refused")
     leader = stage.leader()
@@ -348,9 +357,9 @@ def level_1(stage):
 
 
 MAIN = (basics, slots_and_interval, refusals, late_answer, forgotten_connections, killed_leader, no_quorum, paused_client,
-        eviction, withdrawn_right, blind_site)
+        eviction, withdrawn_right, blind_site, preferred_leader, modes_at_old_nodes)
 OTHERS = (late_answer_for_a_session, frozen_node, full_latch, outage, hand_over, returned_right, rotated_certificate,
-          restore, two_clusters, level_1, forgotten_after_an_outage)
+          restore, two_clusters, level_1, forgotten_after_an_outage, readers, groups, drained_hand_over, forced_drains)
 SCENARIOS = {scenario.__name__.replace("_", "-"): scenario for scenario in MAIN + OTHERS}
 
 

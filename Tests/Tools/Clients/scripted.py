@@ -30,6 +30,7 @@ class Node(latch_pb2_grpc.LatchServiceServicer, cluster_pb2_grpc.ClusterServicer
         self.seen = collections.defaultdict(list)
         self.news, self.lease_ids = {}, itertools.count(7)
         self.on_acquire = lambda request, context: [holding(request.request_id)]
+        self.on_mode = lambda request, context: context.abort(grpc.StatusCode.UNIMPLEMENTED, "no such method")
         self.on_release = self.on_grant = self.on_status = lambda context: None
         # False leaves out the answer.
         self.on_beat = lambda request: None
@@ -80,6 +81,10 @@ class Node(latch_pb2_grpc.LatchServiceServicer, cluster_pb2_grpc.ClusterServicer
     def Acquire(self, request, context):
         self.seen["acquire"].append(request)
         yield from self.on_acquire(request, context)
+
+    def AcquireInMode(self, request, context):
+        self.seen["mode"].append(request)
+        yield from self.on_mode(request, context)
 
     def Release(self, request, context):
         self.seen["release"].append(request.request_id)

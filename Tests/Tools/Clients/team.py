@@ -64,9 +64,9 @@ class Team:
         for latch, runner in self.runners.items():
             runner.send(line.replace("@", latch))
 
-    def take(self, tag, latch="@", ttl=LONG, wait=None, slots=1, interval=0):
+    def take(self, tag, latch="@", ttl=LONG, wait=None, slots=1, interval=0, options=""):
         milliseconds = -1 if wait is None else round(wait * 1000)
-        self.send(f"take {tag} {latch} {ttl * 1000} {milliseconds} {slots} {interval * 1000}")
+        self.send(f"take {tag} {latch} {ttl * 1000} {milliseconds} {slots} {interval * 1000} {options}".rstrip())
 
     def expect(self, tag, *start, is_answer=False):
         """Requires that the next event begins with these words, and returns the others. `a|b` allows both."""

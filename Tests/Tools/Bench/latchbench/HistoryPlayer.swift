@@ -14,12 +14,19 @@ struct HistoryPlayer {
             let index: UInt64
         }
 
+        struct Request: Decodable {
+            let who: UInt64
+            let token: UInt64
+            let kind: String
+        }
+
         let at: Double
         let `do`: String
         let ttl, sent, valid, wait: Double?
-        let who, n, token, index, count: UInt64?
+        let who, n, token, index, count, size: UInt64?
         let state, cause, reason: String?
         let losses: [Loss]?
+        let drains: [Request]?
     }
 
     private struct Unknown: Error {
@@ -70,7 +77,8 @@ struct HistoryPlayer {
         case "lease", "tick": break
         case "join":
             var request: ParticipationRequest = try ParticipationRequest(
-                "latch", namespace: "", participant: "player", ttl: rules.lifetime.ttl)
+                "latch", namespace: "", participant: "player", ttl: rules.lifetime.ttl,
+                mode: ParticipationMode(also: (1..<(event.size ?? 1)).map { "latch-\($0)" }))
             request.waitsUntil = event.wait.map { now + Self.time($0) }
             request.isForOneGrant = true
             joined.append(rules.join(request, after: UnseenTerm(), at: now))
@@ -132,7 +140,12 @@ struct HistoryPlayer {
                 requestID: $0.who, token: $0.token,
                 reason: $0.cause == "expired" ? nil : Self.reason($0.cause), index: $0.index)
         }
-        return LeaseRules.News(count: event.count ?? 0, index: event.index ?? 0, losses: losses)
+        let drains: [(requestID: UInt64, drain: Drain)] = (event.drains ?? []).map {
+            let kind: Drain.Kind = Drain.Kind(rawValue: $0.kind) ?? .handOver
+            return ($0.who, Drain(kind, fencingToken: $0.token, remaining: .zero))
+        }
+        return LeaseRules.News(
+            count: event.count ?? 0, index: event.index ?? 0, losses: losses, drains: drains)
     }
 
     private static func reason(_ cause: String?) -> LossReason {
@@ -159,6 +172,7 @@ struct HistoryPlayer {
             if let token = member.tracker.held {
                 let deadline: Instant = member.tracker.deadline(of: token, at: now)
                 text += #", "token": \#(token), "deadline": \#(number(deadline))"#
+                text += #", "draining": \#(member.tracker.isDraining)"#
             }
             return #"{\#(text), "release": \#(rules.due.contains(requestID))}"#
         }

@@ -52,11 +52,12 @@ final class HolderWorker: Sendable {
         let numbers: [Int] = words.compactMap { Int($0) }
         switch verb {
         case "take":
-            var configuration: Latch.Configuration = Latch.Configuration()
-            (configuration.participant, configuration.slots) = (job, numbers[0])
-            configuration.ttl = .milliseconds(numbers[1])
-            try await take(job, words[0], configuration, isElection: words[3] == "elect") { grant in
-                try await self.work(job, words[0], grant, numbers[2], checks: words[5] == "checks")
+            let options: Options = Options(words.dropFirst(6))
+            let plan: Latch.Configuration = options.configuration(
+                of: job, ttl: numbers[1], slots: numbers[0])
+            try await take(job, words[0], plan, options, isElection: words[3] == "elect") {
+                try await self.work(
+                    job, [words[0]] + options.also, $0, numbers[2], checks: words[5] == "checks")
             }
             return 0
         case "close":
@@ -87,21 +88,20 @@ final class HolderWorker: Sendable {
     }
 
     private func take(
-        _ job: String, _ name: String, _ configuration: Latch.Configuration, isElection: Bool,
-        _ work: @escaping @Sendable (Grant) async throws -> Void
+        _ job: String, _ name: String, _ configuration: Latch.Configuration, _ options: Options,
+        isElection: Bool, _ work: @escaping @Sendable ([Grant]) async throws -> Void
     ) async throws {
         while !Task.isCancelled {
             let cluster: LatchCluster = cluster.withLock { $0 }
             defer { record(job, "released") }
             do {
                 if isElection {
-                    try await Latch(
-                        name, on: cluster, configuration: configuration, whileHolding: work
-                    ).run()
+                    let latch: Latch = try Latch(name, on: cluster, configuration: configuration) {
+                        try await work([$0])
+                    }
+                    try await latch.run()
                 } else {
-                    try await cluster.withLatch(
-                        name, participant: job, ttl: configuration.ttl, slots: configuration.slots,
-                        work)
+                    try await options.take(name, on: cluster, as: configuration, wait: nil, work)
                 }
             } catch let error as LatchError {
                 record(job, "error \(error)")
@@ -113,17 +113,19 @@ final class HolderWorker: Sendable {
     }
 
     private func work(
-        _ job: String, _ latch: String, _ grant: Grant, _ steps: Int, checks: Bool
+        _ job: String, _ latches: [String], _ grants: [Grant], _ steps: Int, checks: Bool
     ) async throws {
-        record(job, "begin \(latch) \(grant.slot) \(grant.fencingToken)")
+        let terms: [String] = zip(latches, grants).map { "\($0) \($1.slot) \($1.fencingToken)" }
+        let grant: Grant = grants[grants.count - 1]
+        record(job, "begin " + terms.joined(separator: " "))
         defer { record(job, "end") }
         for step in 0..<steps {
             let time: Int = now()
-            if Task.isCancelled {
-                record(job, "lost")
+            if Task.isCancelled || grant.isDraining {
+                record(job, grant.isDraining ? "draining" : "lost")
                 // The last step takes its time, although the work is cancelled.
                 await Task { try? await Task.sleep(for: .milliseconds(200)) }.value
-                throw CancellationError()
+                return try Task.checkCancellation()
             }
             if step == 0 || checks, grant.isValid {
                 record(job, "step \(time + Int(grant.remaining / .nanoseconds(1)))", at: time)

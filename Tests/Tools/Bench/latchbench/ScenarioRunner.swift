@@ -9,6 +9,8 @@ final class ScenarioRunner: Sendable {
     private struct Job {
         var task: Task<Void, Never>?
         var grant: Grant?
+        /// Says `draining` about that grant.
+        var listener: Task<Void, Never>?
         var publish: (@Sendable (String) async throws -> Void)?
     }
 
@@ -55,18 +57,22 @@ final class ScenarioRunner: Sendable {
     private func perform(_ verb: String, id: String, _ rest: [String]) async throws {
         let numbers: [Int] = rest.dropFirst().compactMap { Int($0) }
         let job: Job = jobs.withLock { $0[id] ?? Job() }
+        let options: Options = Options(rest.dropFirst())
         switch (verb, numbers.count) {
         case ("take", 4):
-            let (ttl, wait, slots) = (numbers[0], numbers[1], numbers[2])
-            let interval: Duration = .milliseconds(numbers[3])
-            if wait < 0 {
+            var plan: Latch.Configuration = options.configuration(
+                of: id, ttl: numbers[0], slots: numbers[2])
+            plan.minimumInterval = .milliseconds(numbers[3])
+            if numbers[1] < 0 {
                 let hold: LatchHold = try await cluster.hold(
-                    rest[0], participant: id, ttl: .milliseconds(ttl), slots: slots,
-                    minimumInterval: interval)
+                    rest[0], also: options.also, participant: id, ttl: plan.ttl, slots: plan.slots,
+                    minimumInterval: plan.minimumInterval, shared: plan.shared,
+                    priority: plan.priority, preempt: plan.preempt, drain: plan.drain)
                 return await follow(hold, id: id)
             }
-            try await take(rest[0], id: id, ttl: ttl, wait: wait, slots: slots, interval: interval)
-        case ("elect", 1): try await elect(rest[0], id: id, ttl: .milliseconds(numbers[0]))
+            try await take(rest[0], id: id, as: plan, options, wait: .milliseconds(numbers[1]))
+        case ("elect", 1):
+            try await elect(rest[0], id: id, options.configuration(of: id, ttl: numbers[0]))
         case ("check", _):
             guard let grant = job.grant, grant.isValid else { return say(id, "invalid") }
             say(id, "valid \(Int(grant.remaining / .milliseconds(1)))")
@@ -96,25 +102,25 @@ final class ScenarioRunner: Sendable {
 
     /// Uses `withLatch`, because only that has a time limit.
     private func take(
-        _ latch: String, id: String, ttl: Int, wait: Int, slots: Int, interval: Duration
+        _ latch: String, id: String, as plan: Latch.Configuration, _ options: Options,
+        wait: Duration
     ) async throws {
         let (lateness, note) = AsyncStream<Int>.makeStream()
         do {
-            try await cluster.withLatch(
-                latch, participant: id, ttl: .milliseconds(ttl), wait: .milliseconds(wait),
-                slots: slots, minimumInterval: interval
-            ) { grant in
-                self.held(grant, id: id)
-                defer { note.yield(grant.lateness) }
+            try await options.take(latch, on: cluster, as: plan, wait: wait) { grants in
+                self.held(grants, id: id)
+                defer { note.yield(grants[0].lateness) }
                 try await Task.sleep(for: .seconds(86_400))
             }
         } catch let error as LatchError where error.code == .grantLost {
             let reasons: [LossReason] = [
                 .deadlinePassed, .evicted, .handedOver, .deleted, .sessionEnded, .restored,
+                .preempted,
             ]
             let reason: LossReason =
                 reasons.first { error.message.hasSuffix($0.description) } ?? .failed(error.message)
             note.finish()
+            await waitForListener(of: id)
             for await late in lateness { say(id, "lost \(reason.word) \(late)") }
         }
     }
@@ -124,7 +130,7 @@ final class ScenarioRunner: Sendable {
         var grant: Grant?
         for await state in hold.states {
             let hasHeld: Bool = grant != nil
-            report(state, id: id, after: &grant)
+            await report(state, id: id, after: &grant)
             guard case .lost(let reason) = state else { continue }
             if !hasHeld { say(id, "error \(hold.isSkipped ? "skipped" : "lost") \(reason)") }
             break
@@ -132,32 +138,43 @@ final class ScenarioRunner: Sendable {
         try? await hold.leave()
     }
 
-    private func elect(_ name: String, id: String, ttl: Duration) async throws {
-        var configuration: Latch.Configuration = Latch.Configuration()
-        (configuration.participant, configuration.ttl) = (id, ttl)
+    private func elect(_ name: String, id: String, _ configuration: Latch.Configuration)
+        async throws
+    {
         let latch: Latch = try Latch(name, on: cluster, configuration: configuration)
         jobs.withLock { $0[id, default: Job()].publish = { try await latch.publish($0) } }
         let states: ParticipantStates = latch.states
         async let running: Void = latch.run()
         var grant: Grant?
-        for await state in states { report(state, id: id, after: &grant) }
+        for await state in states { await report(state, id: id, after: &grant) }
         try await running
     }
 
     // MARK: Events
 
     /// Reports the beginning or the end of a grant.
-    private func report(_ state: ParticipantState, id: String, after grant: inout Grant?) {
-        if let new = state.grant, new != grant { held(new, id: id) }
+    private func report(_ state: ParticipantState, id: String, after grant: inout Grant?) async {
+        if let new = state.grant, new != grant { held(new.group, id: id) }
         if case .lost(let reason) = state, let grant {
-            say(id, "lost \(reason.word) \(grant.lateness)")
+            let late: Int = grant.lateness
+            await waitForListener(of: id)
+            let hasSteppedDown: Bool = reason == .resigned && grant.isDraining
+            if !hasSteppedDown { say(id, "lost \(reason.word) \(late)") }
         }
         grant = state.grant
     }
 
-    private func held(_ grant: Grant, id: String) {
-        jobs.withLock { $0[id, default: Job()].grant = grant }
-        say(id, "held \(grant.fencingToken) \(grant.slot)")
+    private func held(_ grants: [Grant], id: String) {
+        jobs.withLock { $0[id, default: Job()].grant = grants.last }
+        say(id, "held " + grants.map { "\($0.fencingToken) \($0.slot)" }.joined(separator: " "))
+        let listener: Task<Void, Never> = Task {
+            if await grants.last?.draining() != nil { say(id, "draining") }
+        }
+        jobs.withLock { $0[id]?.listener = listener }
+    }
+
+    private func waitForListener(of id: String) async {
+        await jobs.withLock { $0[id]?.listener }?.value
     }
 
     private func say(_ id: String, _ latch: LatchInfo?) {
@@ -186,6 +203,7 @@ extension LossReason {
         case .handedOver: "handed-over"
         case .deleted: "deleted"
         case .sessionEnded, .restored: "ended"
+        case .preempted: "preempted"
         case .failed(let text): text.hasSuffix("was withdrawn") ? "denied" : "other"
         case .removed, .resigned: "other"
         }

@@ -15,7 +15,8 @@ from world import VALID, Violation, World
 
 # The seeds must reach these states, or they prove little.
 MARKS = {*VALID, "waiting", "pending", "deadline", "evicted", "deleted", "handed-over", "denied", "unconfirmed",
-         "ended", "released", "busy", "unavailable", "limit", "used-up"}
+         "ended", "released", "busy", "unavailable", "limit", "used-up", "preempted", "draining", "draining group",
+         "lost group"}
 
 
 def number_or_word(text):
@@ -26,8 +27,10 @@ def number_or_word(text):
 
 
 def member_of(text):
-    state, *grant = text.removesuffix("+release").split(":")
-    return {"state": state, "release": text.endswith("+release"), **dict(zip(("token", "deadline"), map(float, grant)))}
+    head, *flags = text.split("+")
+    state, *grant = head.split(":")
+    member = {"state": state, "release": "release" in flags, **dict(zip(("token", "deadline"), map(float, grant)))}
+    return member | ({"draining": "draining" in flags} if grant else {})
 
 
 def read_script(lines):
@@ -42,6 +45,9 @@ def read_script(lines):
             if key == "loss":
                 who, token, cause = map(number_or_word, value.split(":"))
                 losses.append({"who": who, "token": token, "cause": cause, "index": event.get("index", token + 1)})
+            elif key == "drain":
+                drain = dict(zip(("who", "token", "kind"), map(number_or_word, value.split(":"))))
+                event.setdefault("drains", []).append(drain)
             else:
                 bare = "who" if value.isdigit() else "reason" if do == "fail" else "state"
                 event[key or bare] = number_or_word(value)
@@ -52,7 +58,7 @@ def read_script(lines):
             # The calls of all participants get different numbers.
             event["n"] = event.get("n", calls[call]) + 100 * event.get("who", 0)
         if do == "hold":
-            for first in ({"do": "join"}, {"do": "ask", "n": event["n"]}):
+            for first in ({"do": "join", "size": event.pop("size", 1)}, {"do": "ask", "n": event["n"]}):
                 yield {"at": event["at"], "who": event["who"], **first}, {}
             event |= {"do": "place", "state": "holding"}
         if event["do"] == "place":
@@ -133,16 +139,15 @@ def main():
     parser.add_argument("--seeds", type=int, default=300)
     parser.add_argument("--seed", type=int)
     options = parser.parse_args()
-    histories = dict(scripted())
+    histories, reached = dict(scripted()), set()
     for seed in range(1, options.seeds + 1) if options.seed is None else [options.seed]:
         world = World(seed)
         try:
             histories[f"seed {seed}"] = world.run()
+            reached |= world.marks
         except Violation as violation:
             print(*(json.dumps(event) for event, _ in world.history), sep="\n")
             sys.exit(f"FAILED: seed {seed}: {violation}")
-    reached = {member["state"] for title, history in histories.items() if title.startswith("seed ")
-               for _, state in history for member in state["members"]}
     if options.seed is None and options.seeds >= 300 and MARKS - reached:
         sys.exit(f"FAILED: no seed reaches {MARKS - reached}")
     events, status = [event for history in histories.values() for event, _ in history], 0

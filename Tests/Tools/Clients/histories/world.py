@@ -9,6 +9,8 @@ import random
 from player import Player
 
 VALID = ("holding", "jeopardy", "doubted")
+# The loss at the end of each kind of drain.
+FORCE = {"hand-over": "handed-over", "eviction": "evicted", "preemption": "expired"}
 
 
 class Violation(Exception):
@@ -16,7 +18,7 @@ class Violation(Exception):
 
 
 class Cluster:
-    """One lease. Each participant has a latch of its own, which a rival may hold first."""
+    """One lease. Each participant has latches of its own, which a rival may hold first."""
 
     def __init__(self, ttl, kept_losses):
         self.ttl, self.kept_losses = ttl, kept_losses
@@ -25,6 +27,8 @@ class Cluster:
         self.tokens, self.used, self.losses = {}, set(), []
         #: When each withdrawn grant passes on, and the tokens that an operator has ended.
         self.withdrawn, self.forced = {}, set()
+        #: The number of latches of each participant, the running drains, and the withdrawn grants that never return.
+        self.sizes, self.drains, self.ended = {}, {}, set()
 
     def advance(self, now):
         self.index += 1
@@ -38,23 +42,32 @@ class Cluster:
         self.used.add(who)
         self.tokens.pop(who, None)
         self.withdrawn.pop(who, None)
+        self.drains.pop(who, None)
 
     def acquire(self, who, is_free):
         if who not in self.used:
             self.used.add(who)
             self.tokens[who] = self.index if is_free else 0
-        self.withdrawn.pop(who, None)
+        if who not in self.ended:
+            self.withdrawn.pop(who, None)
         return self.place(who)
 
     def place(self, who, cause=""):
-        token = self.tokens.get(who)
+        token = None if who in self.ended else self.tokens.get(who)
         state = "out" if token is None else "holding" if token else "queued"
         return {"state": state, "token": token or 0, "index": self.index, "cause": cause}
 
-    def take_away(self, who, cause):
-        self.losses.append({"who": who, "token": self.tokens[who], "cause": cause, "index": self.index})
-        if cause == "expired":
+    def grant_of(self, who, part):
+        """The latches of a group have the following request ids, and tokens of their own."""
+        return {"who": who + part, "token": self.tokens[who] + 10_000 * part}
+
+    def take_away(self, who, part, cause):
+        is_group, is_preempted = self.sizes[who] > 1, self.drains.get(who, {}).get("kind") == "preemption"
+        for one in range(self.sizes[who]):
+            self.losses.append(self.grant_of(who, one) | {"cause": cause if one == part else "expired", "index": self.index})
+        if cause == "expired" or is_group:
             self.withdrawn[who] = self.expiry
+            self.ended |= {who} if is_group or is_preempted else set()
             return
         self.forced.add(self.tokens[who])
         self.remove(who)
@@ -63,7 +76,8 @@ class Cluster:
 
     def news(self, known):
         return {"state": "alive" if self.is_alive else "lost", "count": len(self.losses), "index": self.index,
-                "losses": self.losses[max(known, len(self.losses) - self.kept_losses):]}
+                "losses": self.losses[max(known, len(self.losses) - self.kept_losses):],
+                "drains": list(self.drains.values())}
 
 
 class World:
@@ -77,8 +91,12 @@ class World:
         self.due, self.order, self.calls = [], itertools.count(), itertools.count(1)
         #: The open Acquire of each participant, at the client and at the cluster.
         self.asking, self.streams = {}, {}
+        #: The last deadline that was promised to each work that has not ended.
+        self.working = {}
         self.releasing, self.given_back, self.timers = set(), set(), set()
         self.is_calm = False
+        #: The request id of each member, the grants whose drain the client has heard of, and what the history shows.
+        self.ids, self.asked, self.marks = [], set(), set()
 
     def run(self):
         self.tell("lease", ttl=self.ttl, sent=0, valid=self.ttl)
@@ -122,7 +140,11 @@ class World:
         self.state = self.player.play(event)
         self.history.append((event, self.state))
         cluster = self.cluster
-        for who, member in enumerate(self.state["members"], 1):
+        for drain in keys.get("drains", ()):
+            who = max(one for one in self.ids if one <= drain["who"])
+            self.asked.add((who, drain["token"] % 10_000))
+        for who, member in zip(self.ids, self.state["members"]):
+            self.check_drain(who, member)
             is_held = cluster.tokens.get(who) == member.get("token")
             if member["state"] in VALID and member["token"] not in cluster.forced:
                 end = min(cluster.expiry, cluster.withdrawn.get(who, cluster.expiry))
@@ -130,6 +152,20 @@ class World:
                     raise Violation(f"{who} believes {member}, but the cluster has {cluster.place(who)} until {end}")
             if member["release"] and member["state"] in VALID:
                 raise Violation(f"{who} is released under its work")
+            if member["release"] and who in self.working and cluster.sizes[who] > 1 and self.now < self.working[who]:
+                raise Violation(f"the group {who} is released while its work may run")
+            if member["state"] in VALID:
+                self.working[who] = member["deadline"]
+
+    def check_drain(self, who, member):
+        is_group = self.cluster.sizes[who] > 1
+        self.marks.add(member["state"])
+        if is_group and member["state"] in ("evicted", "deleted", "handed-over") and who in self.working:
+            self.marks.add("lost group")
+        if member.get("draining"):
+            self.marks.add("draining group" if is_group else "draining")
+        if member["state"] in VALID and member["draining"] != ((who, member["token"]) in self.asked):
+            raise Violation(f"{who} is {member}, but the reported drains are {self.asked}")
 
     def drive(self):
         if self.state["lease"] == "over":
@@ -138,7 +174,7 @@ class World:
             n = next(self.calls)
             self.tell("beat", n=n)
             self.send(self.renew, n, self.state["known"])
-        for who, member in enumerate(self.state["members"], 1):
+        for who, member in zip(self.ids, self.state["members"]):
             if member["state"] in ("waiting", "doubted") and who not in self.asking:
                 n = self.asking[who] = next(self.calls)
                 self.tell("ask", who=who, n=n)
@@ -178,10 +214,14 @@ class World:
     def join(self):
         if self.state["lease"] == "open" and not self.is_calm:
             limit = self.random.choice(({}, {}, {"wait": self.ttl // 4}, {"wait": self.ttl}))
-            self.tell("join", who=len(self.state["members"]) + 1, **limit)
+            who, size = sum(self.cluster.sizes.values()) + 1, self.random.choice((1, 1, 1, 2, 3))
+            self.ids.append(who)
+            self.cluster.sizes[who] = size
+            self.tell("join", who=who, size=size, **limit)
 
     def give_back(self, who):
-        if who <= len(self.state["members"]) and who not in self.given_back:
+        if who in self.ids and who not in self.given_back:
+            self.working.pop(who, None)
             self.given_back.add(who)
             self.tell("release", who=who)
 
@@ -216,7 +256,7 @@ class World:
 
     def act(self):
         cluster, roll = self.cluster, self.random.random()
-        who = self.random.choice([*cluster.tokens, len(self.state["members"]) or 1])
+        who = self.random.choice([*cluster.tokens, *(self.ids[-1:] or [1])])
         if roll < 0.3:
             self.in_client(self.join)
         elif roll < 0.45:
@@ -233,11 +273,23 @@ class World:
             self.report(who, cluster.place(who, "evicted"))
         elif who in cluster.tokens and who not in cluster.withdrawn:
             known = len(cluster.losses)
-            cluster.take_away(who, self.random.choice(("evicted", "deleted", "handed-over", "expired", "expired")))
+            self.disturb(who)
             if roll < 0.75:
                 self.send(self.in_client, self.hear, "news", cluster.news(known))
 
+    def disturb(self, who):
+        """Asks a holder to drain, calls that off, ends its time, or takes a latch away without notice."""
+        cluster, roll, part = self.cluster, self.random.random(), self.random.randrange(self.cluster.sizes[who])
+        if (drain := cluster.drains.get(who)) and roll < 0.2:
+            del cluster.drains[who]
+        elif drain:
+            cluster.take_away(who, drain["who"] - who, FORCE[drain["kind"]])
+        elif roll < 0.45:
+            cluster.drains[who] = cluster.grant_of(who, part) | {"kind": self.random.choice(list(FORCE))}
+        else:
+            cluster.take_away(who, part, self.random.choice(("evicted", "deleted", "handed-over", "expired", "expired")))
+
     def calm_down(self):
         self.is_calm = True
-        for who in range(1, len(self.state["members"]) + 1):
+        for who in self.ids:
             self.in_client(self.give_back, who)

@@ -1,0 +1,158 @@
+"""The scenarios for readers, groups, priorities and drains."""
+import contextlib
+import json
+import pathlib
+
+import grpc
+from latchd.v1 import latch_pb2_grpc
+from nodes import PATIENCE, expect
+from scripted import Node, holding, refuse, wire
+
+# Neither a renewal nor an expiry comes within a scenario, so only the watch and a release can explain an event.
+TTL = 600
+
+
+@contextlib.contextmanager
+def operator(stage):
+    """Yields a function that asks a holder to drain. `latchctl` would wait for the result."""
+    nodes = stage.nodes
+    files = (pathlib.Path(nodes.folder, "admin", name).read_bytes() for name in ("ca.crt", "tls.key", "tls.crt"))
+    with grpc.secure_channel(nodes.addresses[stage.leader()], grpc.ssl_channel_credentials(*files)) as channel:
+        def drain(tokens, milliseconds, to=""):
+            for latch, token in tokens.items():
+                latch_pb2_grpc.LatchServiceStub(channel).Drain(wire.DrainRequest(
+                    latch={"namespace": "default", "name": latch}, fencing_token=token, to=to, evict=not to,
+                    drain_ms=milliseconds), timeout=PATIENCE)
+
+        yield drain
+
+
+def readers(stage):
+    """Readers hold together, a writer alone, and no reader passes a waiting writer."""
+    team = stage.team()
+    for tag in ("a", "b"):
+        team.take(tag, options="shared")
+        tokens = team.held(tag)
+    team.take("writer")
+    stage.queue_is(team, "a", "b", "writer")
+    team.take("try", wait=0, options="shared")
+    team.fails("try", "busy")
+    team.send("elect c @ 30000 shared")
+    team.release("a")
+    stage.queue_is(team, "b", "writer", "c")
+    team.quiet("writer")
+    team.release("b")
+    tokens = team.held("writer", above=tokens)
+    team.quiet("c")
+    team.release("writer")
+    team.held("c", above=tokens)
+    for number, options in enumerate(("shared priority=1", "shared preempt=1000", "also=@", "preempt=0")):
+        team.take(f"wrong{number}", options=options)
+        team.fails(f"wrong{number}", "invalid")
+
+
+def groups(stage):
+    """A group gets all latches or none, each with its token. The loss of one ends all."""
+    team = stage.team()
+    team.take("one", latch="@-2")
+    single = team.held("one")
+    for tag, wait in (("try", 0), ("short", 0.2)):
+        team.take(tag, wait=wait, options="also=@-2")
+        team.fails(tag, "busy")
+    team.take("a", ttl=TTL, options="also=@-2")
+    stage.queue_is(team, "a")
+    team.take("b", latch="@-2", wait=PATIENCE, options="also=@")
+    stage.queue_is(team, "a", "b")
+    team.quiet("a")
+    team.release("one")
+    for latch, words in team.expect("a", "held").items():
+        shown = [json.loads(stage.nodes.latchctl("get", name, "--json")) for name in (latch, f"{latch}-2")]
+        expect(f"{latch}: {words} has the tokens of {shown}", words[::2] == [str(one["fencing_token"]) for one in shown])
+        stage.nodes.latchctl("evict", f"{latch}-2", "a", "--force", "--yes")
+    team.lost("a", "evicted")
+    team.release("a")
+    team.held("b", above=single)
+    team.finish()
+    stage.queue_is([latch + end for latch in team for end in ("", "-2")])
+
+
+def preferred_leader(stage):
+    """A waiter of higher priority goes first. If it preempts, an election steps down and queues again."""
+    team = stage.team()
+    team.send(f"elect low @ {TTL * 1000} priority=-1")
+    tokens = team.held("low")
+    team.take("plain")
+    stage.queue_is(team, "low", "plain")
+    team.take("high", options=f"priority=5 preempt={TTL * 1000}")
+    team.expect("low", "draining")
+    tokens = team.held("high", above=tokens)
+    team.check("low", "invalid")
+    stage.queue_is(team, "high", "plain", "low")
+    team.release("high")
+    tokens = team.held("plain", above=tokens)
+    team.release("plain")
+    team.held("low", above=tokens)
+
+
+def drained_hand_over(stage):
+    """A plain grant shows the signal and stays valid. Its release passes the latch to the named successor."""
+    team = stage.team()
+    team.take("a", ttl=TTL, options="also=@-2")
+    tokens = team.held("a")
+    for queue in (("a", "b"), ("a", "b", "c")):
+        team.take(queue[-1])
+        stage.queue_is(team, *queue)
+    with operator(stage) as drain:
+        drain(tokens, TTL * 1000, to="c")
+    team.expect("a", "draining")
+    team.check("a", "valid")
+    team.quiet("c")
+    team.release("a")
+    team.held("c", above=tokens)
+    team.quiet("b")
+
+
+def forced_drains(stage):
+    """A holder that does not leave in time loses its grant, and learns why."""
+    team = stage.team()
+    team.take("a", ttl=TTL)
+    tokens = team.held("a")
+    team.take("high", ttl=TTL, options="priority=1 preempt=200")
+    team.expect("a", "draining")
+    team.lost("a", "preempted")
+    team.release("a")
+    tokens = team.held("high", above=tokens)
+    with operator(stage) as drain:
+        drain(tokens, 1000)
+    team.expect("high", "draining")
+    team.lost("high", "evicted")
+
+
+def modes_at_old_nodes(stage):
+    """An old node, an old cluster version and an answer without all grants never give a plain lock."""
+    node = Node()
+    stage.stack.callback(node.server.stop, 0)
+    team = stage.team(node.address, is_known=False)
+    for number, options in enumerate(("shared", "priority=1", "preempt=1000", "also=@-2")):
+        team.take(f"old{number}", ttl=TTL, options=options)
+        team.fails(f"old{number}", "refused", "cluster version 3")
+    node.on_mode = lambda _, context: refuse(context, grpc.StatusCode.FAILED_PRECONDITION, "upgrade-needed", "finish-it")
+    team.send(f"elect election @ {TTL * 1000} priority=1")
+    team.fails("election", "refused", "finish-it")
+
+    answered = set()
+
+    def answer_in_part(request, _):
+        whole = holding(7)
+        whole.grants.extend(wire.GroupGrant(fencing_token=token) for token in (7, 8))
+        is_repeated = request.latch.name in answered
+        answered.add(request.latch.name)
+        yield whole if is_repeated else holding(5)
+
+    node.on_mode = answer_in_part
+    team.take("group", ttl=TTL, options="also=@-2")
+    team.expect("group", "held", "7", "0", "8", "0")
+    expect("no library fell back to Acquire", not node.seen["acquire"])
+    team.take("plain", latch="@-plain", ttl=TTL)
+    team.held("plain")
+    expect("all requests hear drains", all(one.hears_drain for one in node.seen["acquire"] + node.seen["mode"]))
