@@ -6,7 +6,7 @@ import (
 	pb "example.com/latchd/latchdv1"
 )
 
-// A history has the facts that tell one log from all others (Docs/Decisions/0017-identity.md).
+// A history has the facts that tell one log from all others (Docs/Internals/Decisions/0017-identity.md).
 type history struct {
 	life  uint64
 	disks map[uint64]uint64

@@ -77,7 +77,7 @@ package final class LatchNode: @unchecked Sendable {
     /// Why a node stopped itself. It has sent nothing since then.
     package enum HaltReason: Sendable, CustomStringConvertible {
         case storage(StorageFailure)
-        /// A safety invariant does not hold (I-numbers of `Docs/Testing.md`).
+        /// A safety invariant does not hold (I-numbers of `Docs/Internals/Testing.md`).
         case invariant(String)
         /// The cluster was restored, and has gone on without this node.
         case outlived(String)

@@ -1,4 +1,4 @@
-/// The byte after a frame's length. It names a layout of `Docs/PeerProtocol.md`.
+/// The byte after a frame's length. It names a layout of `Docs/Internals/PeerProtocol.md`.
 ///
 /// A number never gets a second meaning. An unknown type closes the connection.
 package enum FrameType: UInt8, CaseIterable, Sendable {

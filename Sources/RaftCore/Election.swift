@@ -12,7 +12,7 @@ struct Election: Sendable {
 
     // Evidence: the link to a server closed and a reconnect was refused, so its process is gone.
     // Evidence decides only *when* a server asks for pre-votes, and whether leader stickiness binds
-    // a voter. The rules that make votes safe never depend on it: see Docs/Raft.md.
+    // a voter. The rules that make votes safe never depend on it: see Docs/Internals/Raft.md.
 
     /// The servers whose link closed, that refused a reconnect, and that are silent since.
     /// Ascending.

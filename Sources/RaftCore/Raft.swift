@@ -1,7 +1,7 @@
 /// One Raft server as a value: inputs in, effects out (Figure 2 and extensions from the thesis).
 ///
 /// It does no I/O and reads no clock. Time is an argument, and the random generator has a given
-/// seed. `Docs/Raft.md` maps each line of Figure 2 to a function.
+/// seed. `Docs/Internals/Raft.md` maps each line of Figure 2 to a function.
 package struct Raft: Sendable {
     package let id: ServerID
     package private(set) var settings: RaftSettings

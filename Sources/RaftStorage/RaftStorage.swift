@@ -5,9 +5,9 @@ import Synchronization
 /// The persistent state of one server: term, vote, log and snapshot in one SQLite file, and one
 /// thread that writes it.
 ///
-/// `Docs/Storage.md` describes the tables, the transactions and the errors. Only the writer thread
-/// waits for the disk. ``persist(_:)`` queues a step, and the thread writes everything that is
-/// queued in one transaction with one fsync.
+/// `Docs/Internals/Storage.md` describes the tables, the transactions and the errors. Only the
+/// writer thread waits for the disk. ``persist(_:)`` queues a step, and the thread writes
+/// everything that is queued in one transaction with one fsync.
 package final class RaftStorage: Sendable {
     private enum Phase {
         case opened

@@ -1,6 +1,6 @@
 import BinaryCoding
 
-/// A table of the database. `Docs/Storage.md` explains the contents.
+/// A table of the database. `Docs/Internals/Storage.md` explains the contents.
 ///
 /// The last column of each table, `crc`, is a checksum over the table's name and all other columns.
 /// So a row from a wrong or old page does not match (D13).

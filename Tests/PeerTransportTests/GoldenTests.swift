@@ -6,7 +6,7 @@ import Testing
 @testable import PeerTransport
 
 /// The exact bytes on the wire. If they change, the protocol changes. It then needs a new version
-/// and a line in `Docs/PeerProtocol.md`.
+/// and a line in `Docs/Internals/PeerProtocol.md`.
 @Suite("The peer protocol's bytes (N16)")
 struct GoldenTests {
     @Test("every frame has exactly these bytes", arguments: sampleFrames.map(\.name))

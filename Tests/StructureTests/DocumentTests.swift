@@ -7,9 +7,9 @@ struct DocumentTests {
         #expect(findings.isEmpty, "\n\(findings.map(\.description).joined(separator: "\n"))")
     }
 
-    @Test("Docs/Architecture.md names every target", arguments: SourceTree.sourceFolders)
+    @Test("Docs/Internals/Architecture.md names every target", arguments: SourceTree.sourceFolders)
     func codemap(folder: String) throws {
-        let document = try #require(SourceTree.file("Docs/Architecture.md"))
+        let document = try #require(SourceTree.file("Docs/Internals/Architecture.md"))
         #expect(document.text.contains("`\(folder)`"))
     }
 
@@ -37,10 +37,10 @@ struct DocumentTests {
         expectNone(SourceTree.documents.flatMap { Checks.unknownMakeTargets($0, known: known) })
     }
 
-    @Test("each code in a comment or title is defined (Docs/Faults.md says where)")
+    @Test("each code in a comment or title is defined (Tests/Faults.md says where)")
     func codes() throws {
         var known: Set<String> = []
-        for path in ["Docs/Faults.md", "Docs/ClientAPI.md", "Docs/Testing.md"] {
+        for path in ["Tests/Faults.md", "Tests/Atomix.md", "Docs/Internals/Testing.md"] {
             let text = try #require(SourceTree.file(path)).text
             known.formUnion(text.matches(of: #/\| ([A-Z]{1,2}\d+)\*? \|/#).map { String($0.1) })
         }
@@ -59,9 +59,10 @@ struct DocumentTests {
         expectNone(SourceTree.documents.flatMap { Checks.deadHops($0, in: sources) })
     }
 
-    @Test("the functions in the table of Docs/Raft.md are in the files beside them")
+    @Test("the functions in the table of Docs/Internals/Raft.md are in the files beside them")
     func figure2() throws {
-        let rows = try #require(SourceTree.file("Docs/Raft.md")).lines.compactMap { line in
+        let document = try #require(SourceTree.file("Docs/Internals/Raft.md"))
+        let rows = document.lines.compactMap { line in
             line.firstMatch(of: #/^\| [^|]+ \| ([^|]+\.swift`) \| ([^|]+) \|$/#)
         }
         #expect(rows.count > 20)
@@ -76,7 +77,7 @@ struct DocumentTests {
 
     @Test("each decision record has a number of its own")
     func decisions() throws {
-        let folder = SourceTree.root.appendingPathComponent("Docs/Decisions").path
+        let folder = SourceTree.root.appendingPathComponent("Docs/Internals/Decisions").path
         let names = try FileManager.default.contentsOfDirectory(atPath: folder)
         let numbers = Set(names.compactMap { Int($0.prefix(4)) })
         #expect(!names.isEmpty && numbers.count == names.count)

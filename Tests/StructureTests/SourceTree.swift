@@ -44,8 +44,14 @@ enum SourceTree {
         .filter { !$0.path.contains("/Generated/") }
 
     static let documents =
-        files(under: ["Docs"], extensions: ["md"])
-        + ["README.md", "CHANGELOG.md", "CONTRIBUTING.md"].compactMap(file)
+        files(under: ["Docs", "Tests"], extensions: ["md"]) + otherDocuments.compactMap(file)
+
+    /// The folders of these files may also hold the packages that a build has fetched.
+    private static let otherDocuments = [
+        "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "Clients/README.md", "Clients/go/README.md",
+        "Clients/python/README.md", "Examples/README.md", "Examples/cron/README.md",
+        "Examples/fencing/README.md",
+    ]
 
     /// All text files of the project.
     static let allText =

@@ -1,4 +1,4 @@
-/// The way in which a participant asks for a latch (Docs/Decisions/0019-modes.md).
+/// The way in which a participant asks for a latch (Docs/Internals/Decisions/0019-modes.md).
 package struct Mode: Hashable, Sendable {
     /// Whether it is a reader. Readers hold together, and anybody else holds without them.
     package var isShared: Bool

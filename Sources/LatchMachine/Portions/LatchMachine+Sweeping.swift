@@ -1,7 +1,7 @@
 import HashTreeCollections
 
 /// Work that is too long for one entry. ``Command/inPortions(_:)`` begins it, and the leader
-/// proposes ``Command/sweep`` until it is done (Docs/Decisions/0016-leases.md).
+/// proposes ``Command/sweep`` until it is done (Docs/Internals/Decisions/0016-leases.md).
 extension LatchMachine {
     /// Whether a ``Command/sweep`` would have work.
     package var needsSweep: Bool {

@@ -3,7 +3,8 @@ package import LatchMachine
 import PeerTransport
 package import RaftCore
 
-/// The state of a whole cluster at one index, as a file. `Docs/Storage.md` describes the layout.
+/// The state of a whole cluster at one index, as a file. `Docs/Internals/Storage.md` describes the
+/// layout.
 package struct Backup: Sendable {
     /// The cluster's name.
     package let cluster: String

@@ -2,7 +2,7 @@ import LatchMachine
 import RaftCore
 
 /// The commands for the leader's next write. Two rules hold them back, so that writes are fewer and
-/// larger (Docs/Decisions/0013-speed.md).
+/// larger (Docs/Internals/Decisions/0013-speed.md).
 struct ProposalQueue {
     /// A command for the log of `term`, under the number that `origin` gave it.
     typealias Item = (origin: ServerID, number: UInt64, term: Term, level: UInt8, command: [UInt8])

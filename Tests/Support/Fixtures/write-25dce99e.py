@@ -102,7 +102,7 @@ class Node(Latchd):
         return output
 
     def note(self):
-        """Docs/Storage.md has the layout of a backup. The state fits into its first block."""
+        """Docs/Internals/Storage.md has the layout of a backup. The state fits into its first block."""
         file = Path(self.folder, "backup.latch")
         file.unlink(missing_ok=True)
         self.run("latchctl", "backup", file.name)

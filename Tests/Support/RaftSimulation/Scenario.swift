@@ -3,7 +3,7 @@ import RaftCore
 /// A script for a cluster with the exact transcript that it must produce.
 ///
 /// Lines that begin with a space are transcript. `#` begins a comment. All other lines are
-/// commands, separated by `;`. `Docs/Testing.md` lists them.
+/// commands, separated by `;`. `Docs/Internals/Testing.md` lists them.
 package struct Scenario: Sendable {
     package let name: String
     package let text: String

@@ -32,7 +32,7 @@ struct RaftTimers {
     var suspectsLeader: Bool { leader.flatMap { evidenceAt[$0] }.map { $0 >= contactAt } == true }
 }
 
-// I49: votes follow the rules of `Docs/Raft.md`, and no timer of Raft is early or late.
+// I49: votes follow the rules of `Docs/Internals/Raft.md`, and no timer of Raft is early or late.
 extension Simulation {
     private var timeouts: ClosedRange<UInt64> { options.settings.electionTimeoutMilliseconds }
 

@@ -4,7 +4,7 @@
     Tests/Tools/Bench/bench.py --bin .build/release --released FOLDER [PART ...]
     Tests/Tools/Bench/bench.py cycles --systems acquire,etcd --shapes own,10 --seconds 1 --rounds 1
 
-Docs/Performance.md describes the parts and the method. `make bench` installs and builds what they need. Progress goes
+Tests/Tools/Bench/README.md describes the method. `make bench` installs and builds what they need. Progress goes
 to standard error. The run fails if a check of a load program fails, if a holder loses its latch, if a neighbour causes
 an election, or if latchd is clearly slower than its released version. A missed goal is only reported.
 """

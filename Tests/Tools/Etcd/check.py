@@ -1,6 +1,6 @@
 """Runs the same checks against etcd and latchd, without and with certificates. Tests/Tools/Etcd/run starts it.
 
-Docs/Testing.md describes the parts. The last line is `N passed, N failed`.
+README.md describes the parts. The last line is `N passed, N failed`.
 """
 import argparse
 import importlib

@@ -1,4 +1,4 @@
-"""Tells from the status of two nodes whether they share one log (Docs/Decisions/0017-identity.md)."""
+"""Tells from the status of two nodes whether they share one log (Docs/Internals/Decisions/0017-identity.md)."""
 
 from dataclasses import dataclass
 from typing import Self

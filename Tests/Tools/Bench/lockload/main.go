@@ -1,4 +1,4 @@
-// Command lockload is the load program of the benchmark. Docs/Performance.md describes the method.
+// Command lockload is the load program of the benchmark. ../README.md describes the method.
 //
 //	../../../../Clients/go/debian-go build
 //	./lockload -system acquire -endpoints 127.0.0.1:7401,127.0.0.1:7402 -clients 256 cycles </dev/null
