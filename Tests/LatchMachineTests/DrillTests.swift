@@ -25,6 +25,20 @@ struct DrillTests {
         #expect(Self.rareStates.subtracting(reached) == [])
     }
 
+    @Test("the drills with modes agree with the model, and reach each mode and mix (I54-I56)")
+    func modes() {
+        var reached: Set<Mark> = []
+        for seed in 0..<effort(short: 24, long: 400) as Range<UInt64> {
+            var drill = MachineDrill(seed: 1_000 + seed, themes: Theme.allCases)
+            do {
+                try drill.run(entries: 300) { reached.formUnion($2.model.marks) }
+            } catch {
+                Issue.record("seed \(seed): \(error)")
+            }
+        }
+        #expect(Mark.ofModes.filter { !reached.contains($0) } == [])
+    }
+
     static let rareStates: Set<String> = [
         "early", "early answer", "stored answer", "gap", "requestMismatch", "alreadyAcknowledged",
         "unknownSession", "limit", "invalid", "tokenMoved", "noSuchParticipant", "noSuchPrimitive",

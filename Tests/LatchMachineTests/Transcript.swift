@@ -17,6 +17,7 @@ enum Transcript {
         case .keysChanged(let events): "\(events.count) keys changed"
         case .slotChanged(let name, let slot): "changed \(name) slot \(slot)"
         case .leaseChanged(let lease): "lease \(lease) changed"
+        case .groupChanged(let key): "group \(key.owner)/\(key.requestID) changed"
         }
     }
 
@@ -56,6 +57,7 @@ enum Transcript {
         case .rulesMoved: "rules moved"
         case .onlyForKeys: "only for keys"
         case .slotsMismatch(let text): "slots (\(text))"
+        case .wrongMode(let text): "mode (\(text))"
         }
     }
 
