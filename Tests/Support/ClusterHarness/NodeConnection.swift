@@ -12,8 +12,8 @@ package struct NodeConnection: Sendable {
     ///
     /// - Parameters:
     ///   - directory: The directory with the client's certificate, if it has one.
-    ///   - mayBeMute: Whether the node may never answer. Then the library's timeout for a connection
-    ///     counts. Otherwise only a call's timeout ends the wait, because the machine may be busy.
+    ///   - mayBeMute: Whether the node may never answer. Then a connection has the library's
+    ///     timeout. Otherwise only a call's timeout ends the wait, because the machine may be busy.
     package static func with<Result: Sendable>(
         endpoint: String, tls directory: String? = nil, mayBeMute: Bool = false,
         _ body: (NodeConnection) async throws -> Result
