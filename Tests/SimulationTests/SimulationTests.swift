@@ -20,7 +20,7 @@ enum Wish {
 
 @Suite("Simulation", .serialized)
 struct SimulationTests {
-    @Test("no seed breaks an invariant, and every cluster recovers (I1–I10, I12–I53)")
+    @Test("no seed breaks an invariant, and every cluster recovers (I1–I10, I12–I56)")
     func seeds() async throws {
         TrapReport.install()
         if let seed = Wish.seed { return try Simulation(seed: seed, mode: .printed).run() }

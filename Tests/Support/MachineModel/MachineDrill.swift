@@ -47,7 +47,9 @@ package struct MachineDrill {
     }
 
     /// Begins with an empty machine. Each limit is small in some seeds.
-    package init(seed: UInt64) {
+    ///
+    /// - Parameter themes: The modes to use. Nil: the seed draws them.
+    package init(seed: UInt64, themes: [Theme]? = nil) {
         var generator = SeededGenerator(seed: seed)
         var limits = Limits()
         let small: [(WritableKeyPath<Limits, Int>, ClosedRange<UInt64>)] = [
@@ -66,7 +68,7 @@ package struct MachineDrill {
         }
         // Draw from a copy, so that the drills without keys do not depend on it.
         var own = generator
-        let usesKeys = own.happens(permille: 250)
+        let usesKeys = own.happens(permille: 250) && themes == nil
         limits.keysPerLease = own.pick([1, 2, 3, limits.keysPerLease, limits.keysPerLease])
         limits.keyEvents = own.pick([1, 4, 12, limits.keyEvents])
         var other = SeededGenerator(seed: seed &* 31)
@@ -80,12 +82,12 @@ package struct MachineDrill {
         queuesKeys = usesKeys && own.happens(permille: 500)
         if usesKeys { entriesAtLevelOne = min(entriesAtLevelOne, 40) }
         var modes = SeededGenerator(seed: seed &* 37 &+ 1)
-        guard !usesKeys, modes.happens(permille: 450) else { return }
-        themes = Theme.allCases.filter { _ in modes.happens(permille: 650) }
+        let isDrawn = !usesKeys && modes.happens(permille: 450)
+        self.themes =
+            themes ?? Theme.allCases.filter { _ in isDrawn && modes.happens(permille: 650) }
+        guard !self.themes.isEmpty else { return }
         // A node uses portions at the level of the modes.
-        if !themes.isEmpty {
-            (entriesAtLevelOne, usesPortions) = (min(entriesAtLevelOne, 40), true)
-        }
+        (entriesAtLevelOne, usesPortions) = (min(entriesAtLevelOne, 40), true)
     }
 
     /// - Parameter observe: Gets each record with its outcomes, and the drill right after it.

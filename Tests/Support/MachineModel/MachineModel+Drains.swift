@@ -97,11 +97,10 @@ extension MachineModel {
             guard let (time, name) = first, time < logTime, let latch = latches[name] else {
                 return
             }
-            let due = latch.slots.indices.map { (latch.slots[$0].deadline, $0) }.min(by: <)
-            let slot = due.flatMap { $0.0 < logTime ? $0.1 : nil }
-            let key = slot.flatMap { latch.slots[$0].holder?.key } ?? ParticipantKey(session: 0)
-            let most = isPortioned ? limits.workPerEntry : .max
-            guard tally.add(crowd(around: key, in: name), upTo: most) else { return }
+            let slot = latch.slots.firstIndex { $0.deadline == time }
+            let key = slot.flatMap { latch.slots[$0].holder?.key }
+            guard tally.add(key.map { crowd(around: $0, in: name) } ?? 0, upTo: limits.workPerEntry)
+            else { return }
             if let slot { force(slot, of: name, latch) }
             outcomes.append(.changed(name))
             settle(name)
@@ -114,6 +113,7 @@ extension MachineModel {
         }
         drain.isForced = true
         set(drain, in: slot, of: name)
+        settle(name)
         caller = drain.author
         defer { caller = "" }
         switch drain.kind {

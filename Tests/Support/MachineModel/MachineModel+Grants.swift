@@ -71,12 +71,14 @@ extension MachineModel {
         latches[name]?.waiters.removeAll(where: matches)
     }
 
-    /// Gives the free slots away after the removals of a command, and then places its newcomer.
+    /// Gives the free slots away after the removals of a command, and then places its newcomer. A
+    /// command that changes nothing may still end a pause in this way.
     mutating func settle(_ name: PrimitiveName, newcomer: Participant? = nil) {
         let done = turnover
         turnover = Change()
         if let failures = latches[name]?.failures, failures.isPaused, failures.end < logTime {
             latches[name]?.failures?.isPaused = false
+            outcomes.append(.changed(name))
             marks.append(.pauseEnded)
         }
         let hasFailed = countFailure(among: done, in: name)

@@ -21,7 +21,8 @@ extension MachineModel {
     var unfinishedMembers: [(key: ParticipantKey, group: Group)] {
         groups.filter { $1.end != nil }.sorted { $0.key < $1.key }.flatMap { first, group in
             let goes = group.isReleased || !group.isComplete
-            return members(of: first).filter { goes || stay($0)?.finalCause == nil }
+            let isOver = remains[first.owner] != nil
+            return members(of: first).filter { goes || !isOver && stay($0)?.finalCause == nil }
                 .map { ($0, group) }
         }
     }
@@ -94,7 +95,10 @@ extension MachineModel {
                 return .refused(.limit("participants"))
             }
         }
-        guard names.allSatisfy({ use($0) && reserveSlot(in: $0, for: request.mode) }) else {
+        if let full = names.firstIndex(where: {
+            !use($0) || !reserveSlot(in: $0, for: request.mode)
+        }) {
+            for name in names[...full] { settle(name) }
             marks.append(.groupFoundNoRoom)
             return .refused(.limit("latches"))
         }
@@ -129,11 +133,12 @@ extension MachineModel {
 
     // MARK: Ends
 
-    /// Ends the group of a member, if it has one that has not ended. The others go later.
+    /// Ends the group of a member, if it has one. Only a release replaces an earlier end.
     mutating func endGroup(of key: ParticipantKey, _ end: Departure) {
-        guard let first = stay(key)?.group, groups[first] != nil else { return }
+        guard let first = stay(key)?.group, sessions[key.owner] != nil,
+            groups[first]?.end == nil || end == .out(.closed)
+        else { return }
         hasEndedGroup = true
-        guard groups[first]?.end == nil else { return }
         groups[first]?.end = end
         notices.insert(.groupChanged(first))
         if end == .timedOut { marks.append(.groupTimedOut) }
@@ -147,7 +152,6 @@ extension MachineModel {
     mutating func release(group first: ParticipantKey, exitStatus: UInt8?) {
         guard let member = members(of: first).first else { return }
         endGroup(of: member, .out(.closed))
-        guard groups[first]?.isReleased == false else { return }
         groups[first]?.isReleased = true
         groups[first]?.exitStatus = exitStatus
     }
@@ -157,10 +161,12 @@ extension MachineModel {
         var tally = Tally()
         for (key, group) in unfinishedMembers {
             guard let (name, _, position) = find(key), let end = group.end else { continue }
-            guard tally.add(crowd(around: key, in: name), upTo: limits.workPerEntry) else {
+            let goes = group.isReleased || !group.isComplete
+            guard tally.add(goes ? crowd(around: key, in: name) : 0, upTo: limits.workPerEntry)
+            else {
                 return marks.append(.groupEndedInPortions)
             }
-            if group.isReleased || !group.isComplete {
+            if goes {
                 remove(at: position, from: name, .closed, as: end, exitStatus: group.exitStatus)
             } else {
                 marks.append(.groupWithdrawn)

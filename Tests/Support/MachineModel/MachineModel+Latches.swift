@@ -71,6 +71,7 @@ extension MachineModel {
         case .join(let participant):
             guard let latch, !participant.text.isEmpty else { return .invalid }
             guard !isClosed(name) else { return .limit("deletion") }
+            defer { settle(name) }
             if latch.position(of: key, named: participant.text) != nil { return nil }
             if let mismatch = latch.mismatch(with: 1) {
                 marks.append(.joinedSemaphore)
@@ -92,9 +93,9 @@ extension MachineModel {
                 return .tokenMoved
             }
             if holder.key.isOfLease { marks.append(.publishedUnderLease) }
+            settle(name)
             guard holder.value != value.text else { return nil }
             latches[name]?.slots[slot].holder?.value = value.text
-            settle(name)
             announce(name)
             return nil
         case .openStream:

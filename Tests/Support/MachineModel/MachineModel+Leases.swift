@@ -45,6 +45,7 @@ extension MachineModel {
         guard use(name), let latch = latches[name] else { return .refused(.limit("latches")) }
         if let mismatch = latch.mismatch(with: request.slots) {
             marks.append(.slotsMismatch)
+            settle(name)
             return .refused(mismatch)
         }
         let slot = latch.slot(forNew: request.mode, among: request.slots)
@@ -95,11 +96,13 @@ extension MachineModel {
         let since = latch.tooSoon(for: interval, at: logTime)
         if since != nil || isFull && wait == 0 {
             marks.append(since == nil ? .failedTry : .skippedAtOnce)
+            settle(name)
             var place = latch.place(at: nil)
             place.standing = since.map { .skipped(sinceMilliseconds: $0) } ?? .busy
             return .placed(place)
         }
         guard latch.queue.count < limits.contendersPerLatch else {
+            settle(name)
             return .refused(.limit("participants"))
         }
         guard reserveSlot(in: name, for: request.mode) else { return .refused(.limit("latches")) }
@@ -133,7 +136,7 @@ extension MachineModel {
         if sessions[key.owner]?.usedRequestIDs.insert(key.requestID).inserted == true {
             marks.append(.releasedBeforeAcquire)
         }
-        if let first = group(around: key) {
+        if let first = group(around: key), remains[key.owner] == nil {
             release(group: first, exitStatus: exitStatus)
         } else if let (name, _, position) = find(key) {
             remove(at: position, from: name, .closed, exitStatus: exitStatus)
@@ -155,15 +158,14 @@ extension MachineModel {
         }
     }
 
-    /// Withdraws a grant so that no repetition brings it back. An earlier withdrawal keeps its time.
+    /// Withdraws a grant so that no repetition returns it. An earlier withdrawal keeps its time.
     mutating func withdrawForGood(_ key: ParticipantKey, _ cause: Cause) {
         guard let (_, latch, position) = find(key), let slot = latch.slot(at: position),
             let lease = sessions[key.owner], stay(key)?.finalCause == nil
         else { return }
         sessions[key.owner]?.stays[key.requestID]?.finalCause = cause
-        guard stay(key)?.isWithdrawn == false else { return }
         noteLoss(of: key, token: latch.slots[slot].token, .expired)
-        setLimit(lastMoment(of: lease), of: key)
+        if stay(key)?.isWithdrawn == false { setLimit(lastMoment(of: lease), of: key) }
     }
 
     /// Sets the end of a withdrawn grant, or takes any time limit away.
@@ -195,12 +197,14 @@ extension MachineModel {
                 let cause = stay(key)?.finalCause ?? .expired
                 guard remove(at: position, from: name, cause, as: .out(cause)) else { return }
                 marks.append(.withdrawalEnded)
-            } else if latch.slot(at: position) == nil {
-                marks.append(.timedOut)
-                endGroup(of: key, .timedOut)
-                remove(at: position, from: name, .expired, as: .timedOut)
-            } else {
+            } else if latch.slot(at: position) != nil {
                 setLimit(nil, of: key)
+            } else if stay(key)?.group != nil, remains[key.owner] == nil {
+                endGroup(of: key, .timedOut)
+                setLimit(nil, of: key)
+            } else {
+                marks.append(.timedOut)
+                remove(at: position, from: name, .expired, as: .timedOut)
             }
         }
     }

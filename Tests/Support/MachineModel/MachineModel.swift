@@ -104,7 +104,7 @@ package struct MachineModel: Sendable {
         layout = max(layout, needed)
         let answer = perform(record.command)
         if hasEndedGroup { finishGroups() }
-        groups = groups.filter { sessions[$0.key.owner] != nil && !members(of: $0.key).isEmpty }
+        groups = groups.filter { !members(of: $0.key).isEmpty }
         outcomes.append(.answer(answer))
         for (name, latch) in latches {
             let isUsed = !latch.isEmpty || sessions.values.contains { $0.latch == name }
@@ -262,7 +262,6 @@ package struct MachineModel: Sendable {
         for (number, stream) in session.streams {
             close(stream, StreamKey(session: id, stream: number))
         }
-        if !groups.isEmpty { groups = groups.filter { $0.key.owner != id } }
         outcomes.append(session.isLease ? .leaseChanged(id) : .sessionEnded(id))
         return session
     }

@@ -132,6 +132,7 @@ package final class Simulation: @unchecked Sendable {
     package func run() throws(Violation) {
         defer { dismantle() }
         trace.note("seed \(seed): \(options.serverCount) servers, \(options.settings)")
+        if !options.clients.themes.isEmpty { trace.note("modes: \(options.clients.themes)") }
         clients = (0..<options.clients.count).map { SimulatedClient(self, number: $0) }
         leaseClients = (0..<options.clients.leases).map { LeaseClient(self, number: 100 + $0) }
         if options.hasBackup { check { () throws(Violation) in try restoreBackup() } }

@@ -42,7 +42,8 @@ struct Main {
         var (failures, reached) = (0, [Mark: Int]())
         for seed in wishes.first..<wishes.first + wishes.seeds {
             TrapReport.note(seed: seed, lane: 0)
-            var (drill, marks) = (MachineDrill(seed: seed), Set<Mark>())
+            var drill = MachineDrill(seed: seed)
+            var marks: Set<Mark> = []
             do throws(Violation) {
                 try drill.run(entries: 300) { record, outcomes, drill in
                     marks.formUnion(drill.model.marks)
