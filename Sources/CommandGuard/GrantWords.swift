@@ -52,7 +52,7 @@ package func groupJSON(_ parts: [GrantPart], names: [String]) -> [JSONObject]? {
 }
 
 extension Drain {
-    /// Who asks, and when the grant ends, as a clause.
+    /// The reason and the remaining time, as a clause.
     package var words: String {
         let (next, time) = (successor.map(printable), readable(remaining))
         return switch kind {
