@@ -12,6 +12,8 @@ final class ScriptedLeases: Sendable {
     enum Answer: Sendable {
         /// Without an index, the token is also the index.
         case holding(token: UInt64, index: UInt64? = nil)
+        /// A group holds all its latches.
+        case group(tokens: [UInt64])
         case queued(position: UInt32, index: UInt64)
         /// The participant is queued, and then the node loses its leader.
         case interrupted
@@ -28,6 +30,11 @@ final class ScriptedLeases: Sendable {
         var grantCalls = 0
         var ttls: [UInt64] = []
         var acquires: [Latchd_V1_AcquireRequest] = []
+        /// Whether the node serves AcquireInMode and Drain.
+        var hasModes = true
+        var callsInMode = 0
+        var drains: [Latchd_V1_DrainState] = []
+        var drainRequests: [Latchd_V1_DrainRequest] = []
         var openAcquires: [Call] = []
         var isReleaseRefused = false
         var areReleasesUnanswered = false
@@ -87,6 +94,19 @@ final class ScriptedLeases: Sendable {
         }
     }
 
+    /// Asks a holder to drain, and reports it at once.
+    func drain(_ requestID: UInt64, token: UInt64, _ kind: Latchd_V1_DrainKind) async throws {
+        change { state in
+            state.drains = [
+                .with {
+                    ($0.requestID, $0.fencingToken, $0.kind) = (requestID, token, kind)
+                    ($0.remainingMs, $0.successor) = (3_600_000, "next")
+                }
+            ]
+        }
+        try await tellWatches()
+    }
+
     /// Reports the losses after `known` on every WatchLease stream, and waits for one to exist.
     func tellWatches(after known: UInt64 = 0) async throws {
         try await eventually("a watch is open") { !seen.watches.isEmpty }
@@ -119,6 +139,17 @@ final class ScriptedLeases: Sendable {
     var methods: [Method] {
         [
             method("GrantLease", .unary, grant), method("Acquire", .serverStreaming, acquire),
+            method("AcquireInMode", .serverStreaming) { (call, request: Latchd_V1_AcquireRequest) in
+                self.change { $0.callsInMode += 1 }
+                guard self.seen.hasModes else { return call.finish(GRPCStatus(.unimplemented)) }
+                self.acquire(call, request)
+            },
+            method("Drain", .unary) { (call, request: Latchd_V1_DrainRequest) in
+                guard self.seen.hasModes else { return call.finish(GRPCStatus(.unimplemented)) }
+                self.change { $0.drainRequests.append(request) }
+                ScriptedNode.send(Latchd_V1_DrainResponse(), on: call)
+                call.finish()
+            },
             method("Release", .unary, release),
             method("RevokeLease", .unary) { (call, request: Latchd_V1_RevokeLeaseRequest) in
                 self.change { $0.revoked.append(request.leaseID) }
@@ -184,6 +215,10 @@ final class ScriptedLeases: Sendable {
         case .holding(let token, let index):
             (response.state, response.sessionID, response.term) = (.holding, 77, 1)
             (response.fencingToken, response.index) = (token, index ?? token)
+        case .group(let tokens):
+            (response.state, response.sessionID, response.term) = (.holding, 77, 1)
+            (response.fencingToken, response.index) = (tokens[0], tokens[0])
+            response.grants = tokens.map { token in .with { $0.fencingToken = token } }
         case .queued(let position, let index):
             (response.state, response.sessionID, response.holder) = (.queued, 77, "other")
             (response.position, response.index) = (position, index)
@@ -225,6 +260,7 @@ extension ScriptedLeases.State {
             $0.lossCount = UInt64(losses.count)
             $0.losses = Array(losses.dropFirst(max(Int(known), forgotten)))
             $0.reset = forgotten > known
+            $0.drains = drains
         }
     }
 }
