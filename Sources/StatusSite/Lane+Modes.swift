@@ -1,7 +1,7 @@
 import LatchMachine
 
 extension Lane {
-    /// What a participant has asked for. Each field is nil if it is ordinary.
+    /// The mode of a participant. Each field is nil if it is ordinary.
     struct Mode: Codable, Sendable {
         var shared: Bool?
         var priority: Int32?

@@ -96,7 +96,7 @@ extension ClusterStatus {
     /// Whether no node that answers has a log yet, as before the first election.
     var isNew: Bool { nodes.allSatisfy { ($0.status?.lastLogIndex ?? 0) == 0 } }
 
-    /// What to do if too few voters are up. Nil if a majority is, or if no node answers.
+    /// The advice if too few voters are up. Nil if a majority is, or if no node answers.
     var majorityAdvice: String? {
         if case .healthy = health { return nil }
         let answers = nodes.compactMap(\.status)

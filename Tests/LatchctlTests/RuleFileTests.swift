@@ -93,7 +93,7 @@ struct RuleFileTests {
     }
 
     @Test(
-        "what a terminal, a chat or a merge has left in the file is named",
+        "the error names a leftover of a terminal, a chat or a merge",
         arguments: [
             ("\u{1B}[1m# IDENTITY RIGHT\u{1B}[0m", "colour codes"),
             ("web hold default a\u{1B}[0m", "colour codes"), ("```text", "a Markdown fence"),

@@ -98,7 +98,7 @@ struct ConfigurationFormTests {
     }
 
     @Test(
-        "what a chat, a terminal, a browser or a merge has left in the file is the only problem",
+        "a leftover of a chat, a terminal, a browser or a merge is the only problem",
         arguments: [
             ("```yaml\n\(smallest)```\n", "1:1: a Markdown fence."),
             ("Try this:\n\n  ~~~\n\(smallest)", "3:1: a Markdown fence."),

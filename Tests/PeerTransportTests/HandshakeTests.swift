@@ -108,7 +108,7 @@ struct HandshakeTests {
                 clusterID: 0xC1, clusterName: "test", member: Member(id: ServerID(3), disk: 1))
             let rules = try await one.onLoop { $0.rules }
             #expect(
-                rules.objection(to: request, by: .unchecked, from: nil)?.contains("only level 3")
+                rules.objection(to: request, by: .unchecked, from: nil)?.contains("version 3")
                     == true)
             request.level = 4
             #expect(rules.objection(to: request, by: .unchecked, from: nil) == nil)

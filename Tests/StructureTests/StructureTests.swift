@@ -118,7 +118,7 @@ struct StructureTests {
     @Test("the programs use nothing that needs the data of ICU")
     func noLocales() {
         let needy =
-            #/\b(\w+Formatter|Calendar|TimeZone|Locale|NSRegularExpression)\b|\.formatted\((?!\.iso8601)/#
+            #/Formatter\b|\b(Calendar|TimeZone|Locale|NSRegular)|\.formatted\((?!\.iso8601)/#
             .wordBoundaryKind(.simple)
         let wrong = SourceTree.swiftFiles.filter { $0.target != nil && $0.code.contains(needy) }
         #expect(wrong.map(\.path) == [])
