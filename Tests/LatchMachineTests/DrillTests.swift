@@ -29,7 +29,8 @@ struct DrillTests {
     func modes() {
         var reached: Set<Mark> = []
         for seed in 0..<effort(short: 24, long: 400) as Range<UInt64> {
-            var drill = MachineDrill(seed: 1_000 + seed, themes: Theme.allCases)
+            let themes = seed.isMultiple(of: 4) ? [Theme.priorities] : Theme.allCases
+            var drill = MachineDrill(seed: 1_000 + seed, themes: themes)
             do {
                 try drill.run(entries: 300) { reached.formUnion($2.model.marks) }
             } catch {

@@ -19,9 +19,11 @@ extension MachineDrill {
         case 2: return .renew([Renewal(lease: id)])
         case 3..<6 where !held.isEmpty || model.acquisitionCount > 8:
             let name = generator.pick([Self.names[0], Self.names[0]] + Self.names)
-            let first = model.latches[name]?.queue.first?.key
+            let queue = model.latches[name]?.queue ?? []
+            let (first, rival) = (queue.first?.key, queue.last(where: \.mode.preempts)?.key)
             let own = ParticipantKey(lease: id, requestID: generator.pick(held + [1]))
-            return .release(generator.pick([first, own]) ?? own, exitStatus: seldom() ? 1 : nil)
+            return .release(
+                generator.pick([first, own, rival]) ?? own, exitStatus: seldom() ? 1 : nil)
         default: return .acquire(acquisition(under: id))  // default: open set (a draw)
         }
     }
@@ -40,7 +42,9 @@ extension MachineDrill {
         if !mode.isShared && also.isEmpty || seldom() {
             if themes.contains(.priorities) {
                 mode.priority = generator.pick(seldom() ? [.min, .max] : [-1, 0, 0, 1, 1, 2])
-                let times: [UInt64?] = [nil, nil, 1, 8, 30]
+                // A preemptor that holds at once soon fails, and the pause then stops all others.
+                let isFree = model.latches[name]?.isEmpty ?? true
+                let times: [UInt64?] = isFree ? [nil] : [nil, 1, 8, 30]
                 mode.preemptMilliseconds = generator.pick(seldom() ? Self.oddTimes : times)
             }
             slots = slotCount(for: name)

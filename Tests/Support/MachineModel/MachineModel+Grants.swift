@@ -2,7 +2,7 @@ import LatchMachine
 
 // The model's terms: how they end, and who holds next.
 extension MachineModel {
-    /// What the removals of one command have done in one latch.
+    /// The effects of one command's removals in one latch.
     struct Change: Sendable {
         var cause = Cause.joined
         var heirs: [(slot: Int, heir: Participant)] = []

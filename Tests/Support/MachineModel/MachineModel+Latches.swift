@@ -38,7 +38,7 @@ extension MachineModel {
         }
         settle(name)
         announce(name)
-        depart(key, over == nil || departure == .timedOut ? departure ?? .out(cause) : .out(cause))
+        depart(key, departure ?? .out(cause))
         return true
     }
 
@@ -136,7 +136,9 @@ extension MachineModel {
     {
         guard !holder.mode.isShared else { return .wrongMode("") }
         guard successor(named: target, in: latch) == nil else { return nil }
-        let waits = latch.waiters.contains { $0.name == target && remains[$0.key.owner] == nil }
+        let waits = latch.waiters.contains {
+            $0.name == target && ($0.mode.isShared || $0.group != nil)
+        }
         return waits ? .wrongMode("") : .noSuchParticipant
     }
 

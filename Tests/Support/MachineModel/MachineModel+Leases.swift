@@ -194,7 +194,7 @@ extension MachineModel {
             let most = isPortioned ? limits.workPerEntry : .max
             guard tally.add(crowd(around: key, in: name), upTo: most) else { return }
             if stay(key)?.isWithdrawn == true {
-                let cause = stay(key)?.finalCause ?? .expired
+                let cause = remains[key.owner]?.cause ?? stay(key)?.finalCause ?? .expired
                 guard remove(at: position, from: name, cause, as: .out(cause)) else { return }
                 marks.append(.withdrawalEnded)
             } else if latch.slot(at: position) != nil {
