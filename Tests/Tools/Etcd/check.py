@@ -31,6 +31,8 @@ SYSTEMS = {"etcd": Etcd, "latchd": Latchd}
 # `make verify` sets it. Without it, the short form uses etcd only as the reference of the differential test.
 IS_LONG = "LATCH_LONG" in os.environ
 SHORT_COUNT = 2 if IS_LONG else 1
+# The end of the output repeats them, because `make test` shows only the last lines.
+FAILURES = []
 
 
 def parse_options():
@@ -56,7 +58,8 @@ def attempt(title, work):
     try:
         remark = work()
     except Exception:  # noqa: BLE001
-        print(f"FAILED {title}\n{traceback.format_exc()}", end="", flush=True)
+        FAILURES.append(f"FAILED {title}\n{traceback.format_exc()}")
+        print(FAILURES[-1], end="", flush=True)
         return False
     print(f"ok {time.monotonic() - began:4.0f} s  {title}{remark or ''}\n", end="", flush=True)
     return True
@@ -140,6 +143,7 @@ def main():
             for server in servers if IS_LONG or not options.short else servers[-1:]:
                 results += run_checks(server, options)
     results += run_faults(options)
+    print(*FAILURES, sep="", end="")
     print(f"{results.count(True)} passed, {results.count(False)} failed")
     return 0 if results and all(results) else 1
 
