@@ -4,7 +4,7 @@ import LatchAPI
 ///
 /// ``Grant/draining()`` tells the holder of it, and ``LatchInfo/drains`` everybody else.
 public struct Drain: Sendable, Hashable {
-    /// Who has asked, and what the cluster does when the time is over.
+    /// The origin of a request. It decides what the cluster does when the time is over.
     public enum Kind: String, Sendable, Hashable {
         /// An operator has asked. The latch then passes to the successor at once.
         case handOver
@@ -17,7 +17,7 @@ public struct Drain: Sendable, Hashable {
         case unknown
     }
 
-    /// Who has asked.
+    /// The origin of the request.
     public let kind: Kind
     /// The participant that is to hold next. Nil if none is named.
     public let successor: String?

@@ -28,7 +28,7 @@ public struct LatchInfo: Sendable, Hashable {
         }
     }
 
-    /// What one participant has asked for.
+    /// The options of one participant's request.
     public struct Mode: Sendable, Hashable {
         /// Whether it is a reader.
         public let isShared: Bool
