@@ -109,8 +109,8 @@ extension LatchMachine {
             && primitive.queue.holder(of: slot)?.key.owner == session
     }
 
-    /// Hands a slot over or evicts its holder, at the deadline of an operator's drain. Returns false
-    /// if the successor is gone, or may not hold.
+    /// Hands a slot over or evicts its holder, at the deadline of an operator's drain. Returns
+    /// false if the successor is gone, or may not hold.
     mutating func force(
         _ drain: Drain, in slot: Int, of name: PrimitiveName, _ step: inout Step
     ) -> Bool {
@@ -138,7 +138,9 @@ extension LatchMachine {
     func objection(toHeir participant: String, in name: PrimitiveName) -> Rejection {
         guard let queue = state.primitives[name]?.value.queue else { return .noSuchParticipant }
         if queue.isShared { return .wrongMode("readers hold the latch, and cannot hand it over") }
-        let named = queue.firstWaiter { $0.name.hasSameBytes(as: participant) && !$0.mayInherit }
+        let named = queue.firstWaiter {
+            !state.hasEnded($0.key.owner) && $0.name.hasSameBytes(as: participant)
+        }
         guard let waiter = named.flatMap({ queue[$0] }) else { return .noSuchParticipant }
         let kind = waiter.mode.isShared ? "is a reader" : "waits for several latches"
         return .wrongMode("the successor \(kind), and cannot pass the queue")

@@ -20,7 +20,7 @@ package struct DrainOrder: Hashable, Sendable {
     }
 }
 
-/// What happens when the time of a drain is over. Snapshots contain the numbers.
+/// The change that follows when the time of a drain is over. Snapshots contain the numbers.
 package enum DrainKind: UInt8, Hashable, Sendable {
     case handOver = 1
     case eviction = 2

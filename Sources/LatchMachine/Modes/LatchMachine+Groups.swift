@@ -135,8 +135,9 @@ extension LatchMachine {
                 guard let name = latch(of: key) else { continue }
                 if end.isAtOnce {
                     guard portion.admit(crowd: crowd(around: key, in: name)) else { return }
+                    let cause = state.endedLeases[key.owner]?.cause ?? end.cause
                     let isOut = dismiss(
-                        key, from: name, .closed, as: end.hasTimedOut ? .timedOut : .out(end.cause),
+                        key, from: name, .closed, as: end.hasTimedOut ? .timedOut : .out(cause),
                         exitStatus: end.exitStatus, &step)
                     isDone = isDone && isOut
                 } else if !isWithdrawnForGood(key), !state.hasEnded(key.owner) {

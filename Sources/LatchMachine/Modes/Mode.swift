@@ -61,7 +61,7 @@ extension Acquisition {
     }
 }
 
-/// What a participant has asked for. It takes eight bytes, and the usual cases no further memory.
+/// The mode, interval and group of a participant. The usual cases take only eight bytes.
 enum Wishes: Sendable {
     case plain, hearing
     indirect case other(Mode, intervalMilliseconds: UInt64, groupSize: Int)

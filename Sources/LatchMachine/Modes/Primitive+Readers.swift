@@ -1,4 +1,4 @@
-/// What the ended terms of a latch with readers mean for the terms in its other slots.
+/// The log times that ended terms leave for the other slots of a latch with readers.
 struct ReaderMarks: Sendable {
     /// The latest ``Ledger/idleSinceMilliseconds`` of any reader.
     var idleSinceMilliseconds: UInt64 = 0
