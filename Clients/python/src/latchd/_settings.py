@@ -150,6 +150,7 @@ class Wish:
         self.drain_ms = math.ceil(drain * 1000) if mode.preempt else None
         #: The latch that `holder` holds, and whether a drain ends the work, as in an election.
         self.awaited, self.steps_down = latch.name, False
+        self.hears_drain = True
         if self.has_mode:
             self._check_combination()
 
@@ -172,6 +173,11 @@ class Wish:
         if twice := next((name for name in self.names if self.names.count(name) > 1), None):
             raise Invalid(f"the latch {twice!r} is named twice")
 
+    def unheard(self) -> "Wish":
+        """For work that may have no grant to look at, and that no loss can stop. Only a priority exposes it."""
+        self.hears_drain = bool(self.mode.priority or self.mode.preempt)
+        return self
+
     def request(self, lease_id: int, number: int, left: float) -> wire.AcquireRequest:
         """`left` is the rest of the wait. The cluster refuses a preemptor that only tries, even in a repetition."""
         return wire.AcquireRequest(
@@ -187,5 +193,5 @@ class Wish:
             priority=self.mode.priority,
             preempt_drain_ms=self.drain_ms,
             also=[wire.LatchName(namespace=self.latch.namespace, name=name) for name in self.mode.also],
-            hears_drain=True,
+            hears_drain=self.hears_drain,
         )

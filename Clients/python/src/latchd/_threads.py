@@ -134,7 +134,7 @@ class Lock(BaseLock[Grant]):
 
     def _enter(self, wish: Wish, frame: FrameType | None) -> Grant:
         core = self._client._core
-        job = core.take_job(wish)
+        job = core.take_job(wish.unheard())
         try:
             grant = self._held_again() or Grant(core, job.wait()).__enter__()
             self._entries.append(Entry(caller(), grant, frame))
@@ -274,7 +274,8 @@ class Client(BaseClient):
     ) -> Lock:
         """Makes a lock for `with`, for decorating functions, and for `acquire` and `release`. It takes nothing yet.
 
-        A block gets the grant, and raises `GrantLost` at its end if the latch was lost meanwhile.
+        A block gets the grant, and raises `GrantLost` at its end if the latch was lost meanwhile. Nobody
+        can preempt the lock, unless it has `priority` or `preempt`.
 
         reentrant: whether the holder may take the lock again. The other arguments are those of `latch`.
         """

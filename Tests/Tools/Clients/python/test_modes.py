@@ -98,6 +98,29 @@ class Modes(unittest.IsolatedAsyncioTestCase):
             self.assertRaisesRegex(latchd.GrantLost, "higher priority", grant.check)
             self.assertTrue(grant.draining.is_set())
 
+    async def test_work_that_nothing_can_stop_is_preempted_only_with_a_priority(self):
+        def hears():
+            return max(self.node.seen["acquire"] + self.node.seen["mode"], key=lambda one: one.request_id).hears_drain
+
+        self.node.on_mode = grant_all
+        for options in ({}, {"shared": True}, {"also": ["b"]}, {"priority": -1}, {"preempt": True}):
+            is_ranked = bool({"priority", "preempt"} & set(options))
+            self.node.seen.clear()
+            lock = self.client.lock("a", **options)
+            self.assertEqual(lock(hears)(), is_ranked)
+            lock.acquire()
+            self.assertEqual(hears(), is_ranked)
+            lock.release()
+            with self.client.latch("a", **options):
+                self.assertTrue(hears())
+            self.node.seen.clear()
+            lock = self.tasks.lock("a", **options)
+            await lock.acquire()
+            self.assertEqual(hears(), is_ranked)
+            await lock.release()
+            async with lock:
+                self.assertTrue(hears())
+
     async def test_a_drain_cancels_no_block(self):
         async with asyncio.timeout(PATIENCE), self.tasks.lock("a", ttl=RENEWED) as grant:
             self.drain(1)
