@@ -3,17 +3,18 @@
 A record is a line `TIME JOB WORD ARGUMENT…`. TIME is CLOCK_BOOTTIME in nanoseconds, and JOB is `KIND-TEAM.NUMBER`.
 
     of a worker                 meaning
-    begin LATCH SLOT TOKEN      the work has got a grant
+    begin LATCH SLOT TOKEN…     the work has got a grant; a group has these three words for each latch
     work                        after TIME, the work saw no signal of a loss
     step PROMISE                the same, and the grant said that it is valid, at least until PROMISE
     lost                        the work has seen the signal of a loss, or its cancellation
+    draining                    the work has seen the request to drain
     end                         the work has ended; the release comes next
     released                    the call that took the latch has returned
     done [COUNT]                the job is over; COUNT calls or children have succeeded
     error TEXT, crash TEXT      an error that the job outlasts; something that must never happen
 
     of the driver               meaning
-    take, cancel                comes before the command
+    take WORD…, cancel          comes before the command, and has its words
     stop, continue              comes before SIGSTOP, and after SIGCONT
     scene FAULT…, calm          the faults begin; they are undone, and all jobs are done
     met FAULT                   the fault has hit this worker while it had latches, and has had its effect
@@ -30,6 +31,8 @@ HARMLESS = {"fork", "burst", "pipe", "handler", "black_hole"}
 BAIT = "bait"
 # The holder of this latch has no fault of its own, and half the TTL. Its loss shows an outage.
 WITNESS = "witness"
+# The traffic preempts the holders of this latch in every scene.
+RANKED = "ranked"
 
 
 def longest_release(ttl):
@@ -66,10 +69,19 @@ class Term:
     # The latch was asked for after this event.
     asked: Event | None
     events: list[Event] = field(default_factory=list)
+    is_shared: bool = False
 
     @property
     def token(self):
         return int(self.begin.rest[2])
+
+    @property
+    def slot(self):
+        return self.begin.rest[1]
+
+    def excludes(self, other):
+        """Two terms of a latch exclude each other in one slot, and as a reader and a writer."""
+        return self.slot == other.slot or self.is_shared != other.is_shared
 
     def only(self, *words):
         return [event for event in self.events if event.word in words]
@@ -80,17 +92,20 @@ class History:
 
     def __init__(self, events, ttl):
         self.ttl = ttl * 1e9
-        self.words, self.terms, self.slots = defaultdict(list), [], defaultdict(list)
+        self.words, self.terms, self.latches = defaultdict(list), [], defaultdict(list)
         asked, newest = {}, {}
+        readers = {event.job for event in events if event.word == "take" and "shared" in event.rest}
         for event in sorted(events):
             self.words[event.word].append(event)
             if event.word == "begin":
-                term = newest[event.job] = Term(event, asked.get(event.job))
-                if not event.rest[0].startswith(BAIT):
-                    self.terms.append(term)
-                    self.slots[tuple(event.rest[:2])].append(term)
-            elif event.job in newest and event.word in ("work", "step", "lost", "end", "released"):
-                newest[event.job].events.append(event)
+                # The terms of a group share their events.
+                newest[event.job] = []
+                for at in range(0, 0 if event.rest[0].startswith(BAIT) else len(event.rest), 3):
+                    begin = event._replace(rest=event.rest[at:at + 3])
+                    self.terms.append(Term(begin, asked.get(event.job), newest[event.job], event.job in readers))
+                    self.latches[begin.rest[0]].append(self.terms[-1])
+            elif event.job in newest and event.word in ("work", "step", "lost", "draining", "end", "released"):
+                newest[event.job].append(event)
             if event.word in ("take", "end"):
                 asked[event.job] = event
         self.cancelled = {event.job: event.time for event in reversed(self.words["cancel"])}
@@ -108,14 +123,14 @@ class History:
         return min((event.time for term in later for event in term.only("released")), default=math.inf)
 
     def successions(self):
-        """Each term, with the earliest beginning of a term that has a larger token in its slot."""
-        for terms in self.slots.values():
-            successor = None
+        """Each term, with the earliest beginning of a term that excludes it and has a larger token."""
+        for terms in self.latches.values():
+            earliest = {}
             for term in sorted(terms, key=lambda term: -term.token):
-                if successor:
-                    yield term, successor
-                if not successor or term.begin.time < successor.time:
-                    successor = term.begin
+                if successors := [other.begin for other in earliest.values() if term.excludes(other)]:
+                    yield term, min(successors)
+                kind = term.slot, term.is_shared
+                earliest[kind] = min(term, earliest.get(kind, term), key=lambda one: one.begin.time)
 
     def late_steps(self):
         """a grant was valid after another term had begun"""
@@ -135,15 +150,15 @@ class History:
         """a latch was passed on under running work, before the deadline that its grant had promised"""
         for term, successor in self.successions():
             promises = [step for step in term.only("step") if int(step.rest[0]) > successor.time]
-            if promises and (last := term.only("work", "step", "lost", "end")[-1]).time > successor.time:
+            if promises and (last := term.only("work", "step", "lost", "draining", "end")[-1]).time > successor.time:
                 yield term.begin, promises[-1], *term.only("lost"), successor, last
 
     def tokens(self):
         """a token did not grow"""
-        for terms in self.slots.values():
+        for terms in self.latches.values():
             for index, term in enumerate(terms):
                 asked = term.asked.time if term.asked else 0
-                for old in terms[:index]:
+                for old in filter(term.excludes, terms[:index]):
                     if old.token == term.token or (old.token > term.token and old.begin.time < asked):
                         yield old.begin, term.begin
 
@@ -164,11 +179,20 @@ class History:
             if is_witnessed and not any(abs(time - lost.time) < self.ttl for time in outages):
                 yield scene, begin, lost
 
+    def needless_drains(self):
+        """a holder was asked to drain, although nobody had asked to preempt it"""
+        takes = [take for take in self.words["take"] if any(word.startswith("preempt=") for word in take.rest)]
+        for term in self.terms:
+            latches = {one.begin.rest[0] for one in self.terms if one.events is term.events} if term.only("draining") else ()
+            for drain in term.only("draining"):
+                if not any(take.rest[0] in latches and take.time < drain.time for take in takes):
+                    yield term.begin, drain
+
     def harmless_losses(self):
         """The losses in scenes whose faults must cost no latch."""
         for scene in (one for one in self.words["scene"] if HARMLESS.issuperset(one.rest)):
             calm = self.next("calm", scene)
-            for term in self.terms:
+            for term in (one for one in self.terms if one.begin.rest[0] != RANKED):
                 end = min(calm, self.cancelled.get(term.begin.job, math.inf))
                 yield from ((scene, term.begin, lost) for lost in term.only("lost") if scene.time < lost.time < end)
 
@@ -196,5 +220,5 @@ class History:
     def violations(self):
         """Returns pairs of a rule and the events that break it."""
         rules = (self.late_steps, self.overlaps, self.early_releases, self.tokens, self.stuck_latches,
-                 self.needless_losses, self.failures)
+                 self.needless_losses, self.needless_drains, self.failures)
         return [(rule, sorted({event[:3]: event for event in events}.values())) for rule in rules for events in rule()]

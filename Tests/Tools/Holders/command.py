@@ -1,6 +1,6 @@
-"""The command under `latchctl run`: `command.py JOB STEPS checks|listens`. It may never run without its latch.
+"""The command under `latchctl run`: `command.py JOB STEPS checks|listens [ALSO…]`. It may never run without its latches.
 
-SIGINT is a cancellation, and SIGTERM a loss. A command that only listens outlasts a loss, so it needs SIGKILL.
+SIGINT is a cancellation, and SIGTERM a loss or a drain. A command that only listens outlasts a loss, so it needs SIGKILL.
 SIGUSR1 starts a child that leaves the process group and goes on with the work.
 """
 import os
@@ -17,7 +17,10 @@ def record(text):
     os.write(1, f"{time.clock_gettime_ns(time.CLOCK_BOOTTIME)} {job} {text}\n".encode())
 
 
-record(f"begin {os.environ['LATCHD_LATCH']} {os.environ['LATCHD_SLOT']} {os.environ['LATCHD_FENCING_TOKEN']}")
+# The groups of `run` only write, so all their slots are 0.
+tokens = os.environ["LATCHD_FENCING_TOKENS" if sys.argv[4:] else "LATCHD_FENCING_TOKEN"].split()
+grants = zip([os.environ["LATCHD_LATCH"], *sys.argv[4:]], tokens, strict=True)
+record("begin " + " ".join(f"{latch} {os.environ['LATCHD_SLOT']} {token}" for latch, token in grants))
 while steps > 0:
     record("step 0")
     steps -= 1

@@ -1,4 +1,4 @@
-"""Runs workers of all kinds against each other under faults, and judges their records. Docs/Testing.md describes it."""
+"""Runs workers of all kinds against each other under faults, and judges their records. README.md describes it."""
 import argparse
 import contextlib
 import itertools
@@ -20,7 +20,7 @@ from nodes import PATIENCE, Nodes
 
 ROOT = os.path.normpath(os.path.join(HERE, "..", "..", ".."))
 # A scene begins its faults from the left, and undoes them from the right.
-SHORT = "pipe+handler+fork+burst,pause+close+node_kill,kill+node_stop,cancel+cut,stop+node_restart,pipe+silence,quorum"
+SHORT = "pipe+handler+fork+burst,pause+close+node_kill,kill+node_stop,cancel+cut,stop+node_restart,pipe+silence,preempt+quorum"
 
 
 def scenes_of(options, dice):
@@ -34,6 +34,7 @@ def scenes_of(options, dice):
 def run_round(options, seed):
     """Returns whether the round has passed."""
     scenes, folder = scenes_of(options, random.Random(seed)), f"{options.failures}/holders-{seed}"
+    scenes = [kept for scene in scenes if (kept := [one for one in scene if options.has_modes or one != "preempt"])]
     # Handshakes and elections would overload debug nodes on a busy machine.
     nodes = Nodes(options.bin, is_secure=seed % 2 == 1 and not options.short)
     nodes.settings = nodes.settings if options.short else ""
@@ -85,7 +86,9 @@ def main():
     options = parser.parse_args()
     # On starved nodes a call takes a second, and no grant of 3 s would begin.
     options.ttl = options.ttl or (5 if options.short else 3)
-    if options.clients == parser.get_default("clients"):
+    # Other packages are released ones, which have no modes.
+    options.has_modes = options.clients == parser.get_default("clients")
+    if options.has_modes:
         options.go = f"{ROOT}/.build-go/runner-holder"
         subprocess.run([f"{ROOT}/Tests/Tools/Clients/go/build", f"{ROOT}/.build-go/runner"], check=True)
     else:

@@ -10,13 +10,13 @@ import time
 from collections import Counter, defaultdict
 from pathlib import Path
 
-from checker import BAIT, HARMLESS, WITNESS, Event, longest_release
+from checker import BAIT, HARMLESS, RANKED, WITNESS, Event, longest_release
 from workers import HERE, Runs, Worker
 
 PYTHON = ("threads", "asyncio")
 LIBRARIES = (*PYTHON, "go", "swift")
 KINDS = (*LIBRARIES, "run")
-OWN_FAULTS = ("pause", "stop", "kill", "cancel", "close", "pipe", "handler", "fork", "burst")
+OWN_FAULTS = ("pause", "stop", "kill", "cancel", "close", "pipe", "handler", "fork", "burst", "preempt")
 OUTER_FAULTS = ("node_kill", "node_restart", "node_stop", "quorum", "cut", "silence", "black_hole")
 ONLY = {"handler": PYTHON, "close": LIBRARIES, "burst": LIBRARIES}
 ENDLESS = 10**9
@@ -59,15 +59,25 @@ class Round:
     def start(self, worker, verb, *words):
         job = f"{worker.name}.{next(self.numbers)}"
         self.jobs[job] = worker
-        self.record(job, verb)
+        self.record(job, " ".join(map(str, (verb, *words))))
         worker.send(verb, job, *words)
         return job
 
-    def take(self, worker, latch, steps, slots=1, how=None, dice=None):
-        dice = dice or self.random
-        how = how or dice.choice(["elect", *self.plain(worker)])
+    def take(self, worker, latch, steps, slots=1, how=None, dice=None, options=()):
+        dice, is_group = dice or self.random, any(option.startswith("also=") for option in options)
+        how = how or dice.choice(["elect"] * (not is_group) + (["latch"] if options else self.plain(worker)))
         manner = dice.choice(["checks", "listens"])
-        return self.start(worker, "take", latch, slots, self.ttl_ms, how, steps, manner)
+        return self.start(worker, "take", latch, slots, self.ttl_ms, how, steps, manner, *options)
+
+    def errands(self, worker):
+        """The latches of the traffic, each with its slots and options."""
+        plain = [("one", 1, []), ("three", 3, [])]
+        if not self.options.has_modes:
+            return plain
+        reading_group = [("book", 1, ["shared", "also=one"])] * (worker.kind != "run")
+        return plain * 3 + reading_group + [
+            ("book", 1, []), ("book", 1, ["shared"]), ("book", 1, ["shared"]), ("book", 1, ["also=one"]),
+            ("one", 1, ["also=book"]), (RANKED, 1, ["priority=-1"]), (RANKED, 1, ["priority=1", "preempt=100"])]
 
     def plain(self, worker):
         return ["latch", "lock"] if worker.kind in PYTHON else ["latch"]
@@ -92,7 +102,7 @@ class Round:
                 self.seen[event.job].add("success")
 
     def drive_traffic(self):
-        """Workers take turns at two latches, and some of their jobs are cancelled."""
+        """Workers take turns at a few latches, and some of their jobs are cancelled."""
         at, dice = time.monotonic(), self.dice
         for (worker, lane), (job, due) in self.traffic.items():
             if job and "done" in self.seen[job]:
@@ -100,8 +110,8 @@ class Round:
             elif job and due < at:
                 self.cancel(job)
             elif due < at:
-                latch, slots = dice.choice([("one", 1), ("three", 3)])
-                job = self.take(worker, latch, dice.randint(1, 3), slots, dice=dice)
+                latch, slots, options = dice.choice(self.errands(worker))
+                job = self.take(worker, latch, dice.randint(1, 3), slots, dice=dice, options=options)
                 self.traffic[worker, lane] = job, at + dice.choice([0, dice.random(), self.options.patience])
 
     def wait(self, missing):
@@ -142,7 +152,8 @@ class Round:
         self.expect("begin", [self.watch])
         latches = {}
         for victim in self.victims:
-            hows = ["elect", self.random.choice(self.plain(victim))]
+            # Python's lock for threads hears no preemption.
+            hows = ["elect", "latch" if "preempt" in faults else self.random.choice(self.plain(victim))]
             for how in [self.random.choice(hows)] if victim.kind == "run" else hows:
                 latch = f"{victim.name}-{how}"
                 latches[self.take(victim, latch, ENDLESS, how=how)] = latch
@@ -256,6 +267,16 @@ class Round:
         self.expect("done", [self.start(victim, "close") for victim in victims])
         self.expect("end", self.held_by(victims))
         yield
+
+    def preempt_fault(self, victims):
+        """Rivals of higher priority ask for the held latches. Each victim also reads, and takes a group."""
+        options = ["priority=1", f"preempt={self.ttl_ms // 2}"]
+        preemptors = [self.take(self.jobs[self.rivals[job]], latch, 2, options=options) for job, latch in self.held.items()]
+        others = [self.take(victim, "book", 2, options=[option]) for victim in victims for option in ("shared", "also=one")]
+        self.expect("draining or lost or done", self.held)
+        self.expect("begin or done", others)
+        yield
+        self.expect("begin or done", preemptors)
 
     def provoke_log(self, victims, fault):
         baits = [self.take(victim, f"{BAIT}-{fault}", ENDLESS, len(KINDS), how="latch") for victim in victims]

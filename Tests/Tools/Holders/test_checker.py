@@ -8,7 +8,23 @@ NEXT = "30 run-b.2 begin x 0 6"
 WITNESS = "1 go-b.2 begin witness 0 1; 2 go-b.2 step 0"
 PAUSE = "10 go-a stop; 40 go-a continue"
 CYCLE = "41 go-a.3 take; 42 go-a.3 begin y 0 7; 43 go-a.3 step 60; 44 go-a.3 end; 45 go-a.3 released"
+READER = "1 go-a.1 take x shared; 2 go-a.1 begin x 3 5; 3 go-a.1 step 20"
+GROUP = "1 go-a.1 take y also=x; 2 go-a.1 begin y 0 9 x 0 5; 3 go-a.1 step 20"
+PREEMPTOR = "4 run-b.2 take x priority=1 preempt=9"
 SAMPLES = [
+    (f"{READER}; {NEXT}; 31 go-a.1 step 0", ["late_steps"]),
+    (f"{READER}; 4 run-b.2 take x shared; {NEXT}; 31 go-a.1 step 0", []),
+    (f"{READER}; 4 run-b.2 take x shared; 30 run-b.2 begin x 0 5; 31 go-a.1 step 0", []),
+    (f"{READER}; 4 run-b.2 take x shared; 30 run-b.2 begin x 3 6; 31 go-a.1 step 0", ["late_steps"]),
+    (f"{READER}; 4 go-a.1 end; 30 run-b.2 begin x 0 5", ["tokens"]),
+    (f"{HELD}; 4 run-b.2 take x shared; 30 run-b.2 begin x 7 6; 31 go-a.1 work", ["overlaps"]),
+    (f"{GROUP}; {NEXT}; 31 go-a.1 step 0", ["late_steps"]),
+    (f"{GROUP}; 4 go-a.1 lost; 5 run-b.2 begin x 0 6; 6 go-a.1 end", ["early_releases"]),
+    (f"{GROUP}; 4 go-a.1 end; {NEXT}", []),
+    (f"{GROUP}; {PREEMPTOR}; 5 go-a.1 draining; 6 go-a.1 end; {NEXT}", []),
+    (f"{HELD}; {PREEMPTOR}; 5 go-a.1 draining; 6 run-b.2 begin x 0 6; 7 go-a.1 end", ["early_releases"]),
+    (f"{HELD}; 4 run-b.2 take x priority=1; 5 go-a.1 draining", ["needless_drains"]),
+    (f"{HELD}; 4 run-b.2 take y priority=1 preempt=9; 5 go-a.1 draining", ["needless_drains"]),
     (f"{HELD}; {NEXT}; 31 go-a.1 step 0", ["late_steps"]),
     (f"{HELD}; {PAUSE}; {NEXT}; 41 go-a.1 step 0", ["late_steps"]),
     (f"{HELD}; 30 run-b.2 begin x 1 6; 31 go-a.1 step 40", []),

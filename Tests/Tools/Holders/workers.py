@@ -2,8 +2,9 @@
 
 A worker reads commands on standard input, and appends records to standard output, which all workers share.
 
-    take JOB LATCH SLOTS TTL_MS latch|elect|lock STEPS checks|listens
+    take JOB LATCH SLOTS TTL_MS latch|elect|lock STEPS checks|listens [OPTION…]
         Takes the latch until one term has had all its steps. Work that only listens asks its grant just once.
+        Work ends when it is asked to drain. The options are those of a runner in ../Clients/README.md.
     cancel JOB                          cancels a `take`
     close JOB                           closes the client under its work, and makes a new one
     burst JOB CALLS LATCHES TTL_MS      takes other latches, all at once
@@ -87,14 +88,20 @@ class Runs(Worker):
 
     def send(self, verb, job, *words):
         if verb == "take":
-            latch, slots, ttl, how, steps, manner = map(str, words)
+            latch, slots, ttl, how, steps, manner, *options = map(str, words)
+            flags = [word for option in options for word in self.flags(*option.split("="))]
+            others = [option.removeprefix("also=") for option in options if option.startswith("also=")]
             self.spawn(job, [latch, "--slots", slots, "--ttl", f"{ttl}ms", "--participant", job, "--wait", "10m",
-                             *["--retry"] * (how == "elect"), "--",
-                             sys.executable, "-IS", f"{HERE}/command.py", job, steps, manner])
+                             *["--retry"] * (how == "elect"), *flags, "--",
+                             sys.executable, "-IS", f"{HERE}/command.py", job, steps, manner, *others])
         elif job in self.processes:
             self.processes[job].send_signal({"cancel": signal.SIGINT, "fork": signal.SIGUSR1}[verb])
 
+    @staticmethod
+    def flags(key, value=None):
+        return ["--preempt", f"--drain={value}ms"] if key == "preempt" else [f"--{key}={value}" if value else f"--{key}"]
+
     def ending(self, code):
         # Python exits with 1 if SIGINT comes while it starts.
-        is_expected = code in (0, 1, 121, 128 + signal.SIGINT, -signal.SIGINT)
+        is_expected = code in (0, 1, 119, 121, 128 + signal.SIGINT, -signal.SIGINT)
         return ["released", "done"] if is_expected else super().ending(code)
