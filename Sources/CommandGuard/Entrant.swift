@@ -135,6 +135,9 @@ struct Entrant: Sendable {
             case .lost(.removed) where !hasHeld && rules.minimumInterval > .zero && replaced == nil:
                 return true
             case .lost(let reason):
+                if !hasHeld, await cluster.hasPreempted(waiting: hold, also: rules.mode.also) {
+                    return true
+                }
                 let since = hold.skip?.sinceLastTerm
                 tell(since.map { .skipped(sinceLastTerm: $0) } ?? .lost(reason.description))
             }
@@ -143,7 +146,9 @@ struct Entrant: Sendable {
     }
 
     private func report(_ drain: Drain) {
-        tell(.draining(drain.words, until: .now + drain.remaining))
+        tell(
+            .draining(
+                drain.words, until: .now + drain.remaining, isEviction: drain.kind == .eviction))
     }
 
     /// Publishes the value in a task, so that a slow node delays no report.

@@ -96,9 +96,9 @@ struct GuardCore {
             return check(now)
         case .order(.end): return begin(.told, now) + check(now)
         case .order(.drain(let moment)):
-            guard ending == nil, drainEnd == nil else { return check(now) }
+            guard drainEnd == nil else { return check(now) }
             drainEnd = moment
-            return [.signalAll(SIGTERM)] + check(now)
+            return (ending == nil ? [.signalAll(SIGTERM)] : []) + check(now)
         case .order(.signal(let number)): return [.signalGroup(number)] + check(now)
         case .orphaned: return begin(.orphaned, now) + check(now)
         case .commandEnded(let how):
@@ -114,8 +114,13 @@ struct GuardCore {
     }
 
     private mutating func noteFinish(_ now: BootTime) {
-        guard ending == nil, end != nil, !isPatient(at: now) else { return }
-        ending = (.finished, min(now + timing.killGrace, killAt))
+        guard end != nil else { return }
+        if ending == nil, !isPatient(at: now) {
+            ending = (.finished, min(now + timing.killGrace, killAt))
+        }
+        // What the command has left must not make a drain run out, however short that is.
+        guard let drainEnd, now < drainEnd, let due = ending?.killAt else { return }
+        ending?.killAt = min(due, drainEnd - timing.margin)
     }
 
     private mutating func begin(_ reason: GuardReason, _ now: BootTime) -> [Action] {

@@ -1,4 +1,4 @@
-import LatchClient
+package import LatchClient
 import Synchronization
 
 /// The hold of the current attempt, and the traces of its requests. Several tasks share it.
@@ -63,5 +63,20 @@ extension LatchError {
             false
         case .mixedClusters: isPassing
         }
+    }
+}
+
+extension LatchCluster {
+    /// Whether a waiting group was put out because a preemptor wanted a latch that it already had.
+    /// Such a group queues again. Only the history tells this from an operator's eviction.
+    package func hasPreempted(waiting hold: LatchHold, also: [String]) async -> Bool {
+        guard !also.isEmpty else { return false }
+        for name in [hold.name] + also {
+            let terms = (try? await history(name, namespace: hold.namespace))?.terms ?? []
+            if terms.contains(where: { $0.sessionID == hold.sessionID && $0.isPreempted }) {
+                return true
+            }
+        }
+        return false
     }
 }

@@ -15,7 +15,7 @@ struct RunCore {
         /// Whether the servers renew nothing, because the right to the latch was withdrawn.
         case lacksRight(Bool)
         /// The holder is asked to release the latch before this moment. It may be repeated.
-        case draining(String, until: BootTime)
+        case draining(String, until: BootTime, isEviction: Bool = false)
         case lost(String)
         case skipped(sinceLastTerm: Duration)
         case refused(String, isWorthRetrying: Bool)
@@ -59,6 +59,7 @@ struct RunCore {
     private var end: ProcessEnd?
     /// The end of the drain that the command was told of.
     private var drainEnd: BootTime?
+    private var isEvicted: Bool = false
     private var failure: String?
     /// The last SIGINT or SIGTERM for the command. After such a signal, a loss of the latch does
     /// not start the command again. SIGHUP and SIGQUIT do not count, because many commands survive
@@ -116,9 +117,9 @@ struct RunCore {
             wasGranted = true
             let actions = startIfFresh(grant, now)
             return actions.isEmpty ? [.say("granted; waiting for a renewal first")] : actions
-        case .draining:
+        case .draining(_, _, let isEviction):
             wasGranted = true
-            return finish(.drained(nil))
+            return finish(.drained(nil, isEviction: isEviction))
         case .lost(let reason): return finish(.lost(reason))
         case .skipped(let since): return finish(.skipped(sinceLastTerm: since))
         case .refused(let reason, let isWorthRetrying):
@@ -185,7 +186,9 @@ struct RunCore {
         case .lacksRight(let isLacking):
             lacksRight = isLacking
             return []
-        case .draining(let reason, let moment): return drain(reason, until: moment)
+        case .draining(let reason, let moment, let isEviction):
+            isEvicted = isEviction
+            return drain(reason, until: moment)
         case .queued, .skipped: return lose("the latch was handed over")
         case .lost(let reason), .refused(let reason, _): return lose(reason)
         case .signal(let number):
@@ -248,7 +251,8 @@ struct RunCore {
 
     /// A command that already ends for another reason gets no further signal.
     private mutating func drain(_ reason: String, until moment: BootTime) -> [Action] {
-        guard drainEnd == nil, loss == nil, end == nil, ending != SIGTERM else { return [] }
+        guard end == nil else { return [.order(.drain(moment))] }
+        guard drainEnd == nil, loss == nil, ending != SIGTERM else { return [] }
         drainEnd = moment
         return [.order(.drain(moment)), .say("DRAINING: \(reason); the command gets SIGTERM")]
     }
@@ -309,7 +313,7 @@ struct RunCore {
             return .lost("the deadline passed")
         }
         guard let end else { return .failed("the command ended without a code") }
-        return drainEnd == nil || ending != nil ? .ended(end) : .drained(end)
+        return drainEnd == nil || ending != nil ? .ended(end) : .drained(end, isEviction: isEvicted)
     }
 
     private mutating func finish(_ end: RunEnd) -> [Action] {

@@ -7,7 +7,7 @@ enum RunEnd: Hashable, Sendable {
     /// The latch was lost. If the command ran, it was ended because of that.
     case lost(String)
     /// The holder was asked to drain, and the command has ended. Nil: it had not started.
-    case drained(ProcessEnd?)
+    case drained(ProcessEnd?, isEviction: Bool = false)
     /// Another participant holds the latch, and the user did not want to wait.
     case busy(holder: String?)
     /// The latch was not granted in time.
@@ -41,7 +41,7 @@ enum RunEnd: Hashable, Sendable {
 
     /// The exit status for the history: that of the command, if it ran.
     var status: UInt8 {
-        if case .drained(let end?) = self { return UInt8(clamping: end.code) }
+        if case .drained(let end?, _) = self { return UInt8(clamping: end.code) }
         return UInt8(clamping: code)
     }
 }
@@ -87,6 +87,8 @@ package struct RunRules: Sendable {
             let rest = max(minimumInterval - sinceLastTerm, .milliseconds(100))
             return isCutShort && wait.map { waited + rest < $0 } != false ? rest : nil
         case .ended, .busy, .notInTime, .interrupted, .failed, .notExecuted: return nil
+        // The operator wants this participant gone, so it leaves the others time to come.
+        case .drained(_, isEviction: true): return isRetried ? .milliseconds(2_500) : nil
         case .lost, .drained: return isRetried ? .milliseconds(100) : nil
         case .refused(_, let isWorthRetrying):
             guard isWorthRetrying else { return nil }

@@ -101,6 +101,10 @@ struct Hold: AsyncParsableCommand {
                 "LOST: \(LossReason.evicted)", ["event": "lost", "reason": "\(LossReason.evicted)"])
             throw Exit.lost
         }
+        if grant == nil, await cluster.hasPreempted(waiting: hold, also: modes.also) {
+            try? await hold.leave()
+            return true
+        }
         say("LOST: \(reason)", ["event": "lost", "reason": "\(reason)"])
         // The loss comes a little before the deadline. Readers may work until the deadline.
         let deadline = hold.deadline

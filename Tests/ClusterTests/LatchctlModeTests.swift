@@ -54,6 +54,7 @@ struct LatchctlModeTests {
         let forced = try await tool.run(["evict", "job", "slow", "--drain", "50ms", "--json"])
         #expect(forced.text.contains(#""drain_end":"forced""#), "\(forced.text)")
         try await #expect(slow.exit() == 3)
+        try await #expect(tool.run(["handover", "job", "slow"]).code == 4)
     }
 
     private func preempt(_ tool: Tool) async throws {
@@ -76,6 +77,9 @@ struct LatchctlModeTests {
         #expect(late.code == 124, "\(late.text)")
         let group = try await start(tool, "run a --also b --participant both", until: " in b")
         try await #expect(tool.run(["run", "b"] + mode).code == 123)
+        // A preemptor takes a from the waiting group, which queues again.
+        let first = ["run", "a", "--priority", "1", "--preempt", "--drain", "1ms", "--", "true"]
+        try await #expect(tool.run(first).code == 0)
         reader.send(SIGTERM)
         try await group.wait(for: "works")
         let token = try await tool.run(["get", "b"]).text.firstMatch(of: #/token +(\d+)/#)

@@ -68,6 +68,19 @@ struct GuardCoreTests {
         }
     }
 
+    @Test(
+        "what a command has left is killed before the end of a drain that is shorter than the grace"
+    )
+    func shortDrain() {
+        let order = GuardCore.Input.order(.drain(Trial.moment(200)))
+        for inputs in [[order, .commandEnded(.exited(0))], [.commandEnded(.exited(0)), order]] {
+            var trial = Trial(deadline: 10_000)
+            for input in inputs { trial.handle(input, at: 10) }
+            trial.pass(from: 10, to: 300)
+            #expect(trial.times(of: .signalAll(SIGKILL)).first == 100)
+        }
+    }
+
     @Test("a loss ends the children of a drained command at once")
     func lossInDrain() {
         var trial = Trial(deadline: 10_000)

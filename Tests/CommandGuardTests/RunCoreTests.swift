@@ -71,6 +71,17 @@ struct RunCoreTests {
         }
     }
 
+    @Test("after a drained eviction --retry leaves the others time to come")
+    func drainedEviction() {
+        var core = running()
+        _ = core.handle(.draining("", until: moment(900), isEviction: true), at: moment(20))
+        _ = core.handle(.report(.exited(.exited(0))), at: moment(30))
+        let end = RunEnd.drained(.exited(0), isEviction: true)
+        #expect(core.handle(.report(.gone), at: moment(40)) == [.finish(end)])
+        let rules = RunRules(budget: budget, isRetried: true)
+        #expect(rules.pause(after: end, waited: .zero) == .milliseconds(2_500))
+    }
+
     @Test("a grant that already drains starts no command")
     func drainBeforeStart() {
         var core = RunCore(rules: RunRules(budget: budget), waitUntil: nil)

@@ -33,8 +33,9 @@ struct DrainedChange {
             if !asked.mode(at: place).hearsDrain {
                 Console.complain(
                     """
-                    latchctl: WARNING: \(name) cannot hear the request: it is an older library, or a client of \
-                    Atomix. Unless it releases the latch by itself, the change is forced in \(time).
+                    latchctl: WARNING: \(name) may not hear the request: it is an older library or a client of \
+                    Atomix, or it took the latch before the upgrade. Unless it releases the latch, the change is \
+                    forced in \(time).
                     """)
             } else if !telling.quiet {
                 Console.complain("latchctl: asked \(name) to drain within \(time)")

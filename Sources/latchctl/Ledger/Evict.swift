@@ -50,6 +50,7 @@ struct Evict: AsyncParsableCommand {
     func run() async throws {
         try await cluster.withCluster { cluster in
             let before = try await cluster.latch(latch.name, namespace: latch.namespace)
+            if token == nil { try before.requireParticipants(for: participant) }
             // Evict by session: a repetition after a lost answer then cannot evict a second
             // participant.
             let place = evictedPlace(in: before, participant, session: session, token: token)
@@ -116,6 +117,14 @@ func holdersText(_ latch: LatchInfo, slot: Int?) -> String {
 }
 
 extension LatchInfo {
+    /// Throws for a free latch. The cluster would only say that its last token is not current.
+    fileprivate func requireParticipants(for participant: String) throws {
+        guard participants.isEmpty else { return }
+        Console.complain(
+            "latchctl: \(quoted(name)) is free, so it has no participant \(quoted(participant)).")
+        throw Exit.notFound
+    }
+
     /// Returns the report of an operator's change, which left the latch in this state.
     /// - Parameter term: The term that has ended during a drain.
     func json(done: String, participant: String, drained term: LatchTerm? = nil) -> JSONObject {
@@ -179,6 +188,7 @@ struct Handover: AsyncParsableCommand {
     func run() async throws {
         try await cluster.withCluster { cluster in
             let before = try await cluster.latch(latch.name, namespace: latch.namespace)
+            if token == nil { try before.requireParticipants(for: participant) }
             let slot = try chosenSlot(of: before)
             let token = token ?? before.holder(ofSlot: slot)?.fencingToken ?? before.fencingToken
             if let drain = notice.drain {
