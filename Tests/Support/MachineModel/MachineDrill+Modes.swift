@@ -23,7 +23,8 @@ extension MachineDrill {
             let (first, rival) = (queue.first?.key, queue.last(where: \.mode.preempts)?.key)
             let own = ParticipantKey(lease: id, requestID: generator.pick(held + [1]))
             return .release(
-                generator.pick([first, own, rival]) ?? own, exitStatus: seldom() ? 1 : nil)
+                generator.pick([first, own, rival]) ?? own,
+                exitStatus: generator.pick([nil, 0, 1, 1]))
         default: return .acquire(acquisition(under: id))  // default: open set (a draw)
         }
     }

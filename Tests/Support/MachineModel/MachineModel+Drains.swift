@@ -175,14 +175,9 @@ extension MachineModel {
     /// Counts one failed term, if the change has any. Returns whether it has.
     mutating func countFailure(among change: Change, in name: PrimitiveName) -> Bool {
         let lowest = latches[name]?.waiters.last?.mode.priority ?? .max
-        let failed = change.shortTerms.filter { mode, _, cause in
-            mode.preempts && cause == .closed
-                || cause == .expired && (mode.preempts || lowest < mode.priority)
-        }
-        guard let term = failed.min(by: { $0.mode.priority < $1.mode.priority }) else {
-            return false
-        }
-        noteFailure(of: term.mode.priority, began: term.began, in: name)
+        let failed = change.crashes.filter { $0.hasDisplaced || lowest < $0.priority }
+        guard let term = failed.min(by: { $0.priority < $1.priority }) else { return false }
+        noteFailure(of: term.priority, began: term.began, in: name)
         return true
     }
 

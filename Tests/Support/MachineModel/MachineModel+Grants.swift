@@ -6,8 +6,8 @@ extension MachineModel {
     struct Change: Sendable {
         var cause = Cause.joined
         var heirs: [(slot: Int, heir: Participant)] = []
-        /// The short terms that have ended without a drain.
-        var shortTerms: [(mode: Mode, began: UInt64, cause: Cause)] = []
+        /// The short terms that have ended in a crash, and whether each began by a preemption.
+        var crashes: [(priority: Int32, began: UInt64, hasDisplaced: Bool)] = []
         /// The priorities of the removed waiters that preempt.
         var preemptors: [Int32] = []
     }
@@ -55,7 +55,12 @@ extension MachineModel {
             latch.readersIdleSince = max(latch.readersIdleSince, slot.idleSince)
             slot.believedUntil = 0
         } else if drain == nil, slot.idleSince < began + 60_000 {
-            turnover.shortTerms.append((former.mode, began, cause))
+            let hasDisplaced =
+                former.mode.preempts && slot.ledger.dropLast().last?.drain?.isPreemption == true
+            let isFailure = exitStatus.map { $0 != 0 } ?? hasDisplaced
+            if cause == .expired || cause == .closed && isFailure {
+                turnover.crashes.append((former.mode.priority, began, hasDisplaced))
+            }
         }
         (latch.slots[number], turnover.cause) = (slot, cause)
         latches[name] = latch

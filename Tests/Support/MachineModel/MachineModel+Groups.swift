@@ -167,7 +167,10 @@ extension MachineModel {
                 return marks.append(.groupEndedInPortions)
             }
             if goes {
-                remove(at: position, from: name, .closed, as: end, exitStatus: group.exitStatus)
+                let cause = end == .timedOut ? nil : remains[key.owner]?.cause
+                let departure = cause.map(Departure.out) ?? end
+                remove(
+                    at: position, from: name, .closed, as: departure, exitStatus: group.exitStatus)
             } else {
                 marks.append(.groupWithdrawn)
                 withdrawForGood(key, end == .out(.expired) ? .expired : .evicted)

@@ -137,7 +137,7 @@ extension MachineModel {
         guard !holder.mode.isShared else { return .wrongMode("") }
         guard successor(named: target, in: latch) == nil else { return nil }
         let waits = latch.waiters.contains {
-            $0.name == target && ($0.mode.isShared || $0.group != nil)
+            $0.name == target && remains[$0.key.owner] == nil
         }
         return waits ? .wrongMode("") : .noSuchParticipant
     }
