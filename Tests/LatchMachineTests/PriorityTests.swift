@@ -147,14 +147,42 @@ struct PriorityTests {
         #expect(replica.holders() == ["p4"] && pause == 0)
     }
 
-    @Test("a preemptor that has worked for a minute has not failed", arguments: [59_999, 60_000])
-    mutating func proven(work: UInt64) {
+    /// Runs a job twice, each time in the way of an ordinary participant. Returns whether
+    /// priorities pause.
+    private mutating func pauses(after mode: Mode, status: UInt8?, work: UInt64 = 0) -> Bool {
         let lease = replica.lasting()
-        for number: UInt64 in 1...2 {
-            replica.ask(lease, number, .preempting(5))
+        replica.ask(lease, 1, .hearing)
+        for round: UInt64 in 1...2 {
+            replica.ask(lease, 100 + round, mode)
+            replica.release(lease, round)
+            replica.ask(lease, round + 1, .hearing)
             replica.time += work
-            replica.release(lease, number)
+            let key = ParticipantKey(lease: lease, requestID: 100 + round)
+            replica.apply(.release(key, exitStatus: status))
         }
-        #expect(pause == (work < 60_000 ? work : 0))
+        return pause != 0
+    }
+
+    @Test("a job's exit status says whether it has failed", arguments: [false, true], [0, 1, nil])
+    mutating func exitStatus(preempts: Bool, status: UInt8?) {
+        let hasPaused = pauses(after: preempts ? .preempting(5) : Mode(priority: 5), status: status)
+        #expect(hasPaused == (status == nil ? preempts : status == 1))
+    }
+
+    @Test("a job that has worked for a minute has not failed", arguments: [59_999, 60_000])
+    mutating func proven(work: UInt64) {
+        let hasPaused = pauses(after: .preempting(5), status: 1, work: work)
+        #expect(hasPaused == (work < 60_000))
+    }
+
+    @Test("a preemptor that is in nobody's way has not failed", arguments: [1, nil])
+    mutating func alone(status: UInt8?) {
+        let lease = replica.lasting()
+        for number: UInt64 in 1...3 {
+            replica.ask(lease, number, .preempting(5))
+            let key = ParticipantKey(lease: lease, requestID: number)
+            replica.apply(.release(key, exitStatus: status))
+        }
+        #expect(pause == 0)
     }
 }

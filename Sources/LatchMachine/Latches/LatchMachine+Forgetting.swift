@@ -118,10 +118,12 @@ extension LatchMachine {
     }
 
     /// The log time after which an expiry entry may have work. It can be too early, never too late.
-    /// Nil if there is no session, time limit or unused latch. Always less than `UInt64.max`.
+    /// Nil if nothing can become due. Always less than `UInt64.max`.
     package var nextExpiryMilliseconds: UInt64? {
         let next = min(deadlines.first?.deadlineMilliseconds ?? .max, nextWorkMilliseconds)
-        let isIdle = deadlines.isEmpty && state.unused.isEmpty && state.limited.isEmpty
+        let isIdle =
+            deadlines.isEmpty && state.unused.isEmpty && state.limited.isEmpty
+            && state.alarms.isEmpty
         return isIdle ? nil : min(next, .max - 1)
     }
 }

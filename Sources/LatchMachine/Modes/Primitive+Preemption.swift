@@ -23,25 +23,31 @@ struct Failures: Sendable {
 struct Failure {
     let mode: Mode
     let beganMilliseconds: UInt64
+    /// Whether it preempts, and a preemption has ended the term before its own.
+    var hasDisplaced = false
 }
 
 extension Primitive {
     /// Nil unless priorities are paused.
     var pause: Failures? { extras?.value.failures.flatMap { $0.isPausing ? $0 : nil } }
 
-    /// Whether a participant in this mode keeps others from the latch.
-    func isPreferred(_ mode: Mode) -> Bool {
-        mode.preempts || queue.lowestPriority.map { $0 < mode.priority } == true
+    /// Whether the participant has kept another one from the latch.
+    private func isHarmful(_ failure: Failure) -> Bool {
+        failure.hasDisplaced || queue.lowestPriority.map { $0 < failure.mode.priority } == true
     }
 
-    /// Notes a term that is about to end without a drain, if it looks like a crash. Only a
-    /// preemptor can do harm by a release, because it takes the latch back.
+    /// Notes a term that is about to end without a drain, if it looks like a crash. A library
+    /// reports no exit status, so its release counts only if it has preempted the holder before.
     func noteFailure(of mode: Mode, in slot: Int, _ end: TermEnd, _ turnover: inout Turnover) {
-        guard end.cause == .expired || mode.preempts && end.cause == .closed, !mode.isShared,
-            isPreferred(mode), let began = self[slot: slot]?.ledger.newestBeginningMilliseconds,
+        let hasDisplaced =
+            mode.preempts && self[slot: slot]?.ledger.closed.last?.drain?.isPreemption == true
+        let hasFailed = end.cause == .closed && end.exitStatus.map { $0 != 0 } ?? hasDisplaced
+        guard hasFailed || end.cause == .expired, !mode.isShared,
+            let began = self[slot: slot]?.ledger.newestBeginningMilliseconds,
             end.idleSinceMilliseconds.subtractingToZero(began) < Failures.provenMilliseconds
         else { return }
-        turnover.failures.append(Failure(mode: mode, beganMilliseconds: began))
+        let failure = Failure(mode: mode, beganMilliseconds: began, hasDisplaced: hasDisplaced)
+        if isHarmful(failure) { turnover.failures.append(failure) }
     }
 
     /// Ends a pause whose time is over, and counts one failed term of this change.
@@ -50,7 +56,7 @@ extension Primitive {
             over.isPausing = false
             setFailures(over, &turnover)
         }
-        let failed = turnover.failures.filter { isPreferred($0.mode) }
+        let failed = turnover.failures.filter(isHarmful)
         guard let lowest = failed.min(by: { $0.mode.priority < $1.mode.priority }) else { return }
         count(lowest, &turnover)
         turnover.lostPreemptor = nil
