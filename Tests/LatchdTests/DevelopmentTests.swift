@@ -1,4 +1,5 @@
 import ArgumentParser
+import Sockets
 import Testing
 
 @testable import latchd
