@@ -76,8 +76,8 @@ struct MixedClustersTests {
             let hold = try await client.hold("a", ttl: long)
             try await eventually("beats") { first.seen.beats + second.seen.beats > 0 }
             let (carrier, other) = first.seen.beats > 0 ? (first, second) : (second, first)
-            let before = carrier.seen
             await carrier.stop()
+            let before = carrier.seen
             try await carrier.start(as: "beta")
             await other.stop()
             try await eventually("it is known") { !client.calls.cluster.names.isOne }
