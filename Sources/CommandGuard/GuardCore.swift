@@ -118,7 +118,7 @@ struct GuardCore {
         if ending == nil, !isPatient(at: now) {
             ending = (.finished, min(now + timing.killGrace, killAt))
         }
-        // What the command has left must not make a drain run out, however short that is.
+        // Processes that the command has left must not make even a short drain run out.
         guard let drainEnd, now < drainEnd, let due = ending?.killAt else { return }
         ending?.killAt = min(due, drainEnd - timing.margin)
     }

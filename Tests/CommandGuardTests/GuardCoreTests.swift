@@ -69,7 +69,7 @@ struct GuardCoreTests {
     }
 
     @Test(
-        "what a command has left is killed before the end of a drain that is shorter than the grace"
+        "leftover processes are killed before the end of a drain that is shorter than the grace"
     )
     func shortDrain() {
         let order = GuardCore.Input.order(.drain(Trial.moment(200)))
