@@ -173,19 +173,38 @@ struct ModeTests {
         }
     }
 
-    @Test("a Latch stays out after a drained eviction, and leaves at once without work")
+    @Test("a Latch stays out after a drained eviction")
     func eviction() async throws {
         try await ScriptedLeases.with { leases, _, client in
             var configuration = Latch.Configuration()
             (configuration.ttl, configuration.rejoin.initialPause) = (long, .zero)
             configuration.rejoin.evictionPause = .milliseconds(600)
-            let latch = try Latch("a", on: client, configuration: configuration)
+            let latch = try Latch("a", on: client, configuration: configuration) { _ in }
             let running = Task { try await latch.run() }
             try await eventually("it holds") { latch.grant != nil }
             let asked = ContinuousClock.now
             try await leases.drain(1, token: 10, .eviction)
             try await eventually("it holds again") { latch.grant?.fencingToken == 20 }
             #expect(leases.seen.released == [1] && .now - asked >= .milliseconds(300))
+            running.cancel()
+            try await running.value
+        }
+    }
+
+    @Test("a Latch without work only shows a drain, because its program may still work")
+    func withoutWork() async throws {
+        try await ScriptedLeases.with { leases, _, client in
+            var configuration = Latch.Configuration()
+            configuration.ttl = long
+            let latch = try Latch("a", on: client, configuration: configuration)
+            let running = Task { try await latch.run() }
+            try await eventually("it holds") { latch.grant != nil }
+            let grant = try #require(latch.grant)
+            try await leases.drain(1, token: 10, .preemption)
+            #expect(await grant.draining()?.kind == .preemption)
+            // This cycle gives a wrong release the time to show.
+            try await client.withLatch("b", ttl: long) { _ in }
+            #expect(grant.isValid && !leases.seen.released.contains(1))
             running.cancel()
             try await running.value
         }

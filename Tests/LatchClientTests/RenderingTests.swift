@@ -141,7 +141,8 @@ struct RenderingTests {
     func behindPortForward() {
         let text = statusText(Sample.status([Sample.node(2, links: [1])]))
         let lines = text.split(separator: "\n", omittingEmptySubsequences: false)
-        #expect(lines[0].contains("node 1 leads in Raft term 5 (not reachable from here)"), "\(text)")
+        #expect(
+            lines[0].contains("node 1 leads in Raft term 5 (not reachable from here)"), "\(text)")
         #expect(lines[3].contains("up, as node 2 says; not reachable from here: "), "\(text)")
         #expect(lines[5].contains("UNREACHABLE from here and from node 2: "), "\(text)")
     }

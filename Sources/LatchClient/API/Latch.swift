@@ -17,8 +17,8 @@ import Synchronization
 /// network. The work of the next grant begins only after the work of the last one has ended.
 ///
 /// The service steps down when it is asked to drain: it cancels the work, waits for its end, leaves
-/// the latch, and joins again. The grant stays valid until the work has ended. Without work it
-/// leaves at once.
+/// the latch, and joins again. The grant stays valid until the work has ended. A service without
+/// work only shows the request in its grant.
 ///
 /// On graceful shutdown the service cancels the work, waits for its end, and then leaves the latch.
 /// The next participant holds it at once. See <doc:Adopting-LatchClient-in-your-service>.

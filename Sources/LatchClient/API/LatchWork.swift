@@ -41,6 +41,8 @@ final class LatchWork: Sendable {
             }
             guard grant != latest else { continue }
             latest = grant
+            // Without `body` the program works elsewhere, and nobody knows when it has stopped.
+            guard body != nil else { continue }
             start(grant, of: hold.participation)
             steppingDown?.cancel()
             steppingDown = LibraryThread.releases.start { [work = current] in

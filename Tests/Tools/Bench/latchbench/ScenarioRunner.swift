@@ -141,7 +141,7 @@ final class ScenarioRunner: Sendable {
     private func elect(_ name: String, id: String, _ configuration: Latch.Configuration)
         async throws
     {
-        let latch: Latch = try Latch(name, on: cluster, configuration: configuration)
+        let latch: Latch = try Latch(name, on: cluster, configuration: configuration) { _ in }
         jobs.withLock { $0[id, default: Job()].publish = { try await latch.publish($0) } }
         let states: ParticipantStates = latch.states
         async let running: Void = latch.run()
