@@ -1,5 +1,6 @@
-import LatchMachine
 import Testing
+
+@testable import LatchMachine
 
 @Suite("Several latches at once")
 struct GroupTests {
@@ -148,5 +149,27 @@ struct GroupTests {
             #expect(refused.conflict?.hasPrefix(sentence) == true)
             #expect(replica.answer(.acquire(refused)) == .refused(.invalid))
         }
+    }
+
+    @Test("the digest covers each number of a group's place (I8)")
+    func digests() {
+        var places = (0..<2).map { member in
+            var place = Place(.queued(position: 1))
+            place.waitsFor = member
+            return place
+        }
+        for (token, term, slot): (UInt64, UInt64, Int) in [
+            (1, 1, 0), (2, 1, 0), (1, 2, 0), (1, 1, 1),
+        ] {
+            var place = Place(.holding(token: 1, term: 1))
+            place.grants = [GroupGrant(fencingToken: token, term: term, slot: slot)]
+            places.append(place)
+        }
+        let digests = places.map { place in
+            var digest = RollingDigest()
+            digest.write(Outcome.answer(.placed(place)))
+            return digest
+        }
+        #expect(Set(digests).count == places.count)
     }
 }

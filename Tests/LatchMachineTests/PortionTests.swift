@@ -38,6 +38,23 @@ struct PortionTests {
         #expect(!replica.machine.needsSweep && replica.machine.holderCount == 0)
     }
 
+    @Test(
+        "an operator overtakes the drain of a holder whose lease ends in portions",
+        arguments: [Cause.evicted, .handedOver])
+    mutating func overtakenDrain(cause: Cause) {
+        let (lease, last) = (lease(in: 1...5), name(5))
+        replica.ask(replica.lasting(), 6, Mode(), [last])
+        replica.drain(last)
+        replica.apply(Command.revokeLease(lease).portioned)
+        let token = replica.state(last)?.fencingToken ?? 0
+        replica.apply(
+            cause == .evicted
+                ? .evict(last, participant: "p5", session: 0, fencingToken: token)
+                : .handOverByOperator(last, fencingToken: token, to: "p6"))
+        #expect(replica.lastEnd(last)?.ended?.cause == cause)
+        #expect(replica.lastEnd(last)?.drain == nil)
+    }
+
     @Test("a large lease is over at once, and can neither act nor count as a holder")
     mutating func over() {
         let lease = lease(in: 1...5)

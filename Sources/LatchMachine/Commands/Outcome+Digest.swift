@@ -77,13 +77,19 @@ extension RollingDigest {
     private mutating func write(_ place: Place) {
         write(place.session)
         write(place.participants)
+        // Only a group has this and `grants`, so the digests of released commands stay.
+        if place.waitsFor > 0 { write(place.waitsFor) }
         switch place.standing {
         case .holding(let token, let term):
             write(40)
             write(token)
             write(term)
             if place.slot > 0 { write(place.slot) }
-            for grant in place.grants { write(grant.term) }
+            for grant in place.grants {
+                write(grant.fencingToken)
+                write(grant.term)
+                write(grant.slot)
+            }
         case .queued(let position):
             write(41)
             write(position)

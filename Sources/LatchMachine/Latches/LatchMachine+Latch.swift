@@ -95,7 +95,7 @@ extension LatchMachine {
         return TermEnd(
             cause: cause, idleSinceMilliseconds: state.time.nowMilliseconds,
             believedUntilMilliseconds: session.map { state.time.effectiveDeadline(of: $0) } ?? 0,
-            by: author)
+            isThrownOut: true, by: author)
     }
 
     /// Whether the session or lease holds the slot under this token.

@@ -127,6 +127,8 @@ struct TermEnd {
     /// The log time until which the holder may still believe that it holds. 0 if it knows about the
     /// end, or if its session is over.
     var believedUntilMilliseconds: UInt64 = 0
+    /// Whether an operator has ended it, without the holder's consent.
+    var isThrownOut = false
     /// The operator that ended it.
     var by = ""
     /// See ``TermRecord/exitStatus``.

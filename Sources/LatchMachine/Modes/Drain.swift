@@ -124,7 +124,7 @@ extension Primitive {
             turnover.heirs.append((slot, heir))
         }
         // An operator that throws the holder out earlier has not waited for the drain.
-        guard drain.isForced || end.believedUntilMilliseconds == 0 else { return }
+        guard drain.isForced || !end.isThrownOut else { return }
         end.drain = DrainEnd(isForced: drain.isForced, isPreemption: drain.kind == .preemption)
         if end.by.isEmpty { end.by = drain.author }
     }
