@@ -53,11 +53,11 @@ struct DevelopmentOptions: ParsableArguments {
         _ text: String?, of option: String, usualPort: Int
     ) throws -> Endpoint? {
         guard let text else { return nil }
-        let endpoint: Endpoint
-        do throws(Endpoint.Misspelling) {
-            endpoint = try Endpoint(parsing: text, usualPort: usualPort)
-        } catch {
-            throw ValidationError("\(option): \(error)")
+        // The parser's own examples are addresses of other machines, which would be refused next.
+        guard let endpoint = try? Endpoint(parsing: text, usualPort: usualPort) else {
+            throw ValidationError(
+                "\(option) takes a loopback address with a port, such as 127.0.0.1:\(usualPort), not \(quoted(text))."
+            )
         }
         guard endpoint.isLoopback else {
             throw ValidationError(

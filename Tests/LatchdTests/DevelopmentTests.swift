@@ -23,6 +23,13 @@ struct DevelopmentTests {
         #expect(refusal(["--dev", option, address]).contains("is no loopback address"))
     }
 
+    @Test(
+        "the example for a misspelled address is one that --dev takes",
+        arguments: ["0.0.0.0", "7401", "", ":7401", "0:7401", "127.1:7401", "127.0.0.1:0"])
+    func misspellings(address: String) {
+        #expect(refusal(["--dev", "--listen", address]).contains("such as 127.0.0.1:7401, not"))
+    }
+
     @Test("the name localhost is never looked up")
     func localhost() throws {
         let command = try LatchdCommand.parse(["--dev", "--listen", "LocalHost:9"])
