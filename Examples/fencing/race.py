@@ -10,6 +10,7 @@ has overwritten it.
 """
 
 import argparse
+import logging
 import os
 import signal
 import subprocess
@@ -25,6 +26,8 @@ def work(options):
     """One of the two programs."""
     import latchd
 
+    # The package warns of a lost latch, but too late for a write that is under way.
+    logging.basicConfig(stream=sys.stdout, format=f"  {options.role}: %(message)s")
     with latchd.Client(options.endpoints) as client, client.latch(options.latch, ttl=TTL) as grant:
         grant.check()
         print(f"  {options.role}: holds the latch with token {grant.token}", flush=True)
