@@ -119,6 +119,10 @@ struct RunCourse {
             return proceed(after: .refused(Self.unusedTerm, isWorthRetrying: isCertain), now)
         case .mayRun where takeovers < Self.mostTakeovers:
             takeovers += 1
+            if case .lost = outcome.end, mayQueueAgain(at: now) {
+                request = .usual
+                return .retry(outcome.end, after: .zero)
+            }
             request = .takeover
             return .attempt(request)
         case .mayRun, .unsafe: return .exit(.refused(Self.unusedTerm, isWorthRetrying: false))
@@ -132,6 +136,12 @@ struct RunCourse {
         if case .drained = end { waitsSince = now + pause }
         request = .usual
         return .retry(end, after: pause)
+    }
+
+    /// Without an interval an unused term costs nothing, and a try would find the next holder.
+    private func mayQueueAgain(at now: BootTime) -> Bool {
+        rules.minimumInterval == .zero && !rules.isOnlyIfFree
+            && rules.wait.map { now < waitsSince + $0 } != false
     }
 
     private func mayHideTerm(_ end: RunEnd) -> Bool {

@@ -148,6 +148,15 @@ struct RunCourseTests {
         }
     }
 
+    @Test("without an interval, a grant that came too late is followed by the rest of the wait")
+    func lateWithoutInterval() {
+        var course = course(rules(interval: 0, wait: 10))
+        let late = RunCourse.Outcome(end: .lost(""), sessions: [5], wasGranted: true)
+        #expect(course.ended(late, at: moment(1)) == look)
+        #expect(course.reading(lostTerm, at: 1) == .retry(.lost(""), after: .zero))
+        #expect(course.reading(lostTerm, at: 13) == .attempt(.takeover))
+    }
+
     @Test("under random faults a job runs once an interval, and no skip hides an unused term")
     func random() {
         var (takeovers, failures) = (0, 0)
