@@ -112,7 +112,7 @@ func (c *Client) acquire(ctx context.Context, w *wait) (*Grant, error) {
 		}
 		// Even a try is repeated once, because it may have met a lease that was over.
 		if round > 1 && now() >= until {
-			if setback.Reason == LostEvicted {
+			if why := setback.Reason; why == LostEvicted || why == LostPreempted || why == LostHandedOver {
 				return nil, w.errBusy("")
 			}
 			return nil, newError(ErrUnavailable, setback.Reason, "the place in the queue was lost: %v", err)

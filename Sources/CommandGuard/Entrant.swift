@@ -125,17 +125,18 @@ struct Entrant: Sendable {
             case .holding(let grant), .jeopardy(let grant):
                 if !hasHeld { try await confirmTakeover(by: hold) }
                 if !hasHeld, !value.isEmpty, !hold.publishesValue { publish(on: hold) }
-                hasHeld = true
                 // A grant that already drains starts no command.
-                if let drain = grant.drain { report(drain) }
+                if !hasHeld, let drain = grant.runningDrain { report(drain) }
+                hasHeld = true
                 tell(.holding(RunGrant(grant)))
-                listening =
-                    listening ?? Task { if let drain = await grant.draining() { report(drain) } }
+                listening = listening ?? Task { await grant.followDrains(report) }
             // A skip that came while the stream was broken has no cause. A new request shows it.
             case .lost(.removed) where !hasHeld && rules.minimumInterval > .zero && replaced == nil:
                 return true
             case .lost(let reason):
-                if !hasHeld, await cluster.hasPreempted(waiting: hold, also: rules.mode.also) {
+                if !hasHeld, await cluster.hasMadeWay(hold, also: rules.mode.also) {
+                    // The new request must not wait behind the old one.
+                    try? await hold.leave()
                     return true
                 }
                 let since = hold.skip?.sinceLastTerm
@@ -145,7 +146,8 @@ struct Entrant: Sendable {
         return false
     }
 
-    private func report(_ drain: Drain) {
+    private func report(_ drain: Drain?) {
+        guard let drain else { return tell(.drainCalledOff) }
         tell(
             .draining(
                 drain.words, until: .now + drain.remaining, isEviction: drain.kind == .eviction))

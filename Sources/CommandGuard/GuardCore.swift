@@ -50,7 +50,7 @@ struct GuardCore {
     /// Set once the command is being ended. `killAt` is the latest moment for SIGKILL.
     private var ending: (reason: GuardReason, killAt: BootTime)?
     private var end: ProcessEnd?
-    /// The end of a drain. It never delays the signals of the deadline.
+    /// The end of the last drain. It never delays the signals of the deadline.
     private var drainEnd: BootTime?
     private var wasTerminated = false
     private var isOver = false
@@ -96,7 +96,7 @@ struct GuardCore {
             return check(now)
         case .order(.end): return begin(.told, now) + check(now)
         case .order(.drain(let moment)):
-            guard drainEnd == nil else { return check(now) }
+            guard drainEnd != moment else { return check(now) }
             drainEnd = moment
             return (ending == nil ? [.signalAll(SIGTERM)] : []) + check(now)
         case .order(.signal(let number)): return [.signalGroup(number)] + check(now)

@@ -67,10 +67,12 @@ extension LatchError {
 }
 
 extension LatchCluster {
-    /// Whether a waiting group was put out because a preemptor wanted a latch that it already had.
-    /// Such a group queues again. Only the history tells this from an operator's eviction.
-    package func hasPreempted(waiting hold: LatchHold, also: [String]) async -> Bool {
+    /// Whether a waiting group is out because a latch that it already had went to a preemptor or a
+    /// successor. Such a group queues again.
+    package func hasMadeWay(_ hold: LatchHold, also: [String]) async -> Bool {
         guard !also.isEmpty else { return false }
+        if [.lost(.preempted), .lost(.handedOver)].contains(hold.state) { return true }
+        // Only the history tells a forced preemption from an operator's eviction.
         for name in [hold.name] + also {
             let terms = (try? await history(name, namespace: hold.namespace))?.terms ?? []
             if terms.contains(where: { $0.sessionID == hold.sessionID && $0.isPreempted }) {

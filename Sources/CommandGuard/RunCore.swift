@@ -14,8 +14,9 @@ struct RunCore {
         case heard
         /// Whether the servers renew nothing, because the right to the latch was withdrawn.
         case lacksRight(Bool)
-        /// The holder is asked to release the latch before this moment. It may be repeated.
+        /// The holder is asked to release the latch before this moment. Each request has its own.
         case draining(String, until: BootTime, isEviction: Bool = false)
+        case drainCalledOff
         case lost(String)
         case skipped(sinceLastTerm: Duration)
         case refused(String, isWorthRetrying: Bool)
@@ -57,8 +58,9 @@ struct RunCore {
     private var phase = Phase.waiting
     private var loss: String?
     private var end: ProcessEnd?
-    /// The end of the drain that the command was told of.
+    /// The end of the last drain that the command was told of.
     private var drainEnd: BootTime?
+    private var isCalledOff: Bool = false
     private var isEvicted: Bool = false
     private var failure: String?
     /// The last SIGINT or SIGTERM for the command. After such a signal, a loss of the latch does
@@ -135,7 +137,8 @@ struct RunCore {
             lastTick = now
             guard isSilent else { return checkWait(now) }
             return [waitUntil == nil ? .warn(Silence.words) : .say(Silence.words)] + checkWait(now)
-        case .renewed, .lacksRight, .report, .notStarted, .guardVanished, .killed: return []
+        case .renewed, .lacksRight, .report, .notStarted, .guardVanished, .killed, .drainCalledOff:
+            return []
         }
     }
 
@@ -163,7 +166,8 @@ struct RunCore {
         case .queued, .skipped: return finish(.lost("the latch was handed over"))
         case .tick: return now < grant.deadline ? [] : finish(.lost(Self.lateness))
         case .draining, .lost, .refused, .signal: return handleWaiting(input, now)
-        case .heard, .lacksRight, .report, .notStarted, .guardVanished, .killed: return []
+        case .heard, .lacksRight, .report, .notStarted, .guardVanished, .killed, .drainCalledOff:
+            return []
         }
     }
 
@@ -189,6 +193,10 @@ struct RunCore {
         case .draining(let reason, let moment, let isEviction):
             isEvicted = isEviction
             return drain(reason, until: moment)
+        case .drainCalledOff:
+            guard drainEnd != nil, end == nil, loss == nil else { return [] }
+            isCalledOff = true
+            return [.say("the drain was called off")]
         case .queued, .skipped: return lose("the latch was handed over")
         case .lost(let reason), .refused(let reason, _): return lose(reason)
         case .signal(let number):
@@ -252,8 +260,8 @@ struct RunCore {
     /// A command that already ends for another reason gets no further signal.
     private mutating func drain(_ reason: String, until moment: BootTime) -> [Action] {
         guard end == nil else { return [.order(.drain(moment))] }
-        guard drainEnd == nil, loss == nil, ending != SIGTERM else { return [] }
-        drainEnd = moment
+        guard drainEnd != moment, loss == nil, ending != SIGTERM else { return [] }
+        (drainEnd, isCalledOff) = (moment, false)
         return [.order(.drain(moment)), .say("DRAINING: \(reason); the command gets SIGTERM")]
     }
 
@@ -297,6 +305,8 @@ struct RunCore {
         case .ending(.told), .ending(.orphaned): return []
         case .exited(let how):
             end = how
+            // A command that has outlived the time of such a drain has not ended because of it.
+            if isCalledOff, let moment = drainEnd, moment <= now { drainEnd = nil }
             lingeringAt = max(now, drainEnd ?? now) + rules.budget.killGrace + Silence.patience
             return []
         case .gone: return finish(conclusion)

@@ -101,7 +101,7 @@ struct Hold: AsyncParsableCommand {
                 "LOST: \(LossReason.evicted)", ["event": "lost", "reason": "\(LossReason.evicted)"])
             throw Exit.lost
         }
-        if grant == nil, await cluster.hasPreempted(waiting: hold, also: modes.also) {
+        if grant == nil, await cluster.hasMadeWay(hold, also: modes.also) {
             try? await hold.leave()
             return true
         }
@@ -194,12 +194,16 @@ struct Hold: AsyncParsableCommand {
 
     /// Reports a drain. Only with `--http` does latchctl know when the work is over, and leaves.
     private func answerDrain(of grant: Grant, _ hold: LatchHold) async {
+        func show(_ drain: Drain?) {
+            guard let drain else { return }
+            let next = http == nil ? "Ctrl-C or SIGTERM releases it" : "/leader answers 503"
+            say("DRAINING: \(drain.words); \(next)", drain.json(event: "draining"))
+        }
+        guard http != nil else { return await grant.followDrains(show) }
         guard let drain = await grant.draining() else { return }
-        let next = http == nil ? "Ctrl-C or SIGTERM releases it" : "/leader answers 503"
-        say("DRAINING: \(drain.words); \(next)", drain.json(event: "draining"))
+        show(drain)
         // No answer has promised more than the present deadline.
-        guard http != nil, (try? await Task.sleep(until: grant.deadline)) != nil, grant.isValid
-        else { return }
+        guard (try? await Task.sleep(until: grant.deadline)) != nil, grant.isValid else { return }
         try? await hold.leave()
     }
 

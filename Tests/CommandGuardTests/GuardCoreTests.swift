@@ -55,6 +55,17 @@ struct GuardCoreTests {
         #expect(trial.log.map(\.action) == [.signalAll(SIGTERM)])
     }
 
+    @Test("a later drain sends another SIGTERM, and its time applies to the children")
+    func laterDrain() {
+        var trial = Trial(deadline: 10_000)
+        trial.handle(.order(.drain(Trial.moment(500))), at: 10)
+        trial.handle(.order(.drain(Trial.moment(2_000))), at: 600)
+        trial.handle(.commandEnded(.exited(0)), at: 610)
+        trial.pass(from: 610, to: 2_000)
+        #expect(trial.times(of: .signalAll(SIGTERM)).prefix(2) == [10, 600])
+        #expect(trial.times(of: .signalAll(SIGKILL)).first == 1_900)
+    }
+
     @Test("the children of a drained command get the time of the drain, and never more")
     func drainedChildren() {
         for (deadline, term, kill) in [(10_000, 1_650, 1_900), (1_000, 650, 900)] {

@@ -82,6 +82,25 @@ struct RunCoreTests {
         #expect(rules.pause(after: end, waited: .zero) == .milliseconds(2_500))
     }
 
+    @Test("a command that outlives the time of a called-off drain ends by itself")
+    func calledOff() {
+        let first = RunCore.Input.draining("b asks", until: moment(100))
+        let (own, drained) = (RunEnd.ended(.exited(0)), RunEnd.drained(.exited(0)))
+        let cases: [([RunCore.Input], exit: Int, signals: Int, RunEnd)] = [
+            ([first, .drainCalledOff], 99, 1, drained), ([first, .drainCalledOff], 100, 1, own),
+            ([first], 100, 1, drained), ([first, .drainCalledOff, notice], 100, 2, drained),
+            ([first, notice], 100, 2, drained),
+        ]
+        for (inputs, exit, signals, end) in cases {
+            var core = running()
+            let actions = inputs.flatMap { core.handle($0, at: moment(20)) }
+            #expect(
+                actions.count { if case .order(.drain) = $0 { true } else { false } } == signals)
+            _ = core.handle(.report(.exited(.exited(0))), at: moment(exit))
+            #expect(core.handle(.report(.gone), at: moment(200)) == [.finish(end)])
+        }
+    }
+
     @Test("a grant that already drains starts no command")
     func drainBeforeStart() {
         var core = RunCore(rules: RunRules(budget: budget), waitUntil: nil)

@@ -101,6 +101,13 @@ public struct Grant: Sendable {
         tracker.note(exitStatus: exitStatus, of: token)
     }
 
+    /// Reports the exit status 1, unless the work has reported one itself.
+    func reportFailure() {
+        guard case .tracker(let tracker, _) = source, tracker.current.exitStatus == nil
+        else { return }
+        report(exitStatus: 1)
+    }
+
     // MARK: Draining
 
     /// The request to finish the work and to release the latch, if there is one. An operator or a
@@ -128,6 +135,32 @@ public struct Grant: Sendable {
         case .tracker(let tracker, _): await tracker.watchers.wait { isDraining || !isValid }
         }
         return drain
+    }
+
+    /// The ``drain``, unless it was called off.
+    package var runningDrain: Drain? { running?.drain }
+
+    /// Reports each request to drain once, and nil when it is called off. Returns when the grant
+    /// has ended or the task is cancelled.
+    package func followDrains(_ report: (Drain?) -> Void) async {
+        await draining()
+        var told: Int?
+        while !Task.isCancelled {
+            let running: (number: Int, drain: Drain)? = self.running
+            // A drain that has ended the grant was not called off.
+            guard isValid else { return }
+            if running?.number != told { report(running?.drain) }
+            told = running?.number
+            try? await Task.sleep(for: .milliseconds(100))
+        }
+    }
+
+    private var running: (number: Int, drain: Drain)? {
+        guard case .tracker(let tracker, let token) = source else { return nil }
+        return tracker.read { last, now -> (number: Int, drain: Drain)? in
+            guard let number = last.drains.running?.number else { return nil }
+            return last.drains.drain(of: token, at: now).map { (number, $0) }
+        }
     }
 }
 

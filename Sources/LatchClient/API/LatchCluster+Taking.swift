@@ -157,7 +157,7 @@ extension LatchCluster {
             // Even a try is repeated once, because it may have met a lease that was over.
             if isRepeated, let limit = request.waitsUntil, limit <= .now {
                 if request.minimumInterval > .zero { throw LatchError.unseenTerm(request) }
-                if reason == .evicted || reason == .preempted {
+                if [.evicted, .preempted, .handedOver].contains(reason) {
                     throw LatchError.waitedTooLong(for: request.name)
                 }
                 throw LatchError(

@@ -6,6 +6,9 @@ struct DrainBook: Sendable {
     /// A group has only one grant, and a request to any of its latches concerns that grant.
     private let isOfGroup: Bool
     private var requests: [UInt64: (drain: Drain, endsAt: ContinuousClock.Instant)] = [:]
+    /// The kind of the request that the newest report lists. Each request has its own number.
+    private(set) var running: (number: Int, kind: Drain.Kind)?
+    private var lastNumber: Int = 0
 
     init(isOfGroup: Bool) {
         self.isOfGroup = isOfGroup
@@ -22,6 +25,16 @@ struct DrainBook: Sendable {
         if requests.count > Self.capacity, let oldest = requests.keys.min() {
             requests[oldest] = nil
         }
+    }
+
+    /// Notes the request of the newest report, or that it has none.
+    mutating func noteRunning(_ drain: Drain?, at now: ContinuousClock.Instant) {
+        if let drain, drain.kind != running?.kind {
+            lastNumber += 1
+            // The time of an earlier request does not limit this one.
+            requests[key(of: drain.fencingToken)]?.endsAt = now + drain.remaining
+        }
+        running = drain.map { (lastNumber, $0.kind) }
     }
 
     /// Returns the kind of the request that was reported last.

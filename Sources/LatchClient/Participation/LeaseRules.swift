@@ -85,6 +85,8 @@ package struct LeaseRules: Sendable {
     /// It also has alarms that no longer count.
     private var alarms: Heap<Alarm> = []
     private var notices: [Notice] = []
+    /// The log index of the newest news, and the members that it asks to drain.
+    private var asked: (index: UInt64, members: [UInt64]) = (0, [])
 
     package init(lifetime: Lifetime, at now: Instant) {
         self.lifetime = lifetime
@@ -247,8 +249,9 @@ package struct LeaseRules: Sendable {
     package mutating func receive(_ news: News, at now: Instant) {
         advance(to: now)
         for (requestID, drain) in news.drains {
-            change(firstID(of: requestID), at: now) { $0.tracker.receive(drain, at: now) }
+            change(firstID(of: requestID), at: now) { $0.receive(drain, at: now) }
         }
+        noteRunningDrains(news, at: now)
         guard news.count > knownLosses else { return }
         let unknown: Int = Int(clamping: news.count - knownLosses)
         knownLosses = news.count
@@ -268,6 +271,17 @@ package struct LeaseRules: Sendable {
         // The count decides, not `reset`: the other stream may have reported the missing losses.
         guard unknown > news.losses.count else { return }
         changeAll(at: now) { $0.tracker.distrustGrants(upTo: news.index, at: now) }
+    }
+
+    /// Only the newest news tells that a drain was called off.
+    private mutating func noteRunningDrains(_ news: News, at now: Instant) {
+        guard news.index >= asked.index else { return }
+        var listed: [UInt64: Drain] = [:]
+        for (requestID, drain) in news.drains { listed[firstID(of: requestID)] = drain }
+        for requestID in asked.members + Array(listed.keys) {
+            members[requestID]?.tracker.noteRunning(listed[requestID], at: now)
+        }
+        asked = (news.index, Array(listed.keys))
     }
 
     /// Notes that a node has answered a beat without this lease, as a release without leases does.

@@ -140,6 +140,18 @@ package struct MemberRules: Sendable {
         return tracker.resign(reason, at: now)
     }
 
+    /// Applies a request to drain. A group that still waits has no work, so it gives way at once.
+    mutating func receive(_ drain: Drain, at now: Instant) -> Changes {
+        let changes: Changes = tracker.receive(drain, at: now)
+        guard isGroup, isPlaced, !tracker.hasBegun else { return changes }
+        switch drain.kind {
+        case .handOver: return changes + tracker.resign(.handedOver, at: now)
+        case .eviction: return changes + tracker.resign(.evicted, at: now)
+        case .preemption: return changes + tracker.resign(.preempted, at: now)
+        case .unknown: return changes
+        }
+    }
+
     /// Takes no more renewals.
     /// - Parameter expiry: The moment when the lease would end without further renewals.
     mutating func abandon(until expiry: Instant) {

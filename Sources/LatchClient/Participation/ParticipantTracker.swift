@@ -221,6 +221,11 @@ package struct ParticipantTracker: Sendable {
         return isDraining && !wasDraining ? changes + [.draining] : changes
     }
 
+    /// Notes the request of the newest report, or that it has none.
+    mutating func noteRunning(_ drain: Drain?, at now: Instant) {
+        drains.noteRunning(drain, at: now)
+    }
+
     /// Whether the holder of the current token is asked to release it.
     package var isDraining: Bool { held.map { drains.kind(of: $0) != nil } ?? false }
 

@@ -261,7 +261,13 @@ func (l *Lease) Drain(now Instant, id, token uint64, kind DrainKind) {
 	if m.drains[m.drainKey(token)] = kind; m.Drain() != before {
 		l.touch(m)
 	}
+	// A group that still waits has no work, so it gives way at once.
+	if why, isKnown := drainEnds[kind]; isKnown && m.isGroup() && m.isPlaced && !m.HasBegun {
+		m.leave(why)
+	}
 }
+
+var drainEnds = map[DrainKind]State{HandOver: HandedOver, Eviction: Evicted, Preemption: Preempted}
 
 // living returns the member with a request id, unless it is over.
 func (l *Lease) living(id uint64) *Member {

@@ -151,6 +151,8 @@ class Core:
                     raise Unavailable(message, "outcome-unknown") from None
                 raise
             except GrantLost as lost:
+                if wish.mode.also and lost.reason in ("preempted", "handed-over") and now() >= limit:
+                    raise busy(wish) from None
                 # Even a try is repeated once, because it may have met a lease that was over.
                 if rejoin and now() >= limit:
                     raise Unavailable(f"the place in the queue was lost: {lost}", lost.reason) from None

@@ -17,6 +17,7 @@ _LONGEST_PAUSE = 10.0
 _CAPACITY = 50_000
 # These failures promise that the request had no effect.
 _NOTHING_DONE = ("no-leader", "overloaded", "other-cluster")
+_DRAIN_ENDS = {"hand-over": "handed-over", "eviction": "evicted", "preemption": "preempted"}
 # After these the cluster has no such participant.
 _GONE = ("evicted", "deleted")
 
@@ -297,6 +298,9 @@ class LeaseRules:
                 member.drains[member.drain_key(drain.token)] = drain.kind
                 if member.drain != before:
                     self.changed.append(member)
+                # A group that still waits has no work, so it gives way at once.
+                if member.is_group and member.is_placed and not member.has_begun and drain.kind in _DRAIN_ENDS:
+                    self._put_out(member, _DRAIN_ENDS[drain.kind], is_gone=False)
         unknown = count - self.known_losses
         if unknown <= 0:
             return
