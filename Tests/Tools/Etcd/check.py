@@ -65,16 +65,31 @@ def attempt(title, work):
     return True
 
 
-def run_check(server, check):
-    def work():
+def without_elections(servers, work, planned=0):
+    """Repeats work that has failed beside an election that it did not cause, as a stalled machine holds them."""
+    for number in range(2):
+        before = sum(server.term() for server in servers)
         try:
-            with Trial(server, check.run.__name__ + ".x") as trial:
+            return work(number)
+        except Exception:
+            if sum(server.term() for server in servers) <= before + planned:
+                raise
+            print(f"REPEATED after an unplanned election:\n{traceback.format_exc()}", end="", flush=True)
+    return work(2)
+
+
+def run_check(server, check):
+    def work(number=0):
+        try:
+            with Trial(server, check.run.__name__ + "-again" * number + ".x") as trial:
                 check.run(trial)
         finally:
             if check.alone:
                 server.heal()
 
-    return attempt(f"{server.title}: {check.run.__name__}: {check.run.__doc__}", work)
+    planned = check.elections if check.alone else 0
+    return attempt(f"{server.title}: {check.run.__name__}: {check.run.__doc__}",
+                   work if planned is None else partial(without_elections, [server], work, planned))
 
 
 def run_checks(server, options):
@@ -90,11 +105,14 @@ def run_checks(server, options):
 
 
 def run_differential(first, second, options):
+    def compare(seed, _):
+        return differential.compare(first, second, seed)
+
     seeds = range(options.seed, options.seed + (options.seeds or (SHORT_COUNT if options.short else 20)))
     flaws = itertools.islice(differential.FLAWS, SHORT_COUNT if options.short else None)
     return [
         *(attempt(f"differential: {second.title} answers seed {seed} as {first.title} does",
-                  partial(differential.compare, first, second, seed)) for seed in seeds),
+                  partial(without_elections, [first, second], partial(compare, seed))) for seed in seeds),
         *(attempt(f"differential: a server that ignores {flaw} is noticed",
                   partial(differential.notice, first, second, flaw)) for flaw in flaws)]
 

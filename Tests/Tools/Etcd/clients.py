@@ -4,27 +4,40 @@ import re
 import sys
 
 from servers import HERE, NODES
-from trial import BUILD, check, equal, until
+from trial import BUILD, check, equal, in_time, until
 from wire import PATIENCE, rounded
 
 
 @check(short=True)
 def etcdctl_lock(t):
     """waiters get the lock in their order, after Ctrl-C at once and after kill -9 by the TTL"""
-    client, programs = t.client(), []
-    for count, ttl in enumerate((300, 4, 300), 1):
-        programs.append(t.etcdctl("lock", "--ttl", ttl, t.name))
-        keys = [kv.key.decode() for kv in t.await_queue(client, t.key, count)]
-    first, second, third = programs
-    equal(first.line(), keys[0])
-    assert second.is_quiet() and third.is_quiet()
-    first.interrupt()
-    equal(second.line(), keys[1])
-    assert third.is_quiet()
+    client = t.client()
+
+    def pass_on_to_second(ttl):
+        """Returns nothing if the short lease has run out before the kill."""
+        name, programs, keys = f"{t.name}-{ttl}", [], []
+        for seconds in (300, 2 * ttl, 300):
+            programs.append(t.etcdctl("lock", "--ttl", seconds, name))
+            new = until("a new key or an exit", lambda: {kv.key.decode() for kv in client.queue(name.encode())} - {*keys}
+                        or programs[-1].process.poll() is not None)
+            if new is True:
+                return None
+            keys.extend(new)
+        first, second, third = programs
+        equal(first.line(), keys[0])
+        are_quiet = second.is_quiet() and third.is_quiet()
+        first.interrupt()
+        line, is_quiet = second.next_or_none(), third.is_quiet()
+        if not client.Range(key=keys[1].encode()).count:
+            return None
+        equal((are_quiet, line, is_quiet), (True, keys[1], True))
+        return name, keys, second, third
+
+    name, keys, second, third = in_time(pass_on_to_second)
     second.kill()
     equal(third.line(), keys[2])
     third.interrupt()
-    equal(client.queue(t.key), [])
+    equal(client.queue(name.encode()), [])
 
 
 @check(short=True)

@@ -23,7 +23,7 @@ def busy_turns(t):
     turns.finish()
 
 
-@check(short=True, latchd=True, alone=True)
+@check(short=True, latchd=True, alone=True, elections=1)
 def short_election(t):
     """a follower hides the death of the leader: no call fails or counts twice, and no stream ends"""
     server, leader = t.server, t.server.leader()

@@ -35,9 +35,9 @@ def expiry(t):
 
     def put_keys():
         began, granted = time.monotonic(), client.LeaseGrant(TTL=1)
-        # On a busy machine the lease may have ended already, or a late answer promises less.
-        code, _ = outcome(client.Txn, success=[put(t.key + name, granted.ID) for name in (b"a", b"b")])
-        return code == "OK" and granted.TTL != 1 and (began, granted)
+        # On a busy machine a late answer promises less, or the lease has ended already. The watch must see no such try.
+        puts = [put(t.key + name, granted.ID) for name in (b"a", b"b")]
+        return granted.TTL not in (0, 1) and outcome(client.Txn, success=puts)[0] == "OK" and (began, granted)
 
     began, granted = until("two keys", put_keys)
     assert granted.TTL == 2 and granted.ID > 0, granted

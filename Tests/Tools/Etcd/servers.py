@@ -59,6 +59,17 @@ class Server:
                 raise Failure(error.details()) from None
         return status.leader == status.header.member_id
 
+    def term(self):
+        """The highest Raft term of the running nodes."""
+        def ask(node):
+            with self.connect(node) as client:
+                try:
+                    return client.Status(timeout=PATIENCE).raftTerm
+                except grpc.RpcError as error:
+                    raise Failure(error.details()) from None
+
+        return wait_for("the Raft term", PATIENCE, lambda: max(map(ask, list(self.processes))))
+
     def stop(self, node):
         super().stop(node, PATIENCE)
 

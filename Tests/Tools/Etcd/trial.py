@@ -29,6 +29,8 @@ class Check:
     secure: bool | None = None
     # It disturbs other checks, or they disturb it.
     alone: bool = False
+    # The number of elections that it causes, if it runs alone and that is known.
+    elections: int | None = None
 
 
 CHECKS = []
