@@ -49,34 +49,15 @@ extension LatchMachine {
         state.session(session, of: primitive) != nil
     }
 
-    /// The first `limit` latch names after `after`, in order, that begin with `prefix`. Only those
-    /// in `namespace` if it is given, and only those in `sight`. Jumps over all others.
+    /// The result of a whole ``NameSearch``.
     package func primitives(
         namespace: String?, prefix: String = "", after: PrimitiveName? = nil, limit: Int = .max,
         in sight: Sight? = nil
     ) -> [PrimitiveName] {
-        var found: [PrimitiveName] = []
-        var start = PrimitiveName(namespace: namespace ?? "", name: "")
-        if let after { start = max(start, after.successor) }
-        var names = state.primitives.from(start)
-        while found.count < limit, let name = names.next()?.key {
-            if let namespace, !name.namespace.hasSameBytes(as: namespace) { break }
-            if let look = sight?.look(at: name), !look.isSeen {
-                guard let next = look.next else { break }
-                names = state.primitives.from(next)
-                continue
-            }
-            if name.name.utf8.starts(with: prefix.utf8) {
-                found.append(name)
-            } else if name.name.utf8.lexicographicallyPrecedes(prefix.utf8) {
-                names = state.primitives.from(
-                    PrimitiveName(namespace: name.namespace, name: prefix))
-            } else {
-                names = state.primitives.from(
-                    PrimitiveName(namespace: name.namespace + "\0", name: ""))
-            }
-        }
-        return found
+        var search = NameSearch(
+            namespace: namespace, prefix: prefix, after: after, limit: limit, in: sight)
+        search.advance(in: self, jumps: .max)
+        return search.found
     }
 
     /// The same names, each with its latch.
@@ -86,12 +67,5 @@ extension LatchMachine {
     ) -> [LatchView] {
         primitives(namespace: namespace, prefix: prefix, after: after, limit: limit, in: sight)
             .compactMap(view)
-    }
-}
-
-extension PrimitiveName {
-    /// The smallest name that is greater than this one.
-    fileprivate var successor: PrimitiveName {
-        PrimitiveName(namespace: namespace, name: name + "\0")
     }
 }

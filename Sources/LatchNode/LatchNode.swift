@@ -265,6 +265,7 @@ package final class LatchNode: @unchecked Sendable {
         execute(at: now)
         guard life.isRunning else { return }
         followLeadership(at: now)
+        continueSearches(at: now)
         answerWishes()
         connectToMembers()
         updateAwaitsCommit()

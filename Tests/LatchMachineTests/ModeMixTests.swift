@@ -62,7 +62,7 @@ struct ModeMixTests {
         let holder = view?.holders.randomElement(using: &random)
         let (token, slot) = (holder?.fencingToken ?? 0, holder?.slot ?? 0)
         let somebody = view?.state.participants.randomElement(using: &random) ?? ""
-        let own = replica.machine.acquisitions(of: lease) { _ in true }.map(\.requestID)
+        let own = replica.machine.acquisitions(of: lease) { _ in true }.found.map(\.requestID)
         let requestID = own.randomElement(using: &random) ?? 1
         let roll = Int.random(in: 0..<40, using: &random)
         switch roll {

@@ -346,6 +346,28 @@ struct AccessTests {
         #expect(stage.node.machine.losses(of: lease)?.count == 1)
     }
 
+    @Test("the rights of a large lease are checked in portions, and each waits for the one before")
+    func withdrawalsInPortions() throws {
+        let (stage, lease) = try stage(withAcquisitions: 100, of: payments) {
+            $0.thresholds.rightsPerPortion = 10
+        }
+        change(stage, removing: [("payments", .hold, "demo")])
+        let withdrawn = Growth(on: stage) { -$0.machine.acquisitionCount }
+        stage.disk.isBusy = true
+        for _ in 0..<2 {
+            let sink = ResultSink(loop: stage.loop)
+            stage.node.submit(.renew(Renewal(lease: lease), sink), from: payments)
+            for _ in 0..<300 { stage.loop.advanceTime(by: .milliseconds(1)) }
+        }
+        // Two renewals, and one withdrawal.
+        #expect(stage.node.calls.count == 3)
+        stage.disk.isBusy = false
+        stage.wait { stage.node.calls.isEmpty && stage.node.gate.searches.isEmpty }
+        #expect(stage.node.machine.latchState(.demo)?.participants == ["p1"])
+        #expect(stage.node.machine.losses(of: lease)?.count == 1)
+        #expect(withdrawn.most == 10)
+    }
+
     @Test("a lease from before the certificates needs the right to all its latches")
     func ownerlessLease() throws {
         let (stage, lease) = try stage(withAcquisitions: 1, of: .unchecked)

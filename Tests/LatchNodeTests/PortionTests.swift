@@ -8,7 +8,7 @@ import Testing
 @testable import LatchNode
 
 /// Notes the most that a number has grown in one turn.
-private final class Growth: TurnObserver {
+final class Growth: TurnObserver {
     private let number: (LatchNode) -> Int
     private var last: Int
     private(set) var most: Int = 0

@@ -3,8 +3,8 @@
 /// A search, insertion or removal costs a binary search and a change of one chunk. Copies share all
 /// chunks, and the first change after a copy copies only one chunk and the list of chunks. So a
 /// snapshot image can keep a copy. The order never depends on hashing.
-struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendable, Sequence {
-    typealias Element = (key: Key, value: Value)
+package struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendable, Sequence {
+    package typealias Element = (key: Key, value: Value)
 
     /// The largest number of rows in a chunk. A full chunk is split.
     private static var capacity: Int { 256 }
@@ -18,7 +18,7 @@ struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendable, Seque
     /// outcomes ask for one key several times. No result depends on it.
     private var hint: Position = Position(chunk: 0, offset: 0)
 
-    init() {}
+    package init() {}
 
     var isEmpty: Bool { count == 0 }
     var first: Element? { chunks.first?.first }
@@ -39,7 +39,7 @@ struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendable, Seque
 
     /// Adds a row. Returns false, and changes nothing, if the key is there already.
     @discardableResult
-    mutating func insert(_ value: Value, for key: Key) -> Bool {
+    package mutating func insert(_ value: Value, for key: Key) -> Bool {
         guard let last = chunks.last?.last?.key, !(last < key) else {
             append((key, value))
             return true
@@ -58,7 +58,7 @@ struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendable, Seque
 
     /// Removes a row and returns its value.
     @discardableResult
-    mutating func remove(_ key: Key) -> Value? {
+    package mutating func remove(_ key: Key) -> Value? {
         let place = position(of: key)
         guard has(key, at: place) else { return nil }
         let row = chunks[place.chunk].remove(at: place.offset)
@@ -92,20 +92,20 @@ struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendable, Seque
     }
 
     /// Iterates in ascending order.
-    func makeIterator() -> Iterator {
+    package func makeIterator() -> Iterator {
         Iterator(chunks: chunks, place: Position(chunk: 0, offset: 0))
     }
 
     /// The rows whose keys are not less than `key`, ascending.
-    func from(_ key: Key) -> Iterator {
+    package func from(_ key: Key) -> Iterator {
         Iterator(chunks: chunks, place: position(of: key))
     }
 
-    struct Iterator: IteratorProtocol {
+    package struct Iterator: IteratorProtocol {
         fileprivate let chunks: [[Element]]
         fileprivate var place: Position
 
-        mutating func next() -> Element? {
+        package mutating func next() -> Element? {
             if place.chunk < chunks.count, place.offset == chunks[place.chunk].count {
                 place = Position(chunk: place.chunk + 1, offset: 0)
             }

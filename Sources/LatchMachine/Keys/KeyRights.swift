@@ -4,51 +4,93 @@
 /// begin with `x`.
 struct KeyRights: Sendable {
     private struct Interval {
-        let identity: String
-        let right: Right
         let first: ByteString
         /// Nil: no end.
-        let bound: ByteString?
+        var bound: ByteString?
     }
 
-    /// In the order of their first keys.
-    private var intervals: [Interval] = []
+    /// For each identity and each right, the keys to which it has at least that right. Both the
+    /// identities and the intervals ascend, and no two intervals touch.
+    private var owners: [(identity: String, intervals: [[Interval]])] = []
 
+    /// - Parameter rules: In order.
     init(_ rules: [AccessRule] = []) {
-        for rule in rules where rule.firstName.isInKeyNamespace {
-            let name = ByteString(unescaping: rule.firstName.name.utf8)
-            let ranges =
-                rule.isPrefix
-                ? [KeyRange(prefix: name)]
-                : [KeyRange(name), KeyRange(prefix: ByteString(name.bytes + [Seat.separator]))]
-            intervals += ranges.map {
-                Interval(
-                    identity: rule.identity, right: rule.right, first: $0.key, bound: $0.upperBound)
+        var rest = rules.filter { $0.firstName.isInKeyNamespace }[...]
+        while let identity = rest.first?.identity {
+            let own = rest.prefix { $0.identity.hasSameBytes(as: identity) }
+            rest = rest.dropFirst(own.count)
+            var all: [(right: Right, interval: Interval)] = []
+            for rule in own {
+                let name = ByteString(unescaping: rule.firstName.name.utf8)
+                let ranges =
+                    rule.isPrefix
+                    ? [KeyRange(prefix: name)]
+                    : [KeyRange(name), KeyRange(prefix: ByteString(name.bytes + [Seat.separator]))]
+                for range in ranges {
+                    all.append((rule.right, Interval(first: range.key, bound: range.upperBound)))
+                }
+            }
+            all.sort { $0.interval.first < $1.interval.first }
+            let intervals: [[Interval]] = Right.allCases.map { right in
+                Self.joined(all.filter { $0.right >= right }.map(\.interval))
+            }
+            owners.append((identity, intervals))
+        }
+    }
+
+    /// Joins the ascending intervals that overlap or touch.
+    private static func joined(_ intervals: [Interval]) -> [Interval] {
+        var apart: [Interval] = []
+        for next in intervals {
+            guard let last = apart.last, last.bound.map({ next.first <= $0 }) ?? true else {
+                apart.append(next)
+                continue
+            }
+            if let bound = last.bound {
+                apart[apart.count - 1].bound = next.bound.map { max($0, bound) }
             }
         }
-        intervals.sort { $0.first < $1.first }
+        return apart
     }
 
-    private func counts(_ interval: Interval, for identity: String) -> Bool {
-        interval.identity.hasSameBytes(as: identity)
-            || interval.identity == AccessRule.everybody && identity != AccessRule.anonymous
+    /// The intervals of the identity's own rules, and of the rules for everybody.
+    private func intervals(
+        for identity: String, _ right: Right
+    ) -> (own: [Interval], common: [Interval]) {
+        func find(_ name: String) -> [Interval] {
+            let place: Int = owners.lowerBound { $0.identity.compareBytes(with: name) < 0 }
+            guard place < owners.count, owners[place].identity.hasSameBytes(as: name) else {
+                return []
+            }
+            return owners[place].intervals[Int(right.rawValue) - 1]
+        }
+        return (find(identity), identity == AccessRule.anonymous ? [] : find(AccessRule.everybody))
     }
 
     /// Whether the rules together give the right to every key that can be in the range.
     func allows(_ identity: String, _ right: Right, on range: KeyRange) -> Bool {
+        func find(_ key: ByteString, in intervals: [Interval]) -> Interval? {
+            let above: Int = intervals.lowerBound { $0.first <= key }
+            guard above > 0, intervals[above - 1].bound.map({ key < $0 }) ?? true else {
+                return nil
+            }
+            return intervals[above - 1]
+        }
+        let (own, common) = intervals(for: identity, right)
         let end = range.upperBound
         var uncovered = range.key
-        for interval in intervals where interval.right >= right && counts(interval, for: identity) {
-            guard interval.first <= uncovered else { return false }
+        while let interval = find(uncovered, in: own) ?? find(uncovered, in: common) {
             guard let bound = interval.bound else { return true }
-            guard uncovered < bound else { continue }
             if let end, end <= bound { return true }
             uncovered = bound
         }
         return false
     }
 
-    func names(_ identity: String) -> Bool { intervals.contains { counts($0, for: identity) } }
+    func names(_ identity: String) -> Bool {
+        let (own, common) = intervals(for: identity, .observe)
+        return !own.isEmpty || !common.isEmpty
+    }
 }
 
 extension AccessRules {

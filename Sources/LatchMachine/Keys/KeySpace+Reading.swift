@@ -123,23 +123,39 @@ extension KeySpace {
         }
         // To sort plain numbers is many times faster. The positions are in the order of the keys.
         let (isByValue, isDescending) = (query.order == .value, query.isDescending)
-        let positions = pairs.indices.sorted { left, right in
-            if ranks[left] != ranks[right] { return (ranks[left] < ranks[right]) != isDescending }
-            guard isByValue, pairs[left].value != pairs[right].value else { return left < right }
-            return (pairs[left].value < pairs[right].value) != isDescending
+        typealias Ranked = (rank: UInt64, position: Int)
+        func precedes(_ left: Ranked, _ right: Ranked) -> Bool {
+            if left.rank != right.rank { return (left.rank < right.rank) != isDescending }
+            guard isByValue, left.rank & 0xFF == 8,
+                pairs[left.position].value != pairs[right.position].value
+            else { return left.position < right.position }
+            return (pairs[left.position].value < pairs[right.position].value) != isDescending
         }
-        return positions.prefix(wanted).map { pairs[$0] }
+        // Only those before the last of the best so far can be wanted.
+        var (best, last): ([Ranked], Ranked?) = ([], nil)
+        for (position, rank) in ranks.enumerated() {
+            if let last, precedes(last, (rank, position)) { continue }
+            best.append((rank, position))
+            guard best.count == 2 * wanted else { continue }
+            best.sort(by: precedes)
+            best.removeLast(wanted)
+            last = best.last
+        }
+        best.sort(by: precedes)
+        return best.prefix(wanted).map { pairs[$0.position] }
     }
 
-    /// The first eight bytes after those that all values share, as numbers. A smaller number means
-    /// a smaller value.
+    /// The first seven bytes after those that all values share, and then the number of bytes after
+    /// the shared ones, up to 8. A smaller rank means a smaller value. Equal ranks mean equal
+    /// values unless they end in 8.
     private static func ranks(of values: [ByteString]) -> [UInt64] {
         guard let least = values.min(), let greatest = values.max() else { return [] }
         let shared: Int = zip(least.bytes, greatest.bytes).prefix { $0 == $1 }.count
-        return values.map { value in
-            (shared..<shared + 8).reduce(0) { rank, position in
+        return values.map { (value: ByteString) -> UInt64 in
+            let begin: UInt64 = (shared..<shared + 7).reduce(0) { rank, position in
                 rank << 8 | UInt64(position < value.count ? value.bytes[position] : 0)
             }
+            return begin << 8 | UInt64(min(value.count - shared, 8))
         }
     }
 

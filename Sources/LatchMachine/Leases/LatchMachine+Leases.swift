@@ -322,14 +322,32 @@ extension LatchMachine {
         state.leases[key.owner]?.latches[key.requestID]
     }
 
-    /// The acquisitions of a lease whose latches satisfy `matches`. Leaves out withdrawn ones.
+    /// The acquisitions whose rights take about a millisecond to check.
+    package static let looksPerPortion: Int = 4_096
+
+    /// The acquisitions of a lease whose latches satisfy `matches`, from the request id `first` on.
+    /// Leaves out withdrawn ones.
+    ///
+    /// It stops after so many `looks`, or when it has found as many as one entry can withdraw.
+    /// `next` is then the request id at which the search goes on.
     package func acquisitions(
-        of id: LeaseID, where matches: (PrimitiveName) -> Bool
-    ) -> [(requestID: UInt64, latch: PrimitiveName)] {
-        guard let lease = state.leases[id], !state.hasEnded(id) else { return [] }
-        return lease.latches.compactMap { requestID, name in
-            matches(name) && lease.timeLimits[requestID]?.isWithdrawn != true
-                ? (requestID, name) : nil
+        of id: LeaseID, from first: UInt64 = 0, looks: Int = looksPerPortion,
+        where matches: (PrimitiveName) -> Bool
+    ) -> (found: [(requestID: UInt64, latch: PrimitiveName)], next: UInt64?) {
+        guard let lease = state.leases[id], !state.hasEnded(id) else { return ([], nil) }
+        var found: [(requestID: UInt64, latch: PrimitiveName)] = []
+        var (rest, left) = (lease.latches.from(first), looks)
+        var portion = Portion(size: Limits.standard.workPerEntry)
+        while let (requestID, name) = rest.next() {
+            guard left > 0 else { return (found, requestID) }
+            left -= 1
+            guard matches(name), lease.timeLimits[requestID]?.isWithdrawn != true else { continue }
+            let key = ParticipantKey(lease: id, requestID: requestID)
+            guard portion.admit(crowd: crowd(around: key, in: name)) else {
+                return (found, requestID)
+            }
+            found.append((requestID, name))
         }
+        return (found, nil)
     }
 }

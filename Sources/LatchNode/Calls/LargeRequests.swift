@@ -12,6 +12,10 @@ struct LargeRequests {
         case read(KeyQuery, caller: String?)
         /// The transaction, and the command that contains it.
         case write(Transaction, Command)
+
+        /// A write counts more, because a keep-alive cannot pass it in the log, and waits until
+        /// several nodes have sent, stored and applied it.
+        var weight: Int { if case .write = self { 4 } else { 1 } }
     }
 
     struct Request {
@@ -87,9 +91,16 @@ extension LatchNode {
                 continue
             }
             // Its ranges may have grown while it waited.
-            let effort = effort(of: request.work)
+            let effort = effort(of: request.work) * request.work.weight
             largeRequests.effortUnderWay += effort
-            serve(request.work, receipt(request.sink, effort), deadline)
+            let sink: Relay = receipt(request.sink, effort)
+            if effort > settings.thresholds.keyEffortOnLoop,
+                case .read(let query, let caller) = request.work
+            {
+                answerInBackground(query, for: caller, to: sink)
+            } else {
+                serve(request.work, sink, deadline)
+            }
             if largeRequests.oldest != nil { schedule.leaveWork() }
             if case .write = request.work { queueTurn() }
             if loop.now >= end { break }
@@ -116,6 +127,16 @@ extension LatchNode {
         switch work {
         case .read(let query, let caller): outbox.complete(sink, with: answer(query, for: caller))
         case .write(_, let command): admit(command, .reply(sink), at: now, deadline)
+        }
+    }
+
+    /// Answers from a copy of the present state. The limit on the effort under way also limits the
+    /// number of copies.
+    private func answerInBackground(_ query: KeyQuery, for caller: String?, to sink: Relay) {
+        runInBackground { [machine] in
+            let result = NodeResult.answer(
+                machine.answer(query, for: caller), index: machine.lastApplied)
+            sink.loop.execute { sink.complete(result) }
         }
     }
 

@@ -87,6 +87,7 @@ struct AccessGate {
     /// that it may not hold. So many renewals of one lease cost one search.
     var searched: [LeaseID: (caller: String, forbidden: PrimitiveName?)] = [:]
     var searchedUntil = Instant(milliseconds: 0)
+    var searches: LeaseSearches = LeaseSearches()
 
     var earlyCount: Int { early.count }
 

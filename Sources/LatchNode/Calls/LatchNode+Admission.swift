@@ -64,10 +64,7 @@ extension LatchNode {
             guard ownership.isSettled else {
                 return admit(.by(who, .renew([renewal])), ([renewal], [[sink]]), deadline)
             }
-            // A withdrawal shares the room of renewals. Without room, the next renewal brings it.
-            for command in withdrawals(from: renewal, of: who) where hasRoomForRenewals {
-                calls.add(command, waiter: .nobody, deadline: deadline)
-            }
+            checkRights(before: renewal, of: who, deadline)
         }
         let isCrowded = calls.renewals.noteArrival(of: renewal.session, at: now)
         // An overloaded node writes all the time, so waiting would save no write.
@@ -80,7 +77,7 @@ extension LatchNode {
     }
 
     /// Renewals have a limit of their own, so that other calls cannot take their room.
-    private var hasRoomForRenewals: Bool {
+    var hasRoomForRenewals: Bool {
         guard calls.urgentBytes < settings.thresholds.pendingBytes else { return false }
         return calls.count < 2 * tuning.maximumPendingCalls
     }

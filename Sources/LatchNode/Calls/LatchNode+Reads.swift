@@ -43,22 +43,37 @@ extension LatchNode {
     }
 
     private func answerLists(at now: Instant, until end: NIODeadline) {
-        while let read = reads.lists.first, read.deadline < now {
+        while reads.longList == nil, let read = reads.lists.first, read.deadline < now {
             reads.lists.removeFirst()
             let text = "lists wait for more than \(settings.requestTimeoutMilliseconds) ms"
             outbox.complete(read.sink, with: .failed(.overloaded(text + " on this node")))
         }
-        while listBacklog.hasRoom, let read = reads.lists.popFirst(), let result = answer(read) {
-            outbox.complete(read.sink, with: result)
-            charge(result.rowCount, to: listBacklog, on: read.sink.loop)
+        while listBacklog.hasRoom, let read = reads.lists.first {
             // The loop reads its sockets before the next lists, even if those wake it at once.
             schedule.leaveWork()
+            guard let result = answer(read) else { return }
+            reads.lists.removeFirst()
+            outbox.complete(read.sink, with: result)
+            charge(result.rowCount, to: listBacklog, on: read.sink.loop)
             if loop.now >= end { break }
         }
     }
 
-    /// The answer from local state, or nil if the read must wait for its session's commands. A
-    /// read of keys and a watch answer by themselves.
+    /// Does one portion of the first list. Returns nil if more is left.
+    private func advance(_ list: LongList) -> NodeResult? {
+        list.search.advance(in: list.machine, jumps: settings.thresholds.jumpsPerTurn)
+        guard list.search.isDone else {
+            reads.longList = list
+            return nil
+        }
+        // A snapshot may have replaced the machine, and left this copy as its last owner.
+        if reads.longList.take() != nil { discard(list.machine) }
+        let rows: [LatchView] = list.search.found.compactMap(list.machine.view)
+        return .latches(rows, index: list.machine.lastApplied)
+    }
+
+    /// The answer from local state, or nil if the read must wait for its session's commands, or
+    /// for its next portion. A read of keys and a watch answer by themselves.
     private func answer(_ read: PendingRead) -> NodeResult? {
         let caller: Caller = read.caller
         switch read.query {
@@ -76,10 +91,11 @@ extension LatchNode {
         case .history(let primitive):
             return .history(machine.view(primitive), deletedBy: machine.deleter(of: primitive))
         case .list(let namespace, let prefix, let after, let limit):
-            let rows = machine.latches(
+            if let begun = reads.longList { return advance(begun) }
+            let search = NameSearch(
                 namespace: namespace, prefix: prefix, after: after, limit: limit,
                 in: sight(of: caller))
-            return .latches(rows, index: machine.lastApplied)
+            return advance(LongList(search, in: machine))
         case .lease(let lease, let sink): return watch(lease, sink, for: caller.name)
         case .keyed(let query):
             pace(.read(query, caller: caller.name), read.sink, until: read.deadline)

@@ -13,6 +13,17 @@ struct PendingRead {
     var closeGapAt: Instant = .never
 }
 
+/// A list that takes several turns. It searches a copy, so all its rows are of one index.
+final class LongList {
+    let machine: LatchMachine
+    var search: NameSearch
+
+    init(_ search: NameSearch, in machine: LatchMachine) {
+        self.search = search
+        self.machine = machine
+    }
+}
+
 /// Linearizable reads in rounds. All reads that wait when a round begins share its read index
 /// (thesis §6.4).
 ///
@@ -43,6 +54,8 @@ struct ReadTable {
     /// The reads that only wait for their turn. Lists take long, so all others pass them.
     var ready: Deque<PendingRead> = []
     var lists: Deque<PendingRead> = []
+    /// The search of the first of `lists`, if it has begun.
+    var longList: LongList?
     /// The sessions whose request ids have advanced since the last answers.
     private var advanced: [SessionID] = []
     /// The rounds on behalf of other nodes, which count them by themselves.
@@ -233,7 +246,7 @@ struct ReadTable {
         var all: [PendingRead] = Array(ready) + lists
         all += parked.keys.sorted().flatMap { parked[$0] ?? [] }
         all += rounds.flatMap(\.reads) + waiting
-        (ready, lists) = ([], [])
+        (ready, lists, longList) = ([], [], nil)
         waiting = []
         waitingObservers = nil
         rounds = []

@@ -167,7 +167,7 @@ extension LatchNode {
         // The calls of this turn meet the new machine, so they need its rules.
         followRules()
         reads.machineRestored()
-        watchers.restored(after: old.lastApplied)
+        if let garbage = watchers.restored(after: old.lastApplied) { discard(garbage) }
         catchUpLaggards()
         return true
     }
@@ -206,8 +206,10 @@ extension LatchNode {
         runInBackground { [weak self] in
             let snapshot = MachineImage(
                 after: LogPosition(index: index, term: term), data: image.encoded())
-            guard let self else { return }
-            if self.inbox.complete({ $0.snapshot = snapshot }) { self.wake() }
+            self?.storage.prepare(snapshot) { [weak self] in
+                guard let self else { return }
+                if self.inbox.complete({ $0.snapshot = snapshot }) { self.wake() }
+            }
         }
     }
 }

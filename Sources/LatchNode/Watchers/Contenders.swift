@@ -45,6 +45,14 @@ struct Contenders {
         }
     }
 
+    /// News for the sinks of one key, from `position` on.
+    private struct Errand {
+        let key: ParticipantKey
+        var departure: Departure?
+        var isPass: Bool = false
+        var position: Int = 0
+    }
+
     private static let passIntervalMilliseconds: UInt64 = 1_000
 
     /// Never iterated over without a sort.
@@ -60,10 +68,14 @@ struct Contenders {
     private var isChanged: Set<PrimitiveName> = []
     /// The rest of the present pass.
     private var passing: Deque<ParticipantKey> = []
+    /// The news for keys with more sinks than a turn serves. It goes on before all other news, so
+    /// no key is here twice.
+    private var begun: [Errand] = []
     private(set) var count = 0
 
     var hasNews: Bool {
-        !(departed.isEmpty && granted.isEmpty && changed.isEmpty && passing.isEmpty)
+        !(departed.isEmpty && granted.isEmpty && changed.isEmpty && passing.isEmpty
+            && begun.isEmpty)
     }
 
     /// The moment of the next pass; nil if none is planned.
@@ -83,6 +95,9 @@ struct Contenders {
         guard let position = entries[key]?.firstIndex(where: { $0.sink === sink }) else { return }
         if let entry = entries[key]?.remove(at: position) { adjust(entry, by: -1) }
         if entries[key]?.isEmpty == true { entries[key] = nil }
+        if let errand = begun.firstIndex(where: { $0.key == key && position < $0.position }) {
+            begun[errand].position -= 1
+        }
     }
 
     private mutating func adjust(_ entry: Entry, by change: Int) {
@@ -100,7 +115,10 @@ struct Contenders {
 
     /// Notes that a participant has lost its place. `departure` is nil if the reason is unknown.
     mutating func noteDeparture(of key: ParticipantKey, _ departure: Departure?) {
-        if count > 0, entries[key] != nil { departed.append((key, departure)) }
+        guard count > 0, entries[key] != nil else { return }
+        // Older news would show the departure without its reason.
+        begun.removeAll { $0.key == key && $0.departure == nil }
+        departed.append((key, departure))
     }
 
     /// Notes that a participant has got a slot, or that the wait of a group is over. The holder of
@@ -129,19 +147,21 @@ struct Contenders {
         var left: Int = limit
         while left > 0 {
             // Departures come first: a grant may have ended already, and only they know why.
-            if let (key, departure) = departed.popFirst() {
-                left -= show(key, departure, isPass: false, machine, &outbox)
+            if let errand = begun.popLast() {
+                left -= show(errand, limit: limit, machine, &outbox)
+            } else if let (key, departure) = departed.popFirst() {
+                left -= show(Errand(key: key, departure: departure), limit: limit, machine, &outbox)
             } else if let key = granted.popFirst() {
-                left -= show(key, nil, isPass: false, machine, &outbox)
+                left -= show(Errand(key: key), limit: limit, machine, &outbox)
             } else if let name = changed.popFirst() {
                 isChanged.remove(name)
                 left -= 1
                 for key in machine.owners(in: name, all: false) {
-                    left -= show(key, nil, isPass: false, machine, &outbox)
+                    left -= show(Errand(key: key), limit: limit, machine, &outbox)
                 }
                 planPass(of: name)
             } else if let key = passing.popFirst() {
-                left -= show(key, nil, isPass: true, machine, &outbox)
+                left -= show(Errand(key: key, isPass: true), limit: limit, machine, &outbox)
             } else if let pass = passes.min, pass.due <= now {
                 passes.removeMin()
                 left -= beginPass(of: pass.name, machine, at: now)
@@ -174,15 +194,22 @@ struct Contenders {
         return 1 + owners.count / 16
     }
 
-    /// Returns the number of sinks that it has looked at, but at least 1.
+    /// Returns the number of sinks that it has looked at: at least 1, and at most `limit`.
     private mutating func show(
-        _ key: ParticipantKey, _ departure: Departure?, isPass: Bool, _ machine: LatchMachine,
-        _ outbox: inout Outbox
+        _ errand: Errand, limit: Int, _ machine: LatchMachine, _ outbox: inout Outbox
     ) -> Int {
-        guard var listed = entries[key] else { return 1 }
-        let looked: Int = listed.count
+        let (key, departure, isPass) = (errand.key, errand.departure, errand.isPass)
+        // A session may be the owner of two places of one latch.
+        guard !begun.contains(where: { $0.key == key }),
+            var listed = entries.removeValue(forKey: key)
+        else {
+            return 1
+        }
+        let looked: Range<Int> = listed.indices.dropFirst(errand.position).prefix(limit)
+        let left: Int = listed.count - looked.endIndex
         var hasFinished: Bool = false
-        for (position, entry) in listed.enumerated() {
+        for position in looked {
+            let entry: Entry = listed[position]
             let interest = entry.sink.interest
             // A participant that waits only for its grant has no news while it waits.
             guard interest.reportsPosition || !isPass else { continue }
@@ -210,9 +237,16 @@ struct Contenders {
                 adjust(entry, by: -1)
             }
         }
-        if hasFinished { listed.removeAll(where: \.isFinished) }
+        if hasFinished {
+            listed.replaceSubrange(looked, with: listed[looked].filter { !$0.isFinished })
+        }
+        if left > 0 {
+            begun.append(
+                Errand(
+                    key: key, departure: departure, isPass: isPass, position: listed.count - left))
+        }
         entries[key] = listed.isEmpty ? nil : listed
-        return looked
+        return max(1, looked.count)
     }
 
     mutating func removeAll() -> [any PlaceSink] {

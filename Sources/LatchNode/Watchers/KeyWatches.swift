@@ -10,8 +10,8 @@ import NIOCore
 /// Only a limited number of events is on its way to the clients' loop. Without room, a crowd of
 /// watches falls behind: it costs nothing more, until each watch catches up from the history.
 struct KeyWatches {
-    /// One watch. Only the node's loop touches it.
-    final class Watch {
+    /// One watch. Only the node's loop touches it, but any thread may free it.
+    final class Watch: @unchecked Sendable {
         let sink: any KeyWatchSink
         let interest: KeyInterest
         /// Nil if the port has no certificates.
@@ -47,14 +47,18 @@ struct KeyWatches {
     /// The number of watches that each event reaches even without room.
     private let few: Int
 
-    /// Never iterated over without a sort.
+    /// Never iterated over.
     private var bySink: [ObjectIdentifier: Watch] = [:]
+    /// The same watches by their number. So a walk needs no sort, and can pause.
+    private var byAge: SortedTable<UInt64, Watch> = SortedTable()
     /// The watches that are not behind. Never iterated over.
     private var byAnchor: [Anchor: [Watch]] = [:]
     /// The number of watched ranges for each length of a common prefix.
     private var prefixLengths: [Int: Int] = [:]
     private var lastNumber: UInt64 = 0
     private var snapshotIndex: UInt64 = 0
+    /// The numbers of the watches that have not heard of that snapshot yet.
+    private var untold: Range<UInt64> = 0..<0
 
     /// The watches that are behind, oldest first. Some may be removed already.
     private var laggards: Deque<Watch> = []
@@ -69,19 +73,21 @@ struct KeyWatches {
     var count: Int { bySink.count }
 
     /// All watches, oldest first.
-    var all: [Watch] { bySink.values.sorted { $0.number < $1.number } }
+    var all: [Watch] { byAge.map(\.value) }
 
     mutating func add(_ sink: any KeyWatchSink, of caller: String?, from start: Revision) -> Watch {
         remove(sink)
         lastNumber += 1
         let watch = Watch(sink, caller: caller, start: start, number: lastNumber)
         bySink[ObjectIdentifier(sink)] = watch
+        byAge.insert(watch, for: watch.number)
         attach(watch)
         return watch
     }
 
     mutating func remove(_ sink: any KeyWatchSink) {
         guard let watch = bySink.removeValue(forKey: ObjectIdentifier(sink)) else { return }
+        byAge.remove(watch.number)
         if watch.missed.take() == nil { detach(watch) }
     }
 
@@ -147,15 +153,25 @@ struct KeyWatches {
         }
     }
 
-    /// Tells the watches of ranges if the node has a new snapshot.
-    mutating func noteSnapshot(at index: UInt64, into outbox: inout Outbox) {
-        guard index != snapshotIndex else { return }
-        snapshotIndex = index
-        let ranges: [Watch] = bySink.values.filter { !$0.anchor.isWhole }
-        for watch in ranges.sorted(by: { $0.number < $1.number }) {
-            guard let sink = watch.sink as? any ResumingWatchSink else { continue }
+    /// Tells the watches of ranges if the node has a new snapshot. Looks at no more than `limit`
+    /// watches, and returns whether some are left for the next call.
+    mutating func noteSnapshot(at index: UInt64, limit: Int, into outbox: inout Outbox) -> Bool {
+        if index != snapshotIndex { (snapshotIndex, untold) = (index, 0..<lastNumber + 1) }
+        guard !untold.isEmpty else { return false }
+        var (rest, left) = (byAge.from(untold.startIndex), limit)
+        while let (number, watch) = rest.next(), untold.contains(number) {
+            guard left > 0 else {
+                untold = number..<untold.endIndex
+                return true
+            }
+            left -= 1
+            guard !watch.anchor.isWhole, let sink = watch.sink as? any ResumingWatchSink else {
+                continue
+            }
             outbox.run(on: sink.loop) { sink.noteSnapshot() }
         }
+        untold = 0..<0
+        return false
     }
 
     // MARK: Watches that are behind
@@ -169,6 +185,17 @@ struct KeyWatches {
         (watch.missed, watch.events) = (max(watch.start, revision), [])
         detach(watch)
         laggards.append(watch)
+    }
+
+    /// The same for all watches, without a search for each. Returns their old index, if that takes
+    /// a noticeable time to free.
+    mutating func leaveAllBehind(from revision: Revision) -> (any Sendable)? {
+        for (_, watch) in byAge where watch.missed == nil {
+            watch.missed = max(watch.start, revision)
+            laggards.append(watch)
+        }
+        defer { (byAnchor, prefixLengths) = ([:], [:]) }
+        return byAnchor.count < 1_024 ? nil : byAnchor
     }
 
     /// Shows new events to the oldest watch that is behind. The caller must show it those from

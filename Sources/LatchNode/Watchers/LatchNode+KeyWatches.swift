@@ -44,7 +44,10 @@ extension LatchNode {
 
     /// Goes on with the watches that are behind, and learns when their loop has room again.
     func paceWatches() {
-        watchers.keys.noteSnapshot(at: committed.snapshotIndex.rawValue, into: &outbox)
+        let (index, limit) = (committed.snapshotIndex.rawValue, settings.thresholds.newsPerTurn)
+        if watchers.keys.noteSnapshot(at: index, limit: limit, into: &outbox) {
+            schedule.leaveWork()
+        }
         if watchers.keys.hasLaggards, schedule.isSliceDue(at: loop.now) { catchUpLaggards() }
         guard let (effort, clientLoop) = watchers.keys.takeBill() else { return }
         outbox.run(on: clientLoop) { [self] in

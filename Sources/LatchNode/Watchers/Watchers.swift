@@ -55,13 +55,13 @@ struct Watchers {
     }
 
     /// Notes that a snapshot has replaced the entries after `index`. The streams and the watches of
-    /// keys are then behind.
-    mutating func restored(after index: UInt64) {
+    /// keys are then behind. Returns memory for another thread to free.
+    mutating func restored(after index: UInt64) -> (any Sendable)? {
         subscribers.machineRestored()
         observers.machineRestored()
         contenders.machineRestored()
         leases.machineRestored()
-        for watch in keys.all { keys.leaveBehind(watch, from: index + 1) }
+        return keys.leaveAllBehind(from: index + 1)
     }
 
     /// Ends all watchers, because the node stops.

@@ -97,10 +97,7 @@ package struct LongStep: Sendable, CustomStringConvertible {
         LongStep("withdraw the right to 200,000 latches") { meter in
             let (count, most) = (meter.limits.acquisitionsPerLease, meter.limits.workPerEntry)
             let lease = meter.lease(count, in: 0..<count, timeout: 1_000)
-            for first in stride(from: 1, through: count, by: most) {
-                meter.measure(
-                    .withdraw(lease, requestIDs: (first..<first + most).map { UInt64($0) }))
-            }
+            meter.withdraw(from: lease, looks: most) { _ in true }
             meter.time = 900
             meter.apply(.renew([Renewal(lease: lease)]))
             meter.lead(after: 200)
@@ -115,28 +112,32 @@ package struct LongStep: Sendable, CustomStringConvertible {
         },
     ]
 
-    /// The steps that have no portions: one revision of keys, the work for streams, and the reads.
+    /// The steps whose work `StepTests` cannot bound: one revision of keys, the work for streams,
+    /// the reads, and the portions of a node, which have the same size at every scale.
     package static let whole: [LongStep] = [
         LongStep("delete 9,900 keys in one transaction") { meter in
             meter.fillKeys()
             let range = KeyRange(ByteString("key-2"), end: ByteString("key-291"))
             meter.measure(.keyed(.transact(Transaction(then: [.delete(range)]))))
         },
-        LongStep("sort 99,000 keys by value") { meter in
+        // A read alone of this size runs on another thread.
+        LongStep("sort 99,000 keys by value for the first, in a transaction that writes") { meter in
             meter.fillKeys()
-            var query = RangeQuery(.everything)
-            (query.order, query.limit) = (.value, 1)
-            meter.measure { $0.machine.answer(.read(Transaction(then: [.range(query)])), for: nil) }
+            meter.measure(sorting(limit: 1))
+        },
+        LongStep("the same for the first 40,000") { meter in
+            meter.fillKeys()
+            meter.measure(sorting(limit: 40_000))
         },
         LongStep("change a latch with 50,000 Atomix streams") { meter in
             for _ in 0..<meter.scale.streams { meter.session(on: 0, hasStream: true) }
             let lease = meter.lease(1, in: 0..<1)
             meter.measure(.release(ParticipantKey(lease: lease, requestID: 1)))
         },
-        LongStep("withdraw 512 of 16,384 waiters, in a latch with a stream") { meter in
+        LongStep("withdraw 16,383 waiters, in a latch with a stream") { meter in
             let lease = meter.lease(meter.limits.contendersPerLatch, in: 0..<1)
             meter.session(on: 0, hasStream: true)
-            meter.measure(.withdraw(lease, requestIDs: Array(2...513)))
+            meter.withdraw(from: lease) { _ in true }
         },
         LongStep("renew 512 sessions that close 64 Atomix streams each") { meter in
             let renewals = (0..<meter.limits.workPerEntry).map { number in
@@ -166,18 +167,36 @@ package struct LongStep: Sendable, CustomStringConvertible {
                 let name = PrimitiveName(namespace: "team-\(number)", name: "a")
                 meter.apply(.openSession(name, timeoutMilliseconds: 1_000))
             }
-            meter.measure { $0.machine.primitives(namespace: nil, prefix: "b", limit: 100) }
+            var search = NameSearch(namespace: nil, prefix: "b", after: nil, limit: 100, in: nil)
+            while !search.isDone { meter.measure { search.advance(in: $0.machine) } }
         },
         LongStep("check the rights to 200,000 latches by 1,000 rules") { meter in
-            let count = meter.limits.acquisitionsPerLease
-            let lease = meter.lease(count, in: 0..<count)
-            meter.apply(.changeRules(of: 0, adding: rules("a"), removing: []))
-            let table = meter.machine.access.table
-            meter.measure {
-                $0.machine.acquisitions(of: lease) { !table.allows("a", .hold, on: $0) }
-            }
+            let (lease, isForbidden) = leaseWithRights(&meter)
+            meter.withdraw(from: lease, where: isForbidden)
+        },
+        LongStep("the same for a lease from before the certificates") { meter in
+            let (lease, isForbidden) = leaseWithRights(&meter)
+            meter.measure { $0.machine.acquisitions(of: lease, looks: .max, where: isForbidden) }
         },
     ]
+
+    private static func sorting(limit: UInt64) -> Command {
+        var query = RangeQuery(.everything)
+        (query.order, query.limit) = (.value, limit)
+        let put = KeyPut(ByteString("lock/1"), value: ByteString("new"), lease: 1)
+        return .keyed(.transact(Transaction(then: [.range(query), .put(put)])))
+    }
+
+    /// A full lease, and rules that allow all its latches.
+    private static func leaseWithRights(
+        _ meter: inout StepMeter
+    ) -> (LeaseID, isForbidden: (PrimitiveName) -> Bool) {
+        let count = meter.limits.acquisitionsPerLease
+        let lease = meter.lease(count, in: 0..<count)
+        meter.apply(.changeRules(of: 0, adding: rules("a"), removing: []))
+        let table = meter.machine.access.table
+        return (lease, { !table.allows("a", .hold, on: $0) })
+    }
 
     private static func rules(_ identity: String) -> [AccessRule] {
         (0..<1_000).map {

@@ -197,8 +197,14 @@ extension MachineModel {
             let expected = lease.losses.dropFirst(Int(known)).suffix(256)
             try expect(news, Array(expected), "the losses of \(id) after \(known)")
         }
+        var (requestIDs, start): ([UInt64], UInt64?) = ([], 0)
+        while let first = start {
+            let (found, next) = machine.acquisitions(of: id, from: first) { _ in true }
+            requestIDs += found.map(\.requestID)
+            start = next
+        }
         try expect(
-            machine.acquisitions(of: id) { _ in true }.map(\.requestID),
+            requestIDs,
             lease.stays.filter { !$1.isWithdrawn }.keys.sorted(), "the acquisitions of \(id)")
     }
 

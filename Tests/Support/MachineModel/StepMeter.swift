@@ -106,6 +106,21 @@ package struct StepMeter {
         }
     }
 
+    /// Measures the search and the withdrawal of each portion, as a node makes them.
+    mutating func withdraw(
+        from lease: LeaseID, looks: Int = LatchMachine.looksPerPortion,
+        where isForbidden: (PrimitiveName) -> Bool
+    ) {
+        var start: UInt64? = 0
+        while let first = start {
+            let (found, next) = measure {
+                $0.machine.acquisitions(of: lease, from: first, looks: looks, where: isForbidden)
+            }
+            if !found.isEmpty { measure(.withdraw(lease, requestIDs: found.map(\.requestID))) }
+            start = next
+        }
+    }
+
     // MARK: Large states
 
     static func name(_ number: Int) -> PrimitiveName {

@@ -321,7 +321,7 @@ package struct SwarmOptions: Sendable {
     }
 
     /// Whether a few entries that wait to be applied are enough to hold a leader's proposals back.
-    var hasSmallBacklog: Bool { thresholds.unappliedBytes <= 200 }
+    var hasSmallBacklog: Bool { thresholds.unappliedBytes < Thresholds().unappliedBytes }
 
     /// Whether a few requests may use up the bytes that a node has for them.
     var hasSmallRoom: Bool { thresholds.pendingBytes < 1 << 20 }

@@ -1,0 +1,156 @@
+import LatchMachine
+import NIOCore
+import NIOEmbedded
+import RaftCore
+import Sockets
+import Testing
+
+@testable import LatchNode
+
+private final class Resumer: ResumingWatchSink, @unchecked Sendable {
+    let loop: any EventLoop
+    let interest: KeyInterest
+    private(set) var snapshots: Int = 0
+
+    init(_ number: Int, on loop: any EventLoop) {
+        self.loop = loop
+        interest = KeyInterest(KeyRange(prefix: ByteString("\(number)/")), from: 1)
+    }
+
+    func complete(_ result: NodeResult) {}
+    func show(_ news: KeyNews) {}
+    func noteSnapshot() { snapshots += 1 }
+}
+
+@Suite("Long reads, and crowds of watchers")
+struct LongWorkTests {
+    @Test("a search of many namespaces takes several turns, and shows the state of its first one")
+    func prefix() throws {
+        let stage = try NodeStage.atNewestLevel { $0.thresholds.jumpsPerTurn = 4 }
+        for number in 10..<50 {
+            #expect(stage.open(PrimitiveName(namespace: "n\(number)", name: "a")) > 0)
+        }
+        let wanted = PrimitiveName(namespace: "z", name: "b")
+        #expect(stage.open(wanted) > 0)
+        let index: UInt64 = stage.node.machine.lastApplied
+        let sinks: [ResultSink] = (0..<2).map { _ in ResultSink(loop: stage.loop) }
+        let query = ReadQuery.list(namespace: nil, prefix: "b", after: nil, limit: 9)
+        for sink in sinks { stage.node.submit(.read(query, sink)) }
+        stage.wait { stage.node.reads.longList != nil }
+        stage.apply(.delete([wanted]))
+        #expect(sinks[0].isWaiting)
+        stage.wait { !sinks[1].isWaiting }
+        guard case .latches(let old, let oldIndex)? = sinks[0].result,
+            case .latches(let new, _)? = sinks[1].result
+        else {
+            Issue.record("a list has no answer")
+            return
+        }
+        #expect(old.map(\.name) == [wanted] && oldIndex == index)
+        #expect(new.isEmpty && stage.node.reads.isEmpty)
+    }
+
+    @Test("another thread answers a large read of keys, from the state at its turn")
+    func largeRead() throws {
+        let stage = try NodeStage.atNewestLevel {
+            ($0.thresholds.smallKeyEffort, $0.thresholds.keyEffortOnLoop) = (8, 8)
+        }
+        stage.apply(.keyed(.grant(1, seconds: 60)))
+        for number in 0..<10 {
+            let put = KeyPut(ByteString("k\(number)"), value: ByteString(), lease: 1)
+            stage.apply(.keyed(.transact(Transaction(then: [.put(put)]))))
+        }
+        let range = RangeQuery(KeyRange(prefix: ByteString("k")))
+        let sink = ResultSink(loop: stage.loop)
+        let index: UInt64 = stage.node.machine.lastApplied
+        stage.background.isBusy = true
+        stage.node.submit(.read(.keyed(.read(Transaction(then: [.range(range)]))), sink))
+        stage.wait { stage.background.count == 1 }
+        stage.apply(.keyed(.revoke(1)))
+        #expect(sink.isWaiting && stage.node.machine.keyCount == 0)
+        stage.background.isBusy = false
+        stage.loop.run()
+        guard case .answer(.keyed(.transacted(_, let results), let revision), _)? = sink.result
+        else {
+            Issue.record("the read has no answer")
+            return
+        }
+        #expect(results.map(\.pairs.count) == [10] && revision == index)
+        #expect(stage.node.largeRequests.effortUnderWay == 0)
+    }
+
+    @Test("a turn tells only a portion of the repetitions of one Acquire")
+    func repetitions() throws {
+        let stage = try NodeStage.atNewestLevel { $0.thresholds.newsPerTurn = 10 }
+        let (holder, lease) = (stage.grantLease(), stage.grantLease())
+        _ = stage.acquire(.demo, holder, 1)
+        let sinks: [PlaceRecorder] = (0..<55).map { _ in stage.acquire(.demo, lease, 1) }
+        let told = Growth(on: stage) { -$0.watchers.contenders.count }
+        stage.apply(.revokeLease(holder))
+        stage.wait { sinks.allSatisfy(\.holds) }
+        #expect(sinks.allSatisfy { $0.holds && $0.standings.count == 2 })
+        #expect(told.most == 10)
+    }
+
+    @Test("repetitions that wait for their portion learn why their place is gone")
+    func departureBetweenPortions() throws {
+        let stage = try NodeStage.atNewestLevel()
+        let (lease, queued) = (stage.grantLease(), Place(.queued(position: 1)))
+        _ = stage.acquire(.demo, lease, 1)
+        let key = ParticipantKey(lease: lease, requestID: 1)
+        let interest = Interest(.demo, key, participant: "p1", reportsPosition: false)
+        let sinks: [PlaceRecorder] = (0..<5).map { _ in PlaceRecorder(stage.loop, interest) }
+        var (contenders, outbox) = (Contenders(), Outbox())
+        for sink in sinks { contenders.add(sink, shown: queued, joinedAt: 0) }
+        func turn() {
+            let start = Instant(milliseconds: 0)
+            contenders.show(from: stage.node.machine, at: start, limit: 2, into: &outbox)
+            outbox.flush()
+            stage.loop.run()
+        }
+        contenders.noteGrant(to: key)
+        turn()
+        stage.apply(.release(key))
+        contenders.noteDeparture(of: key, .out(.evicted))
+        for _ in 0..<2 { turn() }
+        #expect(sinks[..<2].allSatisfy { $0.holds })
+        #expect(sinks[2...].allSatisfy { $0.standings == [.out(.evicted)] })
+        #expect(!contenders.hasNews)
+    }
+
+    @Test("a turn tells only a portion of the watches of a snapshot")
+    func snapshotTaken() {
+        let loop = EmbeddedEventLoop()
+        let sinks: [Resumer] = (0..<26).map { Resumer($0, on: loop) }
+        var (watches, outbox) = (KeyWatches(room: 100, few: 16), Outbox())
+        for sink in sinks { _ = watches.add(sink, of: nil, from: 1) }
+        for told in [10, 20, 25, 25] {
+            let isLeft: Bool = watches.noteSnapshot(at: 7, limit: 10, into: &outbox)
+            watches.remove(sinks[25])
+            outbox.flush()
+            loop.run()
+            let expected: [Int] = sinks.indices.map { $0 < told ? 1 : 0 }
+            #expect(sinks.map(\.snapshots) == expected && isLeft == (told < 25))
+        }
+    }
+
+    @Test("an installed snapshot leaves all watches behind, and their index to another thread")
+    func snapshotInstalled() {
+        let loop = EmbeddedEventLoop()
+        let sinks: [Resumer] = (0..<1_100).map { Resumer($0, on: loop) }
+        var watches = KeyWatches(room: 100, few: 16)
+        let all: [KeyWatches.Watch] = sinks.map { watches.add($0, of: nil, from: 1) }
+        watches.leaveBehind(all[0], from: 3)
+        let garbage: (any Sendable)? = watches.leaveAllBehind(from: 9)
+        watches.remove(sinks[1])
+        var (resumed, missed): ([KeyWatches.Watch], [Revision]) = ([], [])
+        while let (watch, revision) = watches.resumeLaggard() {
+            resumed.append(watch)
+            missed.append(revision)
+        }
+        let expected: [Revision] = [3] + [Revision](repeating: 9, count: 1_098)
+        #expect(garbage != nil && missed == expected)
+        let isInOrder: Bool = resumed.elementsEqual(watches.all) { $0 === $1 }
+        #expect(isInOrder)
+    }
+}
