@@ -123,8 +123,9 @@ def forced_drains(stage):
     team.release("a")
     tokens = team.held("high", above=tokens)
     with operator(stage) as drain:
-        drain(tokens, 1000)
-    team.expect("high", "draining")
+        drain(tokens, TTL * 1000)
+        team.expect("high", "draining")
+        drain(tokens, 1)
     team.lost("high", "evicted")
 
 

@@ -62,19 +62,22 @@ class Worker:
                 while True:
                     os.write(self.reader, bytes(size))
 
-    def poll(self):
-        """Copies the log. Yields the records of processes that have ended."""
+    def copy_log(self):
         with contextlib.suppress(BlockingIOError):
             if text := self.is_read and os.read(self.reader, 1 << 20).replace(b"\0", b""):
                 with open(self.log, "ab") as log:
                     log.write(text)
+
+    def poll(self):
+        """Copies the log. Yields the records of processes that have ended."""
+        self.copy_log()
         for job, process in list(self.processes.items()):
             if process.poll() is not None:
                 self.processes.pop(job).communicate()
-                yield from ((job, text) for text in self.ending(process.returncode))
+                yield from ((job, text) for text in self.ending(job, process))
 
-    def ending(self, code):
-        return [f"crash exit {code}"]
+    def ending(self, job, process):
+        return [f"crash exit {process.returncode}"]
 
     def close(self):
         self.kill()
@@ -86,7 +89,13 @@ class Worker:
 class Runs(Worker):
     """One `latchctl run` for each job. Signals go to latchctl alone, so its guard must end the command."""
 
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        self.cancelled, self.repetitions = set(), 0
+
     def send(self, verb, job, *words):
+        if verb == "cancel":
+            self.cancelled.add(job)
         if verb == "take":
             latch, slots, ttl, how, steps, manner, *options = map(str, words)
             flags = [word for option in options for word in self.flags(*option.split("="))]
@@ -101,7 +110,22 @@ class Runs(Worker):
     def flags(key, value=None):
         return ["--preempt", f"--drain={value}ms"] if key == "preempt" else [f"--{key}={value}" if value else f"--{key}"]
 
-    def ending(self, code):
+    def has_given_up(self):
+        """Whether the log has one more latchctl whose grants all came too late for its command."""
+        self.copy_log()
+        with open(self.log, "ab+") as log:
+            log.seek(0)
+            return log.read().count(b"could not safely get the latch again") > self.repetitions
+
+    def ending(self, job, process):
+        code = process.returncode
+        # That is the right result on a starved machine. The job goes on, as that of a library does after an error.
+        if code == 122 and self.has_given_up():
+            self.repetitions += 1
+            if job in self.cancelled:
+                return ["released", "done"]
+            self.spawn(job, process.args[len(self.command):])
+            return ["error all grants came too late"]
         # Python exits with 1 if SIGINT comes while it starts.
         is_expected = code in (0, 1, 119, 121, 128 + signal.SIGINT, -signal.SIGINT)
-        return ["released", "done"] if is_expected else super().ending(code)
+        return ["released", "done"] if is_expected else super().ending(job, process)
