@@ -167,9 +167,10 @@ class Story:
         paused.click("#pause")
         for tab in self.tabs.values():
             until("the expiry", 20, lambda: count(tab, lane("shard-01") + " :is(.gap, .expired, .free)") == 3)
+            # On a busy machine the expiry comes before the jobs and the deletion.
+            until("the lane of the deleted latch", 20, lambda: tab.text(lane(EVIL) + " .now") == "deleted")
             expect("each slot has a track", count(tab, lane("pool") + " .track .failed") == 2
                    and count(tab, lane("pool") + " .track") == 2)
-            expect("the deleted latch keeps its lane", tab.text(lane(EVIL) + " .now") == "deleted")
             for words in ("worker-7 expired after 5.", "inner failed with exit status 3. Nobody took slot 1",
                           "deleted while <script>"):
                 expect(f"the changes tell {words}: {tab.text('#changes')}", words in tab.text("#changes"))
