@@ -167,7 +167,14 @@ func (c *Client) Elect(
 // run releases the grant even if work panics. loss is nil if the grant has lasted without a drain.
 func (g *Grant) run(ctx context.Context, work func(context.Context, *Grant) error) (loss *Error, result error) {
 	defer g.Release()
+	hasFailed := true
+	defer func() {
+		if hasFailed && ctx.Err() == nil {
+			g.handle.look(g.handle.noteFailure)
+		}
+	}()
 	result = work(g.bind(ctx), g)
+	hasFailed = result != nil
 	if loss, _ = g.Err().(*Error); loss == errReleased {
 		// The work has released its grant itself.
 		loss = nil

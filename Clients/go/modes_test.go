@@ -119,6 +119,40 @@ func TestAnElectionStepsDownAndQueuesAgain(t *testing.T) {
 	}
 }
 
+func TestFailedWorkHasAnExitStatusOnlyWithAPriority(t *testing.T) {
+	f, client, ctx := start(t)
+	f.set(func() { f.inMode = grantAll })
+	crash := errors.New("crash")
+	for _, c := range []struct {
+		end      string
+		option   Option
+		isFailed bool
+	}{
+		{"error", Priority(5), true}, {"panic", Preempt(DefaultDrain), true}, {"error", Priority(0), false},
+		{"success", Priority(5), false}, {"cancel", Priority(5), false},
+	} {
+		func() {
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			defer func() { _ = recover() }()
+			_ = client.Elect(ctx, "a", func(context.Context, *Grant) error {
+				switch c.end {
+				case "success":
+					return nil
+				case "panic":
+					panic(crash)
+				case "cancel":
+					cancel()
+				}
+				return crash
+			}, c.option)
+		}()
+		if got := next(t, f.released); (got.ExitStatus != nil) != c.isFailed || c.isFailed && *got.ExitStatus != 1 {
+			t.Error(c.end, got)
+		}
+	}
+}
+
 func TestALateRepetitionOfAPreemptorIsNoTry(t *testing.T) {
 	var r request
 	Preempt(DefaultDrain)(&r)

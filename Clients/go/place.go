@@ -25,6 +25,8 @@ type place struct {
 	over *Error
 	// validUntil lets the program ask its grant without c.mu. It is never later than the grant's end.
 	validUntil atomic.Int64
+	// exitStatus is what the Release reports about the work.
+	exitStatus atomic.Pointer[uint32]
 
 	// The waiter is interrupted by stopWaiting, and learns of other changes by changed.
 	stopWaiting context.CancelFunc
@@ -117,6 +119,13 @@ func (p *place) beginDrain() {
 	}
 	if p.cancelWork != nil {
 		go p.cancelWork()
+	}
+}
+
+// noteFailure lets the cluster see the crash loop of a preferred participant.
+func (p *place) noteFailure(*rules.Member) {
+	if status := uint32(1); (p.priority != 0 || p.preempts) && p.over == nil && !p.isDraining {
+		p.exitStatus.Store(&status)
 	}
 }
 
@@ -242,7 +251,8 @@ func (p *place) sendRelease(ctx context.Context, timeout time.Duration) error {
 		if l.session != nil {
 			return l.sendEnd(a)
 		}
-		_, err := a.latches().Release(a.ctx, &pb.ReleaseRequest{LeaseId: l.id, RequestId: p.member.ID}, a.withTrailer())
+		release := &pb.ReleaseRequest{LeaseId: l.id, RequestId: p.member.ID, ExitStatus: p.exitStatus.Load()}
+		_, err := a.latches().Release(a.ctx, release, a.withTrailer())
 		return err
 	})
 	if err == nil {

@@ -88,6 +88,7 @@ class Node(latch_pb2_grpc.LatchServiceServicer, cluster_pb2_grpc.ClusterServicer
 
     def Release(self, request, context):
         self.seen["release"].append(request.request_id)
+        self.seen["exit"].append(request.exit_status if request.HasField("exit_status") else None)
         self.on_release(context)
         return wire.ReleaseResponse()
 

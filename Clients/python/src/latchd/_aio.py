@@ -125,9 +125,10 @@ class _Hold:
         self._guard = _Guard(grant._one)
         return grant
 
-    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+    async def __aexit__(self, kind: type[BaseException] | None, raised: object = None, *_: object) -> None:
         assert self.grant
         self.was_cancelled = self._guard.end(kind)
+        self.grant._one.note_exit(raised)
         await self.grant._release(kind)
         if self.was_cancelled:
             self.grant.check()
@@ -154,8 +155,8 @@ class AsyncLock(BaseLock[AsyncGrant]):
         self._entries.append(Entry(caller(), grant, frame, _Guard(grant._one)))
         return grant
 
-    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        await self._exit(sys._getframe(1), kind)
+    async def __aexit__(self, kind: type[BaseException] | None, raised: object = None, *_: object) -> None:
+        await self._exit(sys._getframe(1), kind, raised)
 
     def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
         """Runs each call of a coroutine function under the lock."""
@@ -176,10 +177,12 @@ class AsyncLock(BaseLock[AsyncGrant]):
             await grant._begin()
         return grant
 
-    async def _exit(self, frame: FrameType | None, kind: type[BaseException] | None) -> None:
+    async def _exit(self, frame: FrameType | None, kind: type[BaseException] | None, raised: object = None) -> None:
         entry = self._find(frame)
         error, is_own = entry and entry.loss(), entry and entry.guard and entry.guard.end(kind)
         grants = self._leave(entry)
+        if entry and entry.grant in grants:
+            entry.grant._one.note_exit(raised)
         # A cancellation may come during the wait, so the others go first.
         for grant in grants[1:]:
             grant._abandon()

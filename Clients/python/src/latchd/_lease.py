@@ -370,7 +370,9 @@ class Lease:
             return
         everyone, era = self.participants.values(), self.nodes.era
         done = [one for one in everyone if one.member.must_release or not one.member.has_begun]
-        goodbyes = [self._goodbye(one) for one in done] if len(done) < len(everyone) else [self._goodbye(None)]
+        # Only a Release can carry an exit status.
+        may_revoke = len(done) == len(everyone) and not any(one.exit_status for one in done)
+        goodbyes = [self._goodbye(None)] if may_revoke else [self._goodbye(one) for one in done]
         self.finish(loss("closed"))
 
         def check() -> None:
@@ -385,5 +387,6 @@ class Lease:
 
     def _goodbye(self, one: Participant | None) -> tuple[Method[Any], Message]:
         if one:
-            return _calls.RELEASE, wire.ReleaseRequest(lease_id=self.id, request_id=one.member.number)
+            request = wire.ReleaseRequest(lease_id=self.id, request_id=one.member.number, exit_status=one.exit_status)
+            return _calls.RELEASE, request
         return _calls.REVOKE_LEASE, wire.RevokeLeaseRequest(lease_id=self.id)

@@ -53,6 +53,8 @@ class Participant:
         self.alarms: list[Callable[[], object]] = []
         #: The same for `member.drain`.
         self.drain_alarms: list[Callable[[], object]] = []
+        #: What the Release reports about the work.
+        self.exit_status: int | None = None
         # Only the package's thread uses the rest.
         self.is_told = self.is_logged = self.is_asked = False
         #: The task that asks for the place or for its confirmation, and its wait for a renewal.
@@ -87,6 +89,13 @@ class Participant:
     @property
     def must_step_down(self) -> bool:
         return self.wish.steps_down and bool(self.member.drain)
+
+    def note_exit(self, raised: object) -> None:
+        """`raised` ends a block. The cluster sees a crash loop of a preferred participant only by its exit status."""
+        has_failed = raised.code not in (None, 0) if isinstance(raised, SystemExit) else isinstance(raised, Exception)
+        mode = self.wish.mode
+        if has_failed and (mode.priority or mode.preempt) and not self.fault() and not self.must_step_down:
+            self.exit_status = 1
 
     def note(self, told: wire.AcquireResponse) -> None:
         """Keeps what the rules do not need of an answer."""

@@ -76,6 +76,7 @@ class Grant(BaseGrant):
 
     def __exit__(self, *raised: object) -> None:
         try:
+            self._one.note_exit(raised[1] if raised[1:] else None)
             self.release()
         except BaseException:
             self._abandon()
@@ -106,8 +107,8 @@ class Lock(BaseLock[Grant]):
     def __enter__(self) -> Grant:
         return self._enter(self._wish(True, None), sys._getframe(1))
 
-    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        self._exit(sys._getframe(1), kind)
+    def __exit__(self, kind: type[BaseException] | None, raised: object = None, *_: object) -> None:
+        self._exit(sys._getframe(1), kind, raised)
 
     def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
         """Runs each call of a function under the lock. A generator holds it from its first step to its end."""
@@ -143,12 +144,14 @@ class Lock(BaseLock[Grant]):
             job.abort()
             raise
 
-    def _exit(self, frame: FrameType | None, kind: type[BaseException] | None) -> None:
+    def _exit(self, frame: FrameType | None, kind: type[BaseException] | None, raised: object = None) -> None:
         entry = None
         try:
             entry = self._find(frame)
             error = entry and entry.loss()
             for grant in self._leave(entry):
+                if entry and grant is entry.grant:
+                    grant._one.note_exit(raised)
                 grant.release()
         except BaseException:
             # A signal handler may raise anywhere, and that must not leave the latch held.
@@ -213,8 +216,10 @@ class Election:
         self._has_block = True
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, kind: object = None, raised: object = None, *_: object) -> None:
         self._has_block = False
+        if self._grant and self._is_own_work():
+            self._grant._one.note_exit(raised)
         self._close(is_work_over=self._is_own_work())
 
     def _is_own_work(self) -> bool:

@@ -160,6 +160,41 @@ class Modes(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(seen, [(True, True, []), (True, True, [1]), (True, True, [1, 2])])
         self.assertEqual(asyncio.current_task().cancelling(), 0)
 
+    async def test_failed_work_has_an_exit_status_only_with_a_priority(self):
+        self.node.on_mode = grant_all
+        statuses = self.node.seen["exit"]
+        for options, error, status in (
+            ({"priority": 5}, KeyError(), 1), ({"preempt": True}, SystemExit(2), 1), ({}, KeyError(), None),
+            ({"priority": 5}, SystemExit(0), None), ({"priority": 5}, asyncio.CancelledError(), None),
+        ):
+            async def work(_, error=error):
+                raise error
+
+            statuses.clear()
+            for block in (self.client.latch, self.client.lock):
+                with self.assertRaises(type(error)), block("a", **options):
+                    raise error
+            with self.assertRaises(type(error)), self.client.elect("a", **options) as election:
+                for _ in election:
+                    raise error
+            with self.assertRaises(type(error)):
+                await self.tasks.lock("a", **options)(work)(None)
+            with self.assertRaises(type(error)):
+                await self.tasks.elect("a", work, **options)
+            self.assertEqual(statuses, [status] * 5, (options, error))
+
+    def test_a_step_down_or_a_caught_error_is_no_failure(self):
+        self.node.on_mode = grant_all
+        with self.assertRaises(KeyError), self.client.elect("a", priority=5, ttl=RENEWED) as election:
+            grant = next(election)
+            self.drain(1)
+            self.assertTrue(grant.lost.wait(PATIENCE))
+            raise KeyError
+        lock = self.client.lock("a", priority=5, reentrant=True)
+        with lock, self.assertRaises(KeyError), lock:
+            raise KeyError
+        self.assertEqual(self.node.seen["exit"], [None, None])
+
     def test_a_view_has_modes_and_drains(self):
         state = latchd._state.state_of(wire.LatchState(
             holder="a", participants=["a", "b", "c"], priority_pause_ms=5,
