@@ -18,8 +18,15 @@ package protocol NodeDisk: AnyObject, Sendable {
         onFailure: @escaping @Sendable (StorageFailure) -> Void)
     /// Queues one step, and never waits for the disk. Ids ascend by one.
     func persist(_ persist: Persist)
+    /// Does the long part of storing a snapshot before its step, and then calls `done`.
+    func prepare(_ image: MachineImage, done: @escaping @Sendable () -> Void)
     /// Writes the queued steps and closes.
     func close()
+}
+
+extension NodeDisk {
+    /// A disk in virtual time stores a snapshot in one step.
+    package func prepare(_ image: MachineImage, done: @escaping @Sendable () -> Void) { done() }
 }
 
 extension RaftStorage: NodeDisk {}

@@ -13,6 +13,10 @@ struct BatchWriter {
     private let replaceState: Insertion
     private let deleteFrom: Statement
     private let deleteBefore: Statement
+    private var prepared: PreparedSnapshot?
+
+    /// Whether the next transaction writes a portion of a snapshot, even without a step.
+    var isPreparing: Bool { prepared?.isComplete == false }
 
     init(
         _ database: Database, state: StateRow, watermark: Watermark, options: StorageOptions
@@ -36,6 +40,15 @@ struct BatchWriter {
         try watermark.record(batch.state.sequence)
         state = batch.state
         level = max(level, Int64(batch.level))
+        if batch.snapshot != nil { prepared = nil }
+    }
+
+    /// Begins to write a snapshot in portions, unless it is outdated or the level is too low.
+    mutating func prepare(_ image: MachineImage) throws {
+        guard level >= PreparedSnapshot.level, image.position.index > state.snapshotIndex else {
+            return
+        }
+        prepared = try PreparedSnapshot(image, in: database)
     }
 
     /// Marks the database as open or as cleanly closed.
@@ -53,9 +66,14 @@ struct BatchWriter {
     /// Writes the batch. A snapshot and its changes to the log are in the same transaction (B13,
     /// B33).
     private func write(_ batch: MergedBatch) throws {
-        if let snapshot = batch.snapshot {
-            try SnapshotTable.replace(
-                with: snapshot, chunkBytes: options.snapshotChunkBytes, in: database)
+        let chunkBytes = options.snapshotChunkBytes
+        if let snapshot = batch.snapshot, let prepared, prepared.isWhole(of: snapshot) {
+            try SnapshotTable.adopt(snapshot, chunks: prepared.chunks, in: database)
+        } else if let snapshot = batch.snapshot {
+            try SnapshotTable.replace(with: snapshot, chunkBytes: chunkBytes, in: database)
+        } else if isPreparing, batch.state.isOpen {
+            try prepared?.writePortion(
+                beside: state.snapshotIndex, chunkBytes: chunkBytes, in: database)
         }
         if batch.dropsLog {
             try database.execute("DELETE FROM log")

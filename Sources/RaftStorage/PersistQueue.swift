@@ -15,9 +15,13 @@ final class PersistQueue: @unchecked Sendable {
         case finished
     }
 
+    /// See ``RaftStorage/prepare(_:done:)``.
+    typealias Preparation = (image: MachineImage, done: @Sendable () -> Void)
+
     private let condition = NSCondition()
     private var phase = Phase.open
     private var waiting: [Persist] = []
+    private var preparations: [Preparation] = []
     private var inFlight = 0
     private var isWriterAsleep = false
 
@@ -34,10 +38,14 @@ final class PersistQueue: @unchecked Sendable {
     var hasWaiting: Bool { locked { !waiting.isEmpty } }
 
     /// Adds a step. After a close or a failure, the step is dropped and never acknowledged.
-    func add(_ persist: Persist) {
+    func add(_ persist: Persist) { add { waiting.append(persist) } }
+
+    func add(_ preparation: Preparation) { add { preparations.append(preparation) } }
+
+    private func add(by append: () -> Void) {
         let mustWake = locked {
             guard phase == .open else { return false }
-            waiting.append(persist)
+            append()
             defer { isWriterAsleep = false }
             return isWriterAsleep
         }
@@ -45,21 +53,20 @@ final class PersistQueue: @unchecked Sendable {
         if mustWake { condition.broadcast() }
     }
 
-    /// Takes all steps, and waits for the first one. Returns nil when the queue is closed and
-    /// empty.
-    func takeAll() -> [Persist]? {
+    /// Takes all work. If `waits` is true, waits until there is some. Returns nil when the queue is
+    /// closed and has no steps.
+    func takeAll(waits: Bool) -> ([Persist], [Preparation])? {
         locked {
             inFlight = 0
-            while waiting.isEmpty, phase == .open {
+            while waits, waiting.isEmpty, preparations.isEmpty, phase == .open {
                 isWriterAsleep = true
                 condition.wait()
             }
             isWriterAsleep = false
-            guard !waiting.isEmpty else { return nil }
-            let taken = waiting
-            waiting = []
-            inFlight = taken.count
-            return taken
+            guard !waiting.isEmpty || phase == .open else { return nil }
+            defer { (waiting, preparations) = ([], []) }
+            inFlight = waiting.count
+            return (waiting, preparations)
         }
     }
 
@@ -75,7 +82,7 @@ final class PersistQueue: @unchecked Sendable {
     func finish() {
         locked {
             phase = .finished
-            waiting = []
+            (waiting, preparations) = ([], [])
             inFlight = 0
             condition.broadcast()
         }

@@ -184,6 +184,15 @@ package final class RaftStorage: Sendable {
         queue.add(persist)
     }
 
+    /// Writes the bytes of a large snapshot in portions, between the steps. The step that stores it
+    /// afterwards is short. Without that step, nothing changes for the next opening.
+    ///
+    /// - Parameter done: Called once, on any thread, unless the storage closes or fails before.
+    package func prepare(_ image: MachineImage, done: @escaping @Sendable () -> Void) {
+        guard image.data.count > writer.options.snapshotChunkBytes else { return done() }
+        queue.add((image, done))
+    }
+
     /// The number of steps that are queued or being written, for metrics.
     package var queuedCount: Int { queue.count }
 

@@ -1,7 +1,8 @@
 import BinaryCoding
 import RaftCore
 
-/// The one snapshot: a row that describes it, and rows with its bytes.
+/// The one snapshot: a row that describes it, and rows with its bytes. Chunks with another index
+/// are unused (``PreparedSnapshot``).
 enum SnapshotTable {
     /// Replaces the snapshot, within the caller's transaction.
     static func replace(with snapshot: Snapshot, chunkBytes: Int, in database: Database) throws {
@@ -17,6 +18,11 @@ enum SnapshotTable {
             rest = rest.dropFirst(chunkBytes)
             chunks += 1
         }
+        try adopt(snapshot, chunks: chunks, in: database)
+    }
+
+    /// Replaces the snapshot by one whose chunks are written, within the caller's transaction.
+    static func adopt(_ snapshot: Snapshot, chunks: Int64, in database: Database) throws {
         try Insertion(into: .snapshot, of: database, replaces: true).run([
             .integer(1), SQLValue(snapshot.lastIncludedIndex), SQLValue(snapshot.lastIncludedTerm),
             .blob(snapshot.configuration.encoded()), .integer(Int64(snapshot.data.count)),
@@ -70,21 +76,21 @@ enum SnapshotTable {
         func incomplete(_ found: UInt64) -> StorageFailure {
             .snapshotIncomplete(path: database.path, expectedChunks: expected, foundChunks: found)
         }
-        let count = UInt64(try database.integer("SELECT count(*) FROM snapshot_chunk") ?? 0)
+        let own = "FROM snapshot_chunk WHERE last_included_index = \(index.rawValue)"
+        let count = UInt64(try database.integer("SELECT count(*) \(own)") ?? 0)
         guard count == expected else { throw incomplete(count) }
         var data: [UInt8] = []
         data.reserveCapacity(Int(min(bytes, UInt64(Snapshot.maximumBytes))))
-        let rows = try Statement(database, "SELECT * FROM snapshot_chunk ORDER BY number")
-        var number: UInt64 = 0
+        let rows = try Statement(database, "SELECT * \(own) ORDER BY number")
+        var (first, found): (UInt64?, UInt64) = (nil, 0)
         while let values = try rows.nextRow() {
             let row = Row(values, of: .snapshotChunk, in: database)
-            guard try row.natural("number") == number else { throw incomplete(number) }
+            let number = try row.natural("number")
+            first = first ?? number
+            guard number &- found == first else { throw incomplete(found) }
             try row.verify()
-            guard try row.index("last_included_index") == index else {
-                throw row.damaged("it belongs to another snapshot")
-            }
             data.append(contentsOf: try row.bytes("bytes"))
-            number += 1
+            found += 1
         }
         return data
     }

@@ -11,7 +11,7 @@ package struct StorageOptions: Sendable {
     package var level = ClusterConfiguration.newestLevel
     /// The number of pages in the write-ahead log at which a checkpoint runs, once no commit waits.
     /// At twice as many, it runs even if commits wait. So a checkpoint copies a limited number
-    /// of pages, unless one transaction alone (a snapshot) is larger.
+    /// of pages, unless one transaction alone is larger.
     package var checkpointPages = 1_000
     /// The size to which the write-ahead log file is cut after a larger transaction, in bytes.
     package var maximumWALBytes = 16 << 20

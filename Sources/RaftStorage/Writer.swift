@@ -19,12 +19,18 @@ struct Writer: Sendable {
             var writer = try BatchWriter(
                 database, state: state, watermark: watermark, options: options)
             let checkpointer = Checkpointer(database, options: options)
-            while let persists = queue.takeAll() {
+            var awaiting: [@Sendable () -> Void] = []
+            while let (persists, preparations) = queue.takeAll(waits: !writer.isPreparing) {
+                for (image, done) in preparations {
+                    try writer.prepare(image)
+                    awaiting.append(done)
+                }
                 var batch = MergedBatch(after: writer.state)
                 for persist in persists { try batch.add(persist) }
                 try checkpointer.commitWillBegin()
                 try writer.commit(batch)
-                onPersisted(batch.newestID)
+                if !persists.isEmpty { onPersisted(batch.newestID) }
+                while !writer.isPreparing, let done = awaiting.popLast() { done() }
                 try checkpointer.commitDidEnd(othersWait: queue.hasWaiting)
             }
             try writer.mark(isOpen: false)

@@ -15,7 +15,8 @@ struct Cut: Sendable {
     let hasOpened: Bool
 }
 
-/// The steps in bursts. The steps of one burst are queued together and become one transaction.
+/// The steps in bursts. The steps of one burst are queued together and become one transaction,
+/// unless a large snapshot divides them.
 typealias Script = (PersistentState) -> [[Persist]]
 
 /// One process that opens the storage on a disk, writes, and closes it.
@@ -149,7 +150,15 @@ final class Life: Sendable {
             ended.signal()
             return
         }
-        for persist in burst { storage.persist(persist) }
+        // Like a node, it prepares a snapshot of its own while earlier steps are written.
+        let before = burst.prefix { $0.snapshot == nil || $0.resetsLog }
+        for persist in before { storage.persist(persist) }
+        let rest = burst.dropFirst(before.count)
+        guard let snapshot = rest.first?.snapshot else { return }
+        let last = LogPosition(index: snapshot.lastIncludedIndex, term: snapshot.lastIncludedTerm)
+        storage.prepare(MachineImage(after: last, data: snapshot.data)) {
+            for persist in rest { storage.persist(persist) }
+        }
     }
 
     private func persisted(_ id: PersistID, of storage: RaftStorage) {

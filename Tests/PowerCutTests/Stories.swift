@@ -9,6 +9,8 @@ enum Stories: String, CaseIterable, Sendable, CustomTestStringConvertible {
     case append
     case truncation
     case snapshot
+    /// Two snapshots go in portions. The second deletes the chunks of the installed one.
+    case portions
     case install
     /// There are enough transactions for several checkpoints and for a truncation of the
     /// write-ahead log.
@@ -36,6 +38,14 @@ enum Stories: String, CaseIterable, Sendable, CustomTestStringConvertible {
             case .snapshot:
                 let first = work.append(8, bytes: 100, random: &random)
                 return [[first], [work.snapshot(bytes: 7_000, kept: 1, random: &random)]]
+            case .portions:
+                work.level = ClusterConfiguration.newestLevel
+                let first = work.install(bytes: 5_000, random: &random)
+                return [[first]]
+                    + (0..<2).map { _ in
+                        let entries = work.append(2, bytes: 30, random: &random)
+                        return [entries, work.snapshot(bytes: 3_000, kept: 1, random: &random)]
+                    }
             case .install:
                 let first = work.append(3, bytes: 30, random: &random)
                 let last = work.install(bytes: 9_000, random: &random)

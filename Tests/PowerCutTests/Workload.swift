@@ -8,7 +8,12 @@ struct Workload {
 
     init(from state: PersistentState) { self.state = state }
 
-    private static let configuration = ClusterConfiguration(voters: [ServerID(1), ServerID(2)])
+    /// The level that its snapshots bring. From the newest on, large ones are written in portions.
+    var level: UInt8 = 1
+
+    private var configuration: ClusterConfiguration {
+        ClusterConfiguration(members: [1, 2].map { Member(id: ServerID($0)) }, level: level)
+    }
 
     private var snapshotIndex: UInt64 { state.snapshotIndex }
     private var lastIndex: UInt64 { state.lastIndex }
@@ -59,11 +64,11 @@ struct Workload {
         let covered = state.entries.filter { $0.index.rawValue > snapshotIndex }
         guard !covered.isEmpty else { return append(1, bytes: 20, random: &random) }
         let last = covered[random.next(below: covered.count)]
-        let data = random.bytes(bytes)
+        let (data, configuration) = (random.bytes(bytes), configuration)
         return step {
             $0.snapshot = Snapshot(
                 lastIncludedIndex: last.index, lastIncludedTerm: last.term,
-                configuration: Self.configuration, data: data)
+                configuration: configuration, data: data)
             if last.index.rawValue > UInt64(kept) {
                 $0.purgeThrough = LogIndex(last.index.rawValue - UInt64(kept))
             }
@@ -75,11 +80,11 @@ struct Workload {
         let index = lastIndex + 1 + UInt64(random.next(below: 20))
         let entries = entries(random.next(below: 3), from: index + 1, bytes: 30, random: &random)
         let data = random.bytes(bytes)
-        let term = state.currentTerm
+        let (term, configuration) = (state.currentTerm, configuration)
         return step {
             $0.snapshot = Snapshot(
                 lastIncludedIndex: LogIndex(index), lastIncludedTerm: term,
-                configuration: Self.configuration, data: data)
+                configuration: configuration, data: data)
             $0.resetsLog = true
             $0.append = entries
         }
@@ -87,6 +92,7 @@ struct Workload {
 
     mutating func anything(using random: inout SeededGenerator) -> Persist {
         if term == 0 { return vote(for: 1) }
+        if lastIndex > 10 { level = ClusterConfiguration.newestLevel }
         let bytes = random.chance(1, in: 8) ? 3_000 : random.next(below: 60)
         switch random.next(below: 10) {
         case 0: return vote(for: random.chance(1, in: 3) ? nil : UInt16(random.next(below: 3)) + 1)
