@@ -71,6 +71,19 @@ struct KeepAliveBeatsTests {
         }
         #expect(beats.patienceMilliseconds(at: 200_000) == 1_000)
     }
+
+    @Test("a cluster that needs a third of the timeout confirms every second beat")
+    func slowCluster() {
+        var beats = KeepAliveBeats()
+        let states = (0..<5 as Range<UInt64>).map { round in
+            let number = beats.begin(round, [7], at: round * 400)
+            beats.giveUp(at: round * 400 + 333)
+            let early = beats.takeComplete()
+            beats.settle(number, 0, .renewed(timeout: 1_000, nil), at: round * 400 + 333)
+            return (early ?? beats.takeComplete())?.sessions.first?.state
+        }
+        #expect(states == [.alive, .jeopardy, .alive, .jeopardy, .alive])
+    }
 }
 
 @Suite("The grant in the answer to a beat")

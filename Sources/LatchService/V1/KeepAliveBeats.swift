@@ -23,6 +23,8 @@ struct KeepAliveBeats {
     /// with a timeout below `window` is renewed within each window.
     private var shortestTimeout = UInt64.max
     private var shortestRenewedAt: UInt64 = 0
+    /// Whether the last beat that ended was given up.
+    private var isSlow = false
 
     /// In milliseconds. Longer timeouts do not change the time limit of a beat.
     private static let window: UInt64 = 5_000
@@ -83,6 +85,7 @@ struct KeepAliveBeats {
         }
         guard let place = place(of: number) else { return }
         beats.modify(place) { $0.settle(position, decision) }
+        if beats[place].unsettled == 0 { isSlow = false }
     }
 
     /// The deadline of the oldest beat. Later beats are answered after it anyway.
@@ -92,6 +95,7 @@ struct KeepAliveBeats {
     mutating func giveUp(at milliseconds: UInt64) {
         var place = beats.startIndex
         while place != beats.endIndex, beats[place].deadline <= milliseconds {
+            if beats[place].unsettled > 0 { isSlow = true }
             beats.modify(place) { $0.unsettled = 0 }
             beats.formIndex(after: &place)
         }
@@ -106,10 +110,11 @@ struct KeepAliveBeats {
     }
 
     /// Returns the time limit for a beat in milliseconds: a fifth of the shortest session timeout.
-    /// So the client can still ask other nodes before a session expires.
+    /// So the client can still ask other nodes before a session expires. If it stays, its next beat
+    /// gets half of the timeout. Otherwise a cluster that is only slow would never confirm one.
     func patienceMilliseconds(at milliseconds: UInt64) -> UInt64 {
         let isOutdated = milliseconds >= shortestRenewedAt + 2 * Self.window
-        return isOutdated ? 1_000 : min(max(shortestTimeout / 5, 50), 1_000)
+        return isOutdated ? 1_000 : min(max(shortestTimeout / (isSlow ? 2 : 5), 50), 1_000)
     }
 
     /// Returns the position of an unanswered beat.

@@ -131,12 +131,17 @@ func holders() {
 			sent := time.Now()
 			deadline := sent.Add(validFor(once()))
 			holding.Done()
+			// A renewal lasts from its first try until the cluster confirms one.
+			var firstTry time.Time
 			for last, pause := false, *ttl/3; !last; {
 				time.Sleep(time.Until(sent.Add(pause)))
 				sent, last = time.Now(), stopped.Load()
+				if firstTry.IsZero() {
+					firstTry = sent
+				}
 				state := once()
 				mutex.Lock()
-				times = append(times, time.Since(sent))
+				times = append(times, time.Since(firstTry))
 				mutex.Unlock()
 				if time.Now().After(deadline) || state.numberAt(2) == stateLost || state.numberAt(4) > 0 {
 					lost.Add(1)
@@ -145,7 +150,7 @@ func holders() {
 				// Like the libraries, a holder soon repeats a renewal that was not confirmed.
 				pause = *ttl / 20
 				if state.numberAt(2) == stateAlive {
-					deadline, pause = sent.Add(validFor(state)), *ttl/3
+					deadline, pause, firstTry = sent.Add(validFor(state)), *ttl/3, time.Time{}
 				}
 			}
 		}(number)
