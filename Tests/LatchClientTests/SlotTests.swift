@@ -125,6 +125,30 @@ struct SlotTests {
         }
     }
 
+    @Test("work that throws has the exit status 1, but only with a priority or preemption")
+    func failedWork() async throws {
+        struct Crash: Error {}
+        try await ScriptedLeases.with { leases, _, client in
+            let crash: @Sendable (Grant) async throws -> Void = { _ in throw Crash() }
+            let cancelled: @Sendable (Grant) async throws -> Void = { _ in
+                throw CancellationError()
+            }
+            let reporting: @Sendable (Grant) async throws -> Void = { grant in
+                grant.report(exitStatus: 7)
+                throw Crash()
+            }
+            try? await client.withLatch("a", ttl: long, priority: 5, crash)
+            try? await client.withLatch("a", ttl: long, preempt: true, crash)
+            try? await client.withLatch("a", ttl: long, crash)
+            try? await client.withLatch("a", ttl: long, priority: 5, cancelled)
+            try? await client.withLatch("a", ttl: long, priority: 5, reporting)
+            try await client.withLatch("a", ttl: long, priority: 5) { _ in }
+            try await eventually("all are released") { leases.seen.releases.count == 6 }
+            let expected: [UInt32?] = [1, 1, nil, nil, 7, nil]
+            #expect(leases.seen.exitStatuses == expected)
+        }
+    }
+
     @Test("grants of two slots differ, even with one token")
     func identity() {
         let grants = [0, 1, 1].map { Grant(fencingToken: 7, term: 1, slot: $0, deadline: .now) }

@@ -25,12 +25,21 @@ final class ParticipantLog: Sendable {
     }
 
     /// Runs the program's work, so that the log can tell if it waits for its own latch.
+    /// Reports the failure of a preferred participant, by which the cluster sees a crash loop.
     static func work<Value>(
         under grant: Grant, of request: ParticipationRequest,
         _ body: @Sendable (Grant) async throws -> Value
     ) async throws -> Value {
-        try await $held.withValue(held + request.names.map { ($0, grant) }) {
-            try await body(grant)
+        do {
+            return try await $held.withValue(held + request.names.map { ($0, grant) }) {
+                try await body(grant)
+            }
+        } catch {
+            let isPreferred: Bool = request.mode.priority != 0 || request.mode.preempt != nil
+            if isPreferred, !(error is CancellationError), !Task.isCancelled, !grant.isDraining {
+                grant.reportFailure()
+            }
+            throw error
         }
     }
 
