@@ -122,31 +122,32 @@ struct AccessStoryTests {
     func withdrawal() async throws {
         try await TestCluster.withCertificates { cluster in
             try await cluster.begin(with: ["payments"])
-            _ = try await cluster.access("allow", "payments", "hold", "payments/*")
             let client = try await cluster.client(as: "payments")
-            let hold = try await client.hold("payments/primary", ttl: .seconds(6))
-            let grant = try await eventually("a grant") { hold.grant }
-
-            _ = try await cluster.access("drop", "payments")
-            _ = try await eventually("it is in jeopardy") {
-                if case .jeopardy = hold.state { true } else { nil }
-            }
-            _ = try await cluster.access("allow", "payments", "hold", "payments/*")
-            _ = try await eventually("it holds for sure") {
-                if case .holding = hold.state { true } else { nil }
-            }
-            #expect(hold.grant?.fencingToken == grant.fencingToken)
-
             let admin = try await cluster.client(as: "admin")
-            let next = try await admin.hold("payments/primary", ttl: .seconds(600))
-            _ = try await cluster.access("drop", "payments")
-            let after = try await eventually("the next holder") { next.grant }
-            #expect(!grant.isValid && after.fencingToken > grant.fencingToken)
-            #expect(hold.state == .lost(.failed("the right to hold the latch was withdrawn")))
-            let why = try await cluster.latchctl(["why", "payments/primary"], as: "admin").text
-            #expect(
-                why.contains("right of payments to hold it was withdrawn by admin"), "\(why)")
-            try await next.leave()
+            try await withShortTime(6_000) { ttl in
+                let name = "payments/\(ttl)"
+                _ = try await cluster.access("allow", "payments", "hold", "payments/*")
+                let hold = try await client.hold(name, ttl: .milliseconds(ttl))
+                let grant = try await hold.grantInTime()
+
+                _ = try await cluster.access("drop", "payments")
+                try await until("it is in jeopardy") { hold.state != .holding(grant) }
+                try inTime(hold.state == .jeopardy(grant), "\(hold.state)")
+                _ = try await cluster.access("allow", "payments", "hold", "payments/*")
+                try await until("it holds for sure") { hold.state != .jeopardy(grant) }
+                try inTime(hold.state == .holding(grant), "\(hold.state)")
+
+                let next = try await admin.hold(name, ttl: .seconds(600))
+                _ = try await cluster.access("drop", "payments")
+                let after = try await eventually("the next holder") { next.grant }
+                try hold.checkRenewals()
+                #expect(!grant.isValid && after.fencingToken > grant.fencingToken)
+                #expect(hold.state == .lost(.failed("the right to hold the latch was withdrawn")))
+                let why = try await cluster.latchctl(["why", name], as: "admin").text
+                #expect(
+                    why.contains("right of payments to hold it was withdrawn by admin"), "\(why)")
+                try await next.leave()
+            }
         }
     }
 

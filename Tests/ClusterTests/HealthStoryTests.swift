@@ -25,7 +25,8 @@ struct HealthStoryTests {
             let second = try await cluster.leader(except: [first])
             let log = await cluster.log(of: first)
             #expect(log.contains("the disk does not answer"), "\(log)")
-            try await #expect(tool.run(["run", "job", "--", "true"]).code == 0)
+            try await #expect(
+                Tool(cluster).run(["run", "job", "--ttl", "10m", "--", "true"]).code == 0)
             let doctor = try await tool.run(["doctor", "--samples", "5"])
             #expect(doctor.code == 2 && doctor.text.contains("BAD  Node \(first): the disk"))
 
@@ -37,24 +38,34 @@ struct HealthStoryTests {
 
     @Test("members shows a killed node at once, and --wait tells an outage from a busy latch")
     func outage() async throws {
+        try await withShortTime(3_000) { try await outage(wait: $0) }
+    }
+
+    private func outage(wait: UInt64) async throws {
         try await TestCluster.withCluster(timing: .quick) { cluster in
             let tool = Tool(cluster, timeout: nil)
             let leader = try await cluster.leader()
             let others = cluster.ids.filter { $0 != leader }
             await cluster.kill(others[0])
-            let members = try await tool.run(["members"]).text
+            // The two other nodes may hold an election at any time.
+            let patient = Tool(cluster)
+            let members = try await patient.run(["members"]).text
             #expect(members.contains("SILENT"), "\(members)")
             #expect(members.contains("Voters: 3. The cluster wants 3."), "\(members)")
 
-            let holder = try tool.start(["hold", "job", "--ttl", "10m"])
+            let holder = try patient.start(["hold", "job", "--ttl", "10m"])
             defer { holder.kill() }
             try await holder.wait(for: "HOLDING")
-            let busy = try await tool.run(
-                ["run", "--wait", "1s", "job", "--", "true"])
+            let busy = try await patient.run(
+                ["run", "--wait", "\(wait / 3)ms", "--ttl", "10m", "job", "--", "true"])
+            try inTime(busy.code == 124 || busy.text.contains("waiting"), busy.text)
             #expect(busy.code == 124, "\(busy.text)")
-            let waiter = try tool.start(["run", "--wait", "3s", "job", "--", "true"])
-            try await waiter.wait(for: "waiting, behind")
+            let began = ContinuousClock.now
+            let waiter = try tool.start(
+                ["run", "--wait", "\(wait)ms", "--ttl", "10m", "job", "--", "true"])
+            try await waiter.waitInTime(for: "waiting, behind")
             await cluster.kill(others[1])
+            try inTime(.now < began + .milliseconds(wait), "the outage came after the wait")
             try await #expect(waiter.exit() == 122, "\(waiter.output)")
 
             await cluster.kill(leader)

@@ -36,10 +36,10 @@ struct HoldSiteTests {
                 "--http", "127.0.0.1:\(port)",
             ])
         }
-        let a = try hold("a", first, "1m")
+        let a = try hold("a", first, "10m")
         defer { a.kill() }
         try await a.wait(for: "published")
-        let b = try hold("b", second, "1m")
+        let b = try hold("b", second, "10m")
         defer { b.kill() }
         let waiting = try await eventually("b knows the holder") {
             let answer = try await ask(second)
@@ -52,7 +52,7 @@ struct HoldSiteTests {
         let token = try #require(a.output.firstMatch(of: #/token (\d+)/#)).1
         #expect(holding.contains(#"{"fencing_token":"\#(token)","holder":"a","holding":true"#))
         let remaining = try #require(holding.firstMatch(of: #/"remaining_ms":(\d+)/#)).1
-        #expect((1...60_000).contains(Int(remaining) ?? 0))
+        #expect((1...600_000).contains(Int(remaining) ?? 0))
         let statuses = [
             (first, "OPTIONS /leader", 200), (second, "OPTIONS /leader", 503),
             (first, "HEAD /leader?x=1", 200), (second, "GET /", 200), (first, "GET /lead", 404),
@@ -79,20 +79,75 @@ struct HoldSiteTests {
 
         a.send(SIGTERM)
         try await #expect(a.exit() == 0)
-        let paused = try hold("d", first, "3s")
-        defer { paused.kill() }
-        try await paused.wait(for: "waiting")
-        try await #expect(tool.run(["handover", "site", "d"]).code == 0)
-        try await paused.wait(for: "HOLDING")
-        // The kernel keeps these requests until the process goes on.
-        // It may end without an answer.
-        paused.send(SIGSTOP)
-        let late = (0..<8).map { _ in Task { try? await ask(first) } }
-        try await until("b holds") {
-            try await ask(second).hasPrefix("HTTP/1.1 200 ")
+        try await withShortTime(3_000) { ttl in
+            let paused = try hold("d", first, "\(ttl)ms")
+            defer { paused.kill() }
+            try await paused.waitInTime(for: "waiting")
+            let handover = try await tool.run(["handover", "site", "d"])
+            try inTime(handover.code != 4, handover.text)
+            #expect(handover.code == 0, "\(handover.text)")
+            try await paused.waitInTime(for: "HOLDING")
+            // The kernel keeps these requests until the process goes on.
+            // It may end without an answer.
+            paused.send(SIGSTOP)
+            let late = (0..<8).map { _ in Task { try? await ask(first) } }
+            try await until("b holds") {
+                try await ask(second).hasPrefix("HTTP/1.1 200 ")
+            }
+            paused.send(SIGCONT)
+            for answer in late { #expect(await answer.value?.hasPrefix("HTTP/1.1 200 ") != true) }
+            try await #expect(paused.exit() == 3)
         }
-        paused.send(SIGCONT)
-        for answer in late { #expect(await answer.value?.hasPrefix("HTTP/1.1 200 ") != true) }
-        try await #expect(paused.exit() == 3)
+    }
+
+    @Test("at a drain /leader gives 503, and the latch passes on only after every promise")
+    func drain() async throws {
+        try await withShortTime(1_500) { try await drain(ttl: $0) }
+    }
+
+    private func drain(ttl: UInt64) async throws {
+        let tool = Tool(try await SharedCluster.get())
+        let (name, port) = ("drained-site-\(ttl)", FreePorts.takeOne())
+        let a = try tool.start([
+            "hold", name, "--participant", "a", "--ttl", "\(ttl)ms", "--http", "127.0.0.1:\(port)",
+        ])
+        defer { a.kill() }
+        try await a.waitInTime(for: "HOLDING")
+        let b = try tool.start(["hold", name, "--participant", "b", "--ttl", "10m"])
+        defer { b.kill() }
+        try await b.wait(for: "joined")
+
+        /// Waits for a 200, and returns a moment up to which it has promised the latch.
+        func promise() async throws -> ContinuousClock.Instant {
+            let end = try await eventually("a 200") { () -> ContinuousClock.Instant? in
+                let sent = ContinuousClock.now
+                guard a.isRunning else { return sent }
+                let answer = try await ask(port)
+                guard answer.hasPrefix("HTTP/1.1 200 ") else { return nil }
+                let left = answer.firstMatch(of: #/"remaining_ms":(\d+)/#).flatMap { Int($0.1) }
+                return left.map { sent + .milliseconds($0) }
+            }
+            try inTime(a.isRunning, a.output)
+            return end
+        }
+
+        let promised = try await promise()
+        let handover = try tool.start(["handover", name, "b", "--drain", "1h"])
+        defer { handover.kill() }
+        try await a.waitInTime(for: "DRAINING")
+        let during = try? await ask(port)
+        try await b.wait(for: "HOLDING")
+        let passed = ContinuousClock.now
+        try await a.waitInTime(for: "waiting, behind b")
+        #expect(during?.hasPrefix("HTTP/1.1 503 ") == true && passed >= promised)
+        try await #expect(handover.exit() == 0 && handover.output.contains("no overlap"))
+
+        // An eviction ends it.
+        b.send(SIGTERM)
+        _ = try await promise()
+        let eviction = try await tool.run(["evict", name, "a", "--drain", "1h"])
+        try await #expect(a.exit() == 3)
+        try inTime(a.output.contains("LOST: an operator"), a.output)
+        #expect(eviction.code == 0 && eviction.text.contains("no overlap"), "\(eviction.text)")
     }
 }

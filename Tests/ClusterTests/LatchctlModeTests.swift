@@ -25,10 +25,11 @@ struct LatchctlModeTests {
 
     @Test("a drain, a preemption, a group and readers pass a latch on without overlap")
     func modes() async throws {
-        try await TestCluster.withCluster(timing: .quick) { cluster in
+        try await TestCluster.withCluster { cluster in
             let tool = Tool(cluster)
             try await drain(tool)
             try await preempt(tool)
+            try await calledOff(tool)
             try await groupAndReaders(tool)
         }
     }
@@ -68,24 +69,57 @@ struct LatchctlModeTests {
         _ = try await spare.exit()
     }
 
+    private func calledOff(_ tool: Tool) async throws {
+        let command = """
+            n=0; trap 'n=$((n + 1)); echo "asked $n"' TERM
+            echo works; while [ $n -lt 2 ]; do sleep 0.02; done; exit 0
+            """
+        let tough = try tool.start(
+            ["run", "off", "--ttl", "5m", "--participant", "tough", "--", "sh", "-c", command])
+        try await tough.wait(for: "works")
+        let rival = try await start(
+            tool, "hold off --ttl 5m --priority 1 --preempt --drain 1h", until: "waiting")
+        try await tough.wait(for: "asked 1")
+        rival.send(SIGTERM)
+        try await tough.wait(for: "called off")
+        try await #expect(tool.run(["evict", "off", "tough", "--drain", "1h"]).code == 0)
+        try await #expect(tough.exit() == 119 && tough.output.contains("asked 2"))
+    }
+
     private func groupAndReaders(_ tool: Tool) async throws {
         let reader = try await start(tool, "hold b --shared --ttl 5m", until: "as a reader")
-        let mode = ["--shared", "--once", "--", "sh", "-c", "echo is $LATCHD_MODE"]
+        let mode = ["--shared", "--once", "--ttl", "5m", "--", "sh", "-c", "echo is $LATCHD_MODE"]
         try await #expect(tool.run(["run", "b"] + mode).text.contains("is shared"))
         // The group holds a while it waits, and that is no unused term.
-        let late = try await tool.run(["run", "a", "--also", "b", "--wait", "300ms", "--", "true"])
-        #expect(late.code == 124, "\(late.text)")
+        try await withShortTime(300) { wait in
+            let late = try await tool.run([
+                "run", "a", "--also", "b", "--ttl", "5m", "--wait", "\(wait)ms", "--", "true",
+            ])
+            try inTime(late.code == 124 || late.text.contains("waiting"), late.text)
+            #expect(late.code == 124, "\(late.text)")
+        }
+        // A group that still waits answers an eviction at once.
+        let evicted = try await start(tool, "run a --also b --participant out", until: " in b")
+        try await #expect(tool.run(["evict", "a", "out", "--drain", "1h"]).code == 0)
+        try await #expect(evicted.exit() == 121 && !evicted.output.contains("works"))
         let group = try await start(tool, "run a --also b --participant both", until: " in b")
         try await #expect(tool.run(["run", "b"] + mode).code == 123)
-        // A preemptor takes a from the waiting group, which queues again.
-        let first = ["run", "a", "--priority", "1", "--preempt", "--drain", "1ms", "--", "true"]
-        try await #expect(tool.run(first).code == 0)
+        // A preemptor takes a from the waiting group at once, and the group queues again.
+        for time in ["1h", "1ms"] {
+            try await until("the group has a") {
+                try await tool.run(["get", "a"]).text.contains("holder     both")
+            }
+            let first = [
+                "run", "a", "--ttl", "5m", "--priority", "1", "--preempt", "--drain", time,
+            ]
+            try await #expect(tool.run(first + ["--", "true"]).code == 0)
+        }
         reader.send(SIGTERM)
         try await group.wait(for: "works")
         let token = try await tool.run(["get", "b"]).text.firstMatch(of: #/token +(\d+)/#)
         #expect(group.output.contains(" \(try #require(token).1)."), "\(group.output)")
         try await #expect(tool.run(["evict", "b", "both", "--force"]).code == 0)
         try await #expect(group.exit() == 121)
-        try await #expect(tool.run(["run", "a", "--once", "--", "true"]).code == 0)
+        try await #expect(tool.run(["run", "a", "--ttl", "5m", "--once", "--", "true"]).code == 0)
     }
 }

@@ -24,7 +24,7 @@ struct LatchctlRunChaosTests {
                 let story = await contest.story()
                 // The commands are judged in any case, and the first error is the one to report.
                 try? await contest.end()
-                throw error is RunRig.TooSlow ? error : ClusterFailure(cause: error, logs: story)
+                throw error is TooSlow ? error : ClusterFailure(cause: error, logs: story)
             }
             try await contest.end()
             print(try await contest.summary())

@@ -117,19 +117,12 @@ final class RunRig: Sendable {
 
     func waitForBeats() async throws { try await until("beats") { try beats().count > 3 } }
 
-    struct TooSlow: Error {}
-
-    /// Runs a test that needs a short TTL, in milliseconds. If the machine is too slow to start a
-    /// command within that TTL, the test begins again with a longer one.
-    static func withShortTTL(
-        _ ttl: UInt64 = 1_000, _ body: (RunRig, UInt64) async throws -> Void
-    ) async throws {
-        do {
+    /// Runs a test that needs a short TTL on its own cluster, as ``withShortTime(_:_:)`` does.
+    static func withShortTTL(_ body: (RunRig, UInt64) async throws -> Void) async throws {
+        try await withShortTime(1_000) { ttl in
             try await TestCluster.withCluster(timing: .quick) { cluster in
                 try await with(cluster) { try await body($0, ttl) }
             }
-        } catch let failure as ClusterFailure where failure.cause is TooSlow && ttl < 9_000 {
-            try await withShortTTL(3 * ttl, body)
         }
     }
 
@@ -147,7 +140,7 @@ final class RunRig: Sendable {
             beat = try beats().suffix(1).first { $0.kind == "beat" && $0.time >= now }
             return beat != nil || losses() > most
         }
-        guard let beat else { throw TooSlow() }
+        guard let beat else { throw TooSlow(description: "no command runs") }
         return beat
     }
 

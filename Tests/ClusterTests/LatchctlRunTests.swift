@@ -12,11 +12,16 @@ struct LatchctlRunTests {
         try await RunRig.with(SharedCluster.get(), body)
     }
 
+    /// Runs a test that needs a short TTL, as ``withShortTime(_:_:)`` does.
+    private func withRig(ttl: UInt64, _ body: (RunRig, String) async throws -> Void) async throws {
+        try await withShortTime(ttl) { ttl in try await withRig { try await body($0, "\(ttl)ms") } }
+    }
+
     @Test(
         "the command finds its grant in the environment, and in a file that every renewal updates"
     )
     func environment() async throws {
-        try await withRig { rig in
+        try await withRig(ttl: 3_000) { rig, ttl in
             let command = """
                 echo "env $LATCHD_LATCH $LATCHD_NAMESPACE $LATCHD_PARTICIPANT $LATCHD_FENCING_TOKEN"
                 cat "$LATCHD_DEADLINE_FILE"
@@ -25,8 +30,9 @@ struct LatchctlRunTests {
                 echo moved "$LATCHD_DEADLINE_FILE"; exit 7
                 """
             let (code, text) = try await rig.run([
-                "env job", "--participant", "me", "--ttl", "3s", "--", "sh", "-c", command,
+                "env job", "--participant", "me", "--ttl", ttl, "--", "sh", "-c", command,
             ])
+            try inTime(code != RunExit.lost && code != RunExit.unreachable, text)
             #expect(code == 7, "\(text)")
             #expect(text.contains("env env job default me "), "\(text)")
             #expect(text.contains("\"fencing_token\" : \""), "\(text)")
@@ -41,7 +47,7 @@ struct LatchctlRunTests {
     func exitCodes() async throws {
         try await withRig { rig in
             func code(_ arguments: [String]) async throws -> Int32 {
-                try await rig.run(arguments).code
+                try await rig.run(["--ttl", "10m"] + arguments).code
             }
             try await #expect(code(["codes", "--", "true"]) == 0)
             try await #expect(code(["codes", "--", "sh", "-c", "kill -TERM $$"]) == 143)
@@ -52,7 +58,11 @@ struct LatchctlRunTests {
             for once in [["--if-free"], ["--once"], ["--wait", "0s"]] {
                 try await #expect(code(["codes"] + once + ["--", "true"]) == 123)
             }
-            try await #expect(code(["codes", "--wait", "300ms", "--", "true"]) == 124)
+            try await withShortTime(300) { wait in
+                let late = try await rig.run(["codes", "--wait", "\(wait)ms", "--", "true"])
+                try inTime(late.code == 124 || late.text.contains("waiting"), late.text)
+                #expect(late.code == 124, "\(late.text)")
+            }
             // latchctl passes SIGTERM on to the command, and ends with the command's result.
             holder.send(SIGTERM)
             let end = try await holder.exit()
@@ -70,22 +80,26 @@ struct LatchctlRunTests {
         "if latchctl is stopped, jeopardy is reported, and the command ends before the next one"
     )
     func stopped() async throws {
-        try await withRig { rig in
+        try await withRig(ttl: 2_000) { rig, ttl in
             let told = rig.folder.appendingPathComponent("jeopardy")
             let process = try rig.start(
-                ["stop", "--ttl", "2s", "--on-jeopardy", "touch '\(told.path)'"] + rig.beating)
-            try await rig.waitForBeats()
+                ["stop", "--ttl", ttl, "--on-jeopardy", "touch '\(told.path)'"] + rig.beating)
+            defer { process.kill() }
+            try await until("beats") { try !process.isRunning || rig.beats().count > 3 }
+            try inTime(process.isRunning, process.output)
             let lock = rig.folder.appendingPathComponent("lock").path
             let heir = try rig.start(["stop", "--ttl", "10m", "--", "flock", "-n", lock, "true"])
-            try await heir.wait(for: "waiting, behind")
+            try await heir.waitInTime(for: "waiting, behind")
             process.send(SIGSTOP)
             try await #expect(heir.exit() == 0, "\(heir.output)")
-            #expect(FileManager.default.fileExists(atPath: told.path))
+            let wasTold = FileManager.default.fileExists(atPath: told.path)
             process.send(SIGCONT)
             let code = try await process.exit()
             #expect(code == RunExit.lost, "\(process.output)")
             #expect(process.output.contains("JEOPARDY"))
-            try #expect(rig.beats().contains { $0.kind == "term" })
+            // SIGKILL does not wait for a process that gets no processor.
+            try inTime(wasTold, "the command for jeopardy has not run")
+            try inTime(rig.beats().contains { $0.kind == "term" }, "no SIGTERM was handled")
         }
     }
 
@@ -146,7 +160,8 @@ struct LatchctlRunTests {
             let child =
                 #"(while [ -e "$dir/wait" ]; do sleep 0.1; done; echo stayed >> "$dir/beats.log")"#
             let (code, text) = try await run(
-                after: #"touch "$dir/wait"; { \#(child) & }"#, ["foreign", "--", "true"], in: rig)
+                after: #"touch "$dir/wait"; { \#(child) & }"#,
+                ["foreign", "--ttl", "10m", "--", "true"], in: rig)
             try FileManager.default.removeItem(at: rig.folder.appendingPathComponent("wait"))
             #expect(code == 0 && text.contains("did not start"), "\(text)")
             try await until("the other child's work") {
@@ -180,7 +195,7 @@ struct LatchctlRunTests {
 
     /// A command that ends with 7 after three renewals of its latch.
     private static let renewed = [
-        "--ttl", "3s", "--", "sh", "-c",
+        "--", "sh", "-c",
         """
         for number in 1 2 3; do
           last=$(cat "$LATCHD_DEADLINE_FILE")
@@ -201,10 +216,11 @@ struct LatchctlRunTests {
             """,
         ])
     func unread(preparation: String) async throws {
-        try await withRig { rig in
+        try await withRig(ttl: 3_000) { rig, ttl in
             let (code, text) = try await run(
                 after: preparation, redirection: "2>&4",
-                ["unread-\(preparation.count)"] + Self.renewed, in: rig)
+                ["unread-\(preparation.count)", "--ttl", ttl] + Self.renewed, in: rig)
+            try inTime(code != RunExit.lost && code != RunExit.unreachable, "exit code \(code)")
             #expect(code == 7, "\(text)")
         }
     }
@@ -218,7 +234,7 @@ struct LatchctlRunTests {
             let command = "\(listing("command", "$$")); \(listing("guard", "$PPID"))"
             let (code, text) = try await run(
                 after: "exec 9>>\"$dir/lock\"; \(listing("before", "$$"))",
-                ["descriptors", "--", "sh", "-c", command], in: rig)
+                ["descriptors", "--ttl", "10m", "--", "sh", "-c", command], in: rig)
             #expect(code == 0, "\(text)")
             func targets(of name: String) -> [Substring] {
                 text.split(separator: "\n").compactMap { line in
@@ -264,7 +280,7 @@ struct LatchctlRunTests {
             ])
             #expect(code == 3)
             #expect(text.contains("left processes behind"), "\(text)")
-            let next = try await rig.run(["left", "--if-free", "--", "true"])
+            let next = try await rig.run(["left", "--ttl", "10m", "--if-free", "--", "true"])
             #expect(next.code == 0, "\(next.text)")
         }
     }

@@ -51,24 +51,42 @@ struct LatchctlTests {
 
     @Test("hold and watch survive a kill of the leader, and a killed holder is replaced")
     func failover() async throws {
+        try await withShortTime(2_000) { try await failover(ttl: $0) }
+    }
+
+    private func failover(ttl: UInt64) async throws {
         try await TestCluster.withCluster { cluster in
             let tool = Tool(cluster)
             let watch = try tool.start(["watch", "job"])
-            let first = try tool.start(["hold", "job", "--participant", "a", "--ttl", "2s"])
-            try await first.wait(for: "HOLDING token")
+            let first = try tool.start(["hold", "job", "--participant", "a", "--ttl", "\(ttl)ms"])
+            defer { for process in [watch, first] { process.kill() } }
+            try await first.waitInTime(for: "HOLDING token")
             let second = try tool.start(["hold", "job", "--participant", "b", "--ttl", "10m"])
-            try await second.wait(for: "waiting, behind a")
-            try await watch.wait(for: "waiting: b")
+            defer { second.kill() }
+            try await until("b waits") {
+                !first.isRunning
+                    || second.output.contains("behind a") && watch.output.contains("waiting: b")
+            }
+            try inTime(first.isRunning, first.output)
 
             let leader = try await cluster.leader()
             await cluster.kill(leader)
             _ = try await cluster.leader()
-            // Wait for longer than the timeout. Keep-alives through the other nodes keep the
-            // sessions alive.
-            try await Task.sleep(for: .milliseconds(2_500))
-            #expect(first.isRunning && second.isRunning)
-            #expect(!first.output.contains("LOST"), "\(first.output)")
-            let before = try await token(tool, holder: "a")
+            // Keep-alives through the other nodes let the holder outlast a lease that gets none.
+            let client = try await cluster.client()
+            let began = try await client.history("job").logTime
+            try await until("a TTL has passed in the log") {
+                guard first.isRunning else { return true }
+                // A write moves the log time.
+                try await client.writeNothing(within: .seconds(hangGuard))
+                return try await client.history("job").logTime - began > .milliseconds(ttl)
+            }
+            let latch = try await client.latch("job")
+            try inTime(first.isRunning && latch.holder == "a", first.output)
+            #expect(second.isRunning)
+            let shown = try #require(first.output.firstMatch(of: #/token (\d+)/#)).1
+            let before = try #require(UInt64(shown))
+            #expect(latch.fencingToken == before)
 
             first.kill()
             try await second.wait(for: "HOLDING token")
@@ -110,7 +128,7 @@ struct LatchctlTests {
     func deleteMany() async throws {
         try await TestCluster.withCluster(of: 1) { cluster in
             let tool = Tool(cluster)
-            let held = try tool.start(["hold", "order-7", "--participant", "a"])
+            let held = try tool.start(["hold", "order-7", "--participant", "a", "--ttl", "10m"])
             try await held.wait(for: "HOLDING token")
             // Use more latches than one step deletes.
             let client = try await cluster.client()
@@ -138,11 +156,11 @@ struct LatchctlTests {
     func operating() async throws {
         let tool = Tool(try await SharedCluster.get())
         let first = try tool.start(
-            ["hold", "job", "--participant", "a", "--publish", "10.0.0.1:80"])
+            ["hold", "job", "--participant", "a", "--ttl", "10m", "--publish", "10.0.0.1:80"])
         try await first.wait(for: "published 10.0.0.1:80")
         try await #expect(
             tool.run(["get", "job"]).text.contains("value      10.0.0.1:80\n"))
-        let second = try tool.start(["hold", "job", "--participant", "b"])
+        let second = try tool.start(["hold", "job", "--participant", "b", "--ttl", "10m"])
         try await second.wait(for: "waiting, behind a")
 
         let token = try await token(tool, holder: "a")
@@ -175,9 +193,13 @@ struct LatchctlTests {
     func changes() async throws {
         try await TestCluster.withCluster(of: 1) { cluster in
             let tool = Tool(cluster)
-            let first = try tool.start(["hold", "job", "--participant", "a", "--json"])
+            let first = try tool.start([
+                "hold", "job", "--participant", "a", "--ttl", "10m", "--json",
+            ])
             try await first.wait(for: #"{"event":"holding","#)
-            let second = try tool.start(["hold", "job", "--participant", "b", "--quiet"])
+            let second = try tool.start([
+                "hold", "job", "--participant", "b", "--ttl", "10m", "--quiet",
+            ])
             try await until("b waits") {
                 try await tool.run(["queue", "job"]).text.contains("  b  ")
             }

@@ -123,12 +123,19 @@ struct LeaseLibraryTests {
 
     @Test("a dropped hold passes on after its deadline, while its lease keeps another latch")
     func dropped() async throws {
+        try await withShortTime(3_000) { try await dropped(ttl: .milliseconds($0)) }
+    }
+
+    private func dropped(ttl: Duration) async throws {
         try await withClient { _, client in
-            let kept = try await client.hold("kept", ttl: .seconds(3))
-            let grant = try #require(try await client.hold("dropped", ttl: .seconds(3)).grant)
-            let began = try await client.withLatch("dropped", wait: .seconds(30)) { _ in
+            let kept = try await client.hold("kept", ttl: ttl)
+            let grant = try await client.hold("dropped", ttl: ttl).grantInTime()
+            let began = try await client.withLatch(
+                "dropped", ttl: Self.long, wait: .seconds(hangGuard)
+            ) { _ in
                 ContinuousClock.now
             }
+            try kept.checkRenewals()
             #expect(began > grant.deadline && kept.grant != nil)
             try await #expect(client.history("dropped").terms.first?.ended?.cause == .closed)
         }
@@ -136,6 +143,10 @@ struct LeaseLibraryTests {
 
     @Test("a withdrawn right ends one hold of a lease, and not the other")
     func withdrawn() async throws {
+        try await withShortTime(4_000) { try await withdrawn(ttl: .milliseconds($0)) }
+    }
+
+    private func withdrawn(ttl: Duration) async throws {
         try await TestCluster.withCertificates { cluster in
             try await cluster.begin(with: ["payments"])
             for name in ["lost", "kept"] {
@@ -144,13 +155,15 @@ struct LeaseLibraryTests {
             let (client, admin) = (
                 try await cluster.client(as: "payments"), try await cluster.client(as: "admin")
             )
-            let lost = try await client.hold("lost", ttl: .seconds(4))
-            let kept = try await client.hold("kept", ttl: .seconds(4))
-            let grant = try #require(lost.grant)
+            let lost = try await client.hold("lost", ttl: ttl)
+            let kept = try await client.hold("kept", ttl: ttl)
+            let grant = try await lost.grantInTime()
             _ = try await cluster.access("drop", "payments", "lost")
-            let began = try await admin.withLatch("lost", wait: .seconds(30)) { _ in
+            let began = try await admin.withLatch("lost", ttl: Self.long, wait: .seconds(hangGuard))
+            { _ in
                 ContinuousClock.now
             }
+            for hold in [kept, lost] { try hold.checkRenewals() }
             #expect(began > grant.deadline && kept.grant != nil)
             #expect(lost.state == .lost(.failed("the right to hold the latch was withdrawn")))
         }

@@ -134,37 +134,59 @@ struct LeaseStoryTests {
 
     @Test("a withdrawn right ends that hold at the lease's old deadline, and no other hold")
     func withdrawal() async throws {
+        try await withShortTime(8_000) { try await withdrawal(ttl: $0) }
+    }
+
+    private func withdrawal(ttl: UInt64) async throws {
         try await TestCluster.withCertificates { cluster in
             try await cluster.begin(with: ["payments"])
             for latch in ["kept", "taken"] { try await allow("payments", latch, cluster) }
             try await cluster.withConnection(as: "payments") { connection in
-                let lease = try await LeaseCaller(connection, "kept", ttl: 8_000)
+                var end = ContinuousClock.now + .milliseconds(ttl)
+                let lease = try await LeaseCaller(connection, "kept", ttl: ttl)
+                /// Renews the lease. The test is too slow if the answer comes after the last end.
+                func renew(knownLosses: UInt64 = 0) async throws -> Latchd_V1_LeaseState {
+                    let sent = ContinuousClock.now
+                    let state = try await lease.renew(knownLosses: knownLosses)
+                    try inTime(state.state == .alive || .now < end, "a renewal came too late")
+                    if state.state == .alive { end = sent + .milliseconds(state.validForMs) }
+                    return state
+                }
                 let kept = try await lease.acquire(1, "one").fencingToken
                 let taken = try await lease.on("taken").acquire(2, "one").fencingToken
                 try await lease.on("taken").acquire(3, "waiter")
                 // A right that returns in time costs nothing, if the Acquire is repeated.
+                _ = try await renew()
+                let lastChance = end
                 try await drop("kept", cluster)
-                try await #expect(lease.renew().losses.map(\.fencingToken) == [kept])
+                let losses = try await renew().losses
                 try await allow("payments", "kept", cluster)
-                try await #expect(lease.acquire(1, "one").fencingToken == kept)
-                let promised =
-                    try await ContinuousClock.now + .milliseconds(lease.renew().validForMs)
+                let again = try? await lease.acquire(1, "one").fencingToken
+                try inTime(again == kept || .now < lastChance, "the right came back too late")
+                #expect(losses.map(\.fencingToken) == [kept] && again == kept)
+                _ = try await renew()
+                let promised = end
                 try await drop("taken", cluster)
-                let state = try await lease.renew(knownLosses: 1)
+                let state = try await renew(knownLosses: 1)
                 #expect(state.state == .alive && state.losses.map(\.requestID) == [2])
                 #expect(state.losses.map(\.cause) == [.expired])
                 #expect(state.losses.map(\.fencingToken) == [taken])
                 try await cluster.withConnection(as: "admin", to: 2) { other in
                     let heir = try await LeaseCaller(other, "taken")
                     try await until("the next holder") {
-                        try await #expect(lease.renew().state == .alive)
+                        // The next renewal judges a lease that has ended.
+                        guard (try? await renew())?.state == .alive else { return true }
                         return try await heir.acquire(1, "heir").state == .holding
                     }
-                    #expect(ContinuousClock.now >= promised)
+                    let held = ContinuousClock.now
+                    let state = try await renew().state
+                    try #require(state == .alive)
+                    #expect(held >= promised)
                     try await #expect(heir.terms().map(\.holder) == ["one", "heir"])
                 }
+                let last = try await renew()
+                #expect(last.state == .alive && last.lossCount == 2)
                 try await #expect(lease.acquire(1, "one").fencingToken == kept)
-                try await #expect(lease.renew().lossCount == 2)
             }
         }
     }

@@ -20,7 +20,7 @@ struct SlotStoryTests {
                 let worker = try tool.start(
                     [
                         "run", "shards", "--slots", "3", "--participant", name, "--publish",
-                        name, "--", "sh", "-c", command,
+                        name, "--ttl", "10m", "--", "sh", "-c", command,
                     ])
                 workers.append(worker)
                 let text = number < 3 ? "works in \(number) of 3" : " and 2 others"
@@ -46,7 +46,9 @@ struct SlotStoryTests {
             try await expect("why shards", 0, "w3 holds slot 1", "FAILED, exit status 143")
             try await expect("history shards", 0, "SLOT", "EXIT")
 
-            let next = try tool.start(["hold", "shards", "--slots", "3", "--participant", "h"])
+            let next = try tool.start([
+                "hold", "shards", "--slots", "3", "--participant", "h", "--ttl", "10m",
+            ])
             workers.append(next)
             try await next.wait(for: "waiting")
             try await expect("handover shards h --slot 2", 0, "h holds slot 2 now")
@@ -60,19 +62,25 @@ struct SlotStoryTests {
 
     @Test("two slots with one token under one lease stay apart, also for an observer")
     func oneToken() async throws {
+        try await withShortTime(2_000) { try await oneToken(of: "twins-\($0)", ttl: $0) }
+    }
+
+    private func oneToken(of name: String, ttl: UInt64) async throws {
         try await withClient { tool, client in
             let long = Duration.seconds(3_600)
-            var observations = try client.observe("twins").makeAsyncIterator()
+            var observations = try client.observe(name).makeAsyncIterator()
             _ = try await observations.next()
             // Both holders share the lease of this client, which the test lets expire.
             let dying = try LatchCluster(endpoints: tool.endpoints)
             var holds: [LatchHold] = []
             for _ in 0..<2 {
-                holds.append(try await dying.hold("twins", ttl: .seconds(2), slots: 2))
+                holds.append(try await dying.hold(name, ttl: .milliseconds(ttl), slots: 2))
             }
-            let a = try await client.hold("twins", participant: "a", ttl: long, slots: 2)
-            let b = try await client.hold("twins", participant: "b", ttl: long, slots: 2)
+            let a = try await client.hold(name, participant: "a", ttl: long, slots: 2)
+            let b = try await client.hold(name, participant: "b", ttl: long, slots: 2)
+            let areHeld = holds.allSatisfy { $0.grant != nil }
             await dying.shutdown()
+            try inTime(areHeld, "the lease has ended before both waiters came")
             let (first, second) = try await eventually("both hold") { () -> (Grant, Grant)? in
                 guard let first = a.grant, let second = b.grant else { return nil }
                 return (first, second)
@@ -81,20 +89,20 @@ struct SlotStoryTests {
             #expect(holds.allSatisfy { $0.grant == nil })
 
             try await b.publish("of b")
-            let c = try await client.hold("twins", participant: "c", ttl: long, slots: 2)
+            let c = try await client.hold(name, participant: "c", ttl: long, slots: 2)
             try await a.handOver(to: "c")
             let third = try await eventually("c holds") { c.grant }
             #expect(third.slot == first.slot && second.isValid && !first.isValid)
             for (grant, verdict) in [(first, TokenCheck.Verdict.outdated), (second, .current)] {
                 let check = try await client.checkToken(
-                    grant.fencingToken, of: "twins", slot: grant.slot)
+                    grant.fencingToken, of: name, slot: grant.slot)
                 #expect(check.verdict == verdict)
             }
-            try await #expect(client.latch("twins").holders[second.slot].value == "of b")
+            try await #expect(client.latch(name).holders[second.slot].value == "of b")
 
             second.report(exitStatus: 9)
             for hold in [a, c, b] { try await hold.leave() }
-            let ledger = try await client.history("twins").terms
+            let ledger = try await client.history(name).terms
             #expect(ledger.count == 5 && ledger.compactMap(\.exitStatus) == [9])
             var ended: [LatchTerm] = []
             while ended.last?.exitStatus == nil, let news = try await observations.next() {
@@ -104,7 +112,7 @@ struct SlotStoryTests {
             }
             #expect(ended.count == 5 && Set(ended) == Set(ledger))
             // The number of slots changes when all participants have gone.
-            try await #expect(client.withLatch("twins", wait: .zero) { $0.slot } == 0)
+            try await #expect(client.withLatch(name, wait: .zero) { $0.slot } == 0)
         }
     }
 
@@ -113,25 +121,36 @@ struct SlotStoryTests {
     )
     func intervals() async throws {
         try await withClient { tool, client in
-            let holder = try await client.hold("spaced")
-            // The term of the holder must be older than the interval of the waiter.
-            try await until("the term is old enough") {
-                let history = try await client.history("spaced")
-                return history.length(of: history.terms[0]) > .seconds(2)
+            try await withShortTime(2_000) { time in
+                let (name, interval) = ("spaced-\(time)", Duration.milliseconds(time))
+                let holder = try await client.hold(name, ttl: .seconds(600))
+                // The term of the holder must be older than the interval of the waiter.
+                try await until("the term is old enough") {
+                    // A write moves the log time.
+                    try await client.writeNothing(within: .seconds(hangGuard))
+                    let history = try await client.history(name)
+                    return history.length(of: history.terms[0]) > interval
+                }
+                let before = try await client.hold(name, ttl: .seconds(600))
+                let waiter = try tool.start(
+                    [
+                        "run", name, "--wait", "5m", "--ttl", "10m", "--min-interval", "\(time)ms",
+                        "--", "false",
+                    ])
+                defer { waiter.kill() }
+                try await waiter.wait(for: " and 1 other")
+                try await holder.leave()
+                try await before.leave()
+                let history = try await client.history(name)
+                try inTime(history.length(of: history.terms[1]) < interval, "the term was too long")
+                try await #expect(waiter.exit() == 120, "\(waiter.output)")
             }
-            let before = try await client.hold("spaced")
-            let waiter = try tool.start(
-                ["run", "spaced", "--wait", "1m", "--min-interval", "2s", "--", "false"])
-            defer { waiter.kill() }
-            try await waiter.wait(for: " and 1 other")
-            try await holder.leave()
-            try await before.leave()
-            try await #expect(waiter.exit() == 120, "\(waiter.output)")
 
             let mark = tool.cluster.folder.appendingPathComponent("began").path
             let retried = try tool.start(
                 [
-                    "run", "again", "--retry", "--min-interval", "3s", "--participant", "r", "--",
+                    "run", "again", "--retry", "--min-interval", "3s", "--participant", "r",
+                    "--ttl", "10m", "--",
                     "sh", "-c", "mkdir \"$0\" || exit 7; echo began; exec sleep 60", mark,
                 ])
             defer { retried.kill() }
