@@ -40,6 +40,13 @@ struct DrillTests {
         #expect(Mark.ofModes.filter { !reached.contains($0) } == [])
     }
 
+    @Test(
+        "drills that once differed from the model", arguments: [324, 950, 1943, 3282] as [UInt64])
+    func kept(seed: UInt64) throws {
+        var drill = MachineDrill(seed: seed)
+        try drill.run(entries: 300)
+    }
+
     static let rareStates: Set<String> = [
         "early", "early answer", "stored answer", "gap", "requestMismatch", "alreadyAcknowledged",
         "unknownSession", "limit", "invalid", "tokenMoved", "noSuchParticipant", "noSuchPrimitive",

@@ -28,7 +28,7 @@ struct StepTests {
         #expect(work(of: step, isPortioned: false) > 2 * Self.most)
     }
 
-    @Test("the other steps of the benchmark stay within the limits", arguments: LongStep.whole)
+    @Test("the machine refuses no input of the other steps", arguments: LongStep.whole)
     func others(step: LongStep) {
         var meter = StepMeter(.small)
         step.run(&meter)

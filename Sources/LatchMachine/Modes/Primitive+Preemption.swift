@@ -50,14 +50,18 @@ extension Primitive {
         if isHarmful(failure) { turnover.failures.append(failure) }
     }
 
-    /// Ends a pause whose time is over, and counts one failed term of this change.
+    /// Ends a pause whose time is over, and counts one failed term of this change: the longest of
+    /// the lowest priority.
     mutating func updatePause(_ turnover: inout Turnover) {
         if var over = pause, over.endMilliseconds < turnover.moment.logTimeMilliseconds {
             over.isPausing = false
             setFailures(over, &turnover)
         }
         let failed = turnover.failures.filter(isHarmful)
-        guard let lowest = failed.min(by: { $0.mode.priority < $1.mode.priority }) else { return }
+        let lowest = failed.min {
+            ($0.mode.priority, $0.beganMilliseconds) < ($1.mode.priority, $1.beganMilliseconds)
+        }
+        guard let lowest else { return }
         count(lowest, &turnover)
         turnover.lostPreemptor = nil
     }

@@ -30,7 +30,10 @@ extension MachineModel {
             true, "the changes right before the answer to \(command)")
         // With leases and keys, one entry may come back to a latch.
         if layout == 6 { try expect(told.count, Set(told).count, "the number of changes") }
-        try expect(machine.needsSweep, needsSweep, "the need for a sweep after \(command)")
+        // Only a sweep notices that other commands have done the rest of a group's end.
+        if needsSweep || command.whole == .sweep || groups.values.allSatisfy({ $0.end == nil }) {
+            try expect(machine.needsSweep, needsSweep, "the need for a sweep after \(command)")
+        }
         try expect(changes, keyChanges, "the events of \(command)")
         if actual != outcomes {
             try expect(actual.filter(\.isAnswer), outcomes.filter(\.isAnswer), "\(command)")

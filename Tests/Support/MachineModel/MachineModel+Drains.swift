@@ -176,7 +176,8 @@ extension MachineModel {
     mutating func countFailure(among change: Change, in name: PrimitiveName) -> Bool {
         let lowest = latches[name]?.waiters.last?.mode.priority ?? .max
         let failed = change.crashes.filter { $0.hasDisplaced || lowest < $0.priority }
-        guard let term = failed.min(by: { $0.priority < $1.priority }) else { return false }
+        guard let term = failed.min(by: { ($0.priority, $0.began) < ($1.priority, $1.began) })
+        else { return false }
         noteFailure(of: term.priority, began: term.began, in: name)
         return true
     }
