@@ -7,6 +7,14 @@ package import RaftStorage
 import Sockets
 
 extension LatchNode {
+    /// NIO's own pool has a thread for each core. A large read would wait there for seconds, behind
+    /// a snapshot and a backup.
+    private static let background: NIOThreadPool = {
+        let pool = NIOThreadPool(numberOfThreads: 4)
+        pool.start()
+        return pool
+    }()
+
     /// Creates a node with real storage and real sockets. Snapshots are encoded and decoded on
     /// blocking threads.
     ///
@@ -23,9 +31,7 @@ extension LatchNode {
         try self.init(
             settings: settings, disk: storage, recovered: recovered, loop: loop, seed: seed,
             logger: logger,
-            runInBackground: { work in
-                NIOSingletons.posixBlockingThreadPool.submit { _ in work() }
-            },
+            runInBackground: { work in Self.background.submit { _ in work() } },
             onHalt: onHalt,
             links: { onEvent in
                 let transport = PeerTransport(

@@ -189,7 +189,11 @@ package final class RaftStorage: Sendable {
     ///
     /// - Parameter done: Called once, on any thread, unless the storage closes or fails before.
     package func prepare(_ image: MachineImage, done: @escaping @Sendable () -> Void) {
-        guard image.data.count > writer.options.snapshotChunkBytes else { return done() }
+        // Raft stores no snapshot above its limit.
+        let bytes: Int = image.data.count
+        guard bytes > writer.options.snapshotChunkBytes, bytes <= Snapshot.maximumBytes else {
+            return done()
+        }
         queue.add((image, done))
     }
 
