@@ -83,8 +83,11 @@ extension Simulation {
         try run(&drill, entries: 16)
     }
 
+    /// Pauses and drains outlast most runs of a cluster, so a drill's marks of the modes count too.
     func run(_ drill: inout MachineDrill, entries: Int) throws(Violation) {
-        try drill.run(entries: entries)
+        try drill.run(entries: entries) { _, _, drill in
+            for reached in drill.model.marks where Mark.ofModes.contains(reached) { mark(reached) }
+        }
         for reached in drill.marks { mark(reached) }
     }
 
