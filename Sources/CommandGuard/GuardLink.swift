@@ -1,5 +1,4 @@
 import CProcess
-import Dispatch
 import Foundation
 
 /// The connection of latchctl to the guard: the process and two pipes.
@@ -9,7 +8,7 @@ final class GuardLink {
 
     let pid: Int32
     private let control: Int32
-    private let source: any DispatchSourceRead
+    private let output: AsyncStream<GuardReport>.Continuation
     private let terminalGroup: Int32
     private var isCollected = false
 
@@ -60,7 +59,7 @@ final class GuardLink {
         control = orders.write
         // If the guard is stopped, a full pipe must not block latchctl.
         _ = fcntl(control, F_SETFL, O_NONBLOCK)
-        (reports, source) = Self.read(answers.read)
+        (reports, output) = Self.read(answers.read)
     }
 
     /// Sends an order to the guard. The order is lost if the guard is gone or the pipe is full.
@@ -108,7 +107,7 @@ final class GuardLink {
             isCollected = true
         }
         if terminalGroup != 0 { Terminal.give(to: terminalGroup) }
-        source.cancel()
+        output.finish()
     }
 
     /// Creates a pipe. Programs that this process starts do not inherit its ends.
@@ -120,39 +119,28 @@ final class GuardLink {
         return (ends[0], ends[1])
     }
 
-    /// Reads the reports from a pipe until it ends or the source is cancelled. The source then
-    /// closes the pipe.
+    /// Reads the reports from a pipe until it ends, and then closes it. `output` can end them
+    /// earlier.
+    ///
+    /// It uses a thread. On Linux, a dispatch source that is cancelled while its pipe ends makes
+    /// libdispatch read freed memory.
     static func read(
         _ descriptor: Int32
-    ) -> (reports: AsyncStream<GuardReport>, source: any DispatchSourceRead) {
+    ) -> (reports: AsyncStream<GuardReport>, output: AsyncStream<GuardReport>.Continuation) {
         let (stream, output) = AsyncStream<GuardReport>.makeStream()
-        let queue = DispatchQueue(label: "guard reports")
-        let source = DispatchSource.makeReadSource(fileDescriptor: descriptor, queue: queue)
-        // Used only on the queue.
-        nonisolated(unsafe) var lines = LineBuffer()
-        _ = fcntl(descriptor, F_SETFL, O_NONBLOCK)
-        source.setEventHandler {
-            // Read up to the end. On Linux no second event follows if the other end was closed
-            // before this one was handled.
+        Thread.detachNewThread {
+            var (lines, chunk) = (LineBuffer(), [UInt8](repeating: 0, count: 4_096))
             while true {
-                var chunk = [UInt8](repeating: 0, count: 4_096)
                 let count = Foundation.read(descriptor, &chunk, chunk.count)
-                guard count > 0 else {
-                    if count < 0, errno == EAGAIN { return }
-                    return source.cancel()
-                }
+                if count < 0, errno == EINTR { continue }
+                guard count > 0 else { break }
                 for line in lines.append(chunk[..<count]) {
                     if let report = GuardReport(line: line) { output.yield(report) }
                 }
             }
-        }
-        // End the sequence after every kind of cancellation, so that its reader does not wait for
-        // ever.
-        source.setCancelHandler {
-            output.finish()
             close(descriptor)
+            output.finish()
         }
-        source.resume()
-        return (stream, source)
+        return (stream, output)
     }
 }

@@ -131,12 +131,12 @@ struct RunPartsTests {
     func endOfReports() async throws {
         let ends = try GuardLink.pipe()
         defer { close(ends.write) }
-        let (reports, source) = GuardLink.read(ends.read)
+        let (reports, output) = GuardLink.read(ends.read)
         GuardReport.started(7).write(to: ends.write)
         var heard: [GuardReport] = []
         for await report in reports {
             heard.append(report)
-            source.cancel()
+            output.finish()
         }
         #expect(heard == [.started(7)])
     }
@@ -149,11 +149,10 @@ struct RunPartsTests {
             let ends = try GuardLink.pipe()
             GuardReport.started(7).write(to: ends.write)
             close(ends.write)
-            let (reports, source) = GuardLink.read(ends.read)
+            let reports = GuardLink.read(ends.read).reports
             var heard: [GuardReport] = []
             for await report in reports { heard.append(report) }
             #expect(heard == [.started(7)])
-            #expect(source.isCancelled)
         }
     }
 }
