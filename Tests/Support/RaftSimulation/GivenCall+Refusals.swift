@@ -138,9 +138,14 @@ extension GivenCall {
             || purpose.command != nil && commands >= limit
     }
 
-    /// Whether other requests can have used up the bytes. A participant or a stream needs none.
+    /// Whether other requests can have used up the bytes. A stream needs none, and a participant
+    /// only if it is a group.
     private var mayLackBytes: Bool {
-        options.hasSmallRoom && room == .call && (!others.isEmpty || had(\.ownCommands))
+        var needsBytes = room == .call
+        if case .acquire(let request)? = purpose.command, !request.also.isEmpty {
+            needsBytes = true
+        }
+        return options.hasSmallRoom && needsBytes && (!others.isEmpty || had(\.ownCommands))
     }
 
     private var isRoomFull: Bool {
