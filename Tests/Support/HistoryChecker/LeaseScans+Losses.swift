@@ -15,9 +15,12 @@ extension LeaseScans {
         var tokens: [Leases.Key: Set<UInt64>] = [:]
         for (_, known) in losses.sorted(by: { $0.key < $1.key }) {
             let key = Leases.Key(lease: id, request: known.loss.requestID)
-            guard tokens[key, default: []].insert(known.loss.token).inserted else {
+            // A withdrawn grant stays in its latch, so an operator can still take it out.
+            let (token, stays) = (known.loss.token, known.loss.cause == .withdrawn)
+            guard tokens[key]?.contains(token) != true else {
                 return fail("a grant is lost once: lease \(id)", [known.position])
             }
+            if !stays { tokens[key, default: []].insert(token) }
             if let acquisition = facts.acquisitions[key], !hasCause(known, acquisition) {
                 return fail(
                     "each loss has its cause, and none is early: lease \(id)", [known.position])
