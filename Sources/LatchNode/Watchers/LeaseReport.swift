@@ -18,8 +18,10 @@ package struct LeaseReport: Sendable {
 
 extension LatchMachine {
     func report(of lease: LeaseID) -> LeaseReport {
-        LeaseReport(
-            losses: losses(of: lease), timeoutMilliseconds: timeoutMilliseconds(of: lease) ?? 0,
-            index: lastApplied, drains: drains(of: lease))
+        // A lease that ends in portions still has holders, but nobody to ask.
+        let losses: Losses? = self.losses(of: lease)
+        return LeaseReport(
+            losses: losses, timeoutMilliseconds: timeoutMilliseconds(of: lease) ?? 0,
+            index: lastApplied, drains: losses == nil ? [] : drains(of: lease))
     }
 }
