@@ -23,8 +23,6 @@ package struct NodeSettings: Sendable {
     package var renewalDelayMilliseconds: ClosedRange<UInt64> = 5...500
     /// The longest time for which an acquisition of a busy latch waits for the next release.
     package var releasePatienceMilliseconds: UInt64 = 5
-    /// The number of entries in one write from which the leader gathers those of the next.
-    package var largeWriteEntries: Int = 16
     /// The largest number of observers of latches on this node.
     package var maximumObservers = 20_000
     /// The largest number of participants that follow their place on this node, and of watches of

@@ -134,8 +134,8 @@ extension LatchNode {
             if acceptsCommands, !isBacklogFull, leadership.isServing || !lacksIDPrefix {
                 if !raft.isTransferring { proposeWaiting() }
                 let isHeldBack: Bool = proposals.holdsBack(
-                    committed: raft.commitIndex, patience: settings.releasePatienceMilliseconds,
-                    at: now, canOnlyQueue: { canOnlyQueue($0, at: now) })
+                    patience: settings.releasePatienceMilliseconds, at: now,
+                    canOnlyQueue: { canOnlyQueue($0, at: now) })
                 if !isHeldBack { stepProposals(at: now) }
             }
             guard !raft.isTransferring, reads.canBegin else { return }
@@ -269,12 +269,7 @@ extension LatchNode {
                     logTimeMilliseconds: logTime, wallTimeMilliseconds: wallTime,
                     encodedCommand: proposal.command))
         }
-        let before: LogIndex = raft.log.lastIndex
         raft.step(.propose(stamped), at: now, into: &effects)
-        let last: LogIndex = raft.log.lastIndex
-        proposals.noteWrite(
-            isLarge: last.rawValue - before.rawValue >= settings.largeWriteEntries, upTo: last,
-            at: now)
         var refused: [ServerID: [RefusedProposals.Reason: [UInt64]]] = [:]
         for fate in effects.proposals {
             guard case .refused(let refusal) = fate.result else {

@@ -289,7 +289,6 @@ package final class Simulation: @unchecked Sendable {
         settings.maximumContenders = options.maximumContenders
         settings.maximumObservers = SwarmOptions.maximumObservers
         settings.maximumRenewalsPerSecond = options.maximumRenewalsPerSecond
-        settings.largeWriteEntries = options.largeWriteEntries
         if options.hasSlowWatches { settings.keyEffortAtOnce = 1 }
         settings.thresholds = options.thresholds
         settings.longestQueueMilliseconds = options.longestQueueMilliseconds

@@ -138,7 +138,6 @@ package struct SwarmOptions: Sendable {
     package var renewalDelayMilliseconds: ClosedRange<UInt64> = 5...500
     /// The number of committed entries that a node applies in one turn.
     package var maximumEntriesPerTurn = 4_096
-    package var largeWriteEntries = 16
     package var maximumPendingCalls = 1_000
     package var maximumSubscribers = 1_000
     package var maximumContenders = 1_000
@@ -235,7 +234,6 @@ package struct SwarmOptions: Sendable {
             hasSlowWatches = own.happens(permille: 400)
             clients.hasCrowdedWatches = hasSlowWatches && own.happens(permille: 200)
         }
-        if own.happens(permille: 150) { largeWriteEntries = 2 }
     }
 
     /// Makes the thresholds of some seeds small, lets others dwell on rights, and lets some
