@@ -263,9 +263,8 @@ extension LatchNode {
         ownership(of: session, for: who).isSettled ? .pass : .sign
     }
 
-    /// Asks the machine through a pointer. Swift would otherwise copy it for each question.
     func ownership(of session: SessionID, for who: String?) -> LatchMachine.Ownership {
-        withUnsafePointer(to: &machine) { $0.pointee.ownership(of: session, for: who) }
+        ask { $0.ownership(of: session, for: who) }
     }
 
     /// Judges and logs what an operator does to the latches of others.

@@ -55,10 +55,8 @@ extension LatchNode {
         ask { .answer(.keyed(answer, revision: $0.revision), index: $0.lastApplied) }
     }
 
-    /// Asks the machine through a pointer. Swift would otherwise copy it for each question.
-    func ask<Value>(_ question: (borrowing LatchMachine) -> Value) -> Value {
-        withUnsafePointer(to: &machine) { question($0.pointee) }
-    }
+    /// Asks the machine in its place. Swift would copy it for a question that only borrows it.
+    func ask<Value>(_ question: (inout LatchMachine) -> Value) -> Value { question(&machine) }
 
     // MARK: Rights
 

@@ -40,7 +40,7 @@ extension LatchNode {
     /// Everybody may use a lease from before the certificates, but only with the right to all its
     /// latches.
     func refusal(_ who: String, ownerless lease: LeaseID) -> Verdict? {
-        guard withUnsafePointer(to: &machine, { $0.pointee.isOwnerless(lease) }) else { return nil }
+        guard ask({ $0.isOwnerless(lease) }) else { return nil }
         return forbidden(in: lease, for: who).flatMap { deny(who, .hold, $0) }
             ?? refusal(who, keysOf: lease)
     }
