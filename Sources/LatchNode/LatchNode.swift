@@ -240,6 +240,7 @@ package final class LatchNode: @unchecked Sendable {
         for restored in contents.restored {
             guard finishRestoring(restored) else { return }
         }
+        for result in contents.applied { note(result) }
         lap(.disk)
         receiveFrames(at: now)
         lap(.peers)

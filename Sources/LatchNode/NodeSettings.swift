@@ -100,11 +100,11 @@ package struct Thresholds: Sendable {
     package var fewRenewals: Int = 16
     /// The number of acquisitions up to which each renewal of a lease looks at their rights.
     package var smallLease: Int = 64
-    /// The number of acquisitions of one lease whose rights are checked at once.
+    /// The number of a lease's acquisitions, or of watches, whose rights are checked at once.
     package var rightsPerPortion: Int = LatchMachine.looksPerPortion
     /// The number of jumps over other names that a list makes in one turn.
     package var jumpsPerTurn: Int = NameSearch.jumpsPerPortion
-    /// The effort above which another thread answers a read of etcd's API, from a copy.
+    /// The effort above which another thread does a request of etcd's API, on a copy.
     package var keyEffortOnLoop: Int = 8_192
     /// The effort up to which a request of etcd's API is not large. The requests of a lock that has
     /// its prefix to itself need less than half of it, whatever the length of the queue.

@@ -368,9 +368,46 @@ struct AccessTests {
         #expect(withdrawn.most == 10)
     }
 
-    @Test("a lease from before the certificates needs the right to all its latches")
-    func ownerlessLease() throws {
-        let (stage, lease) = try stage(withAcquisitions: 1, of: .unchecked)
+    @Test("another thread searches a large lease from before the certificates, by the newest rules")
+    func largeOwnerlessLease() throws {
+        let (stage, lease) = try stage(withAcquisitions: 3, of: .unchecked) {
+            ($0.thresholds.rightsPerPortion, $0.tuning.maximumPendingCalls) = (2, 3)
+        }
+        func renew(as callers: [Caller]) -> [ResultSink] {
+            callers.map { caller in
+                let sink = ResultSink(loop: stage.loop)
+                stage.node.submit(.renew(Renewal(lease: lease), sink), from: caller)
+                stage.loop.run()
+                return sink
+            }
+        }
+        stage.background.isBusy = true
+        let sinks: [ResultSink] = renew(as: [payments, billing, payments, billing])
+        #expect(sinks.map(\.isWaiting) == [true, true, true, false] && stage.background.count == 1)
+        change(stage, adding: [("billing", .hold, "demo")], removing: [("payments", .hold, "demo")])
+        stage.background.isBusy = false
+        stage.wait { !sinks.contains(where: \.isWaiting) }
+        #expect(sinks.map { isDenied($0.result, .hold) } == [true, false, true, false])
+        #expect(!sinks[1].isWaiting && stage.node.gate.parked.isEmpty)
+
+        stage.loop.advanceTime(by: .seconds(1))
+        stage.background.isBusy = true
+        let last: [ResultSink] = renew(as: [billing])
+        stage.node.stopOnLoop()
+        stage.loop.run()
+        guard case .failed(.shuttingDown)? = last[0].result else {
+            Issue.record("a parked call outlives its node")
+            return
+        }
+    }
+
+    @Test(
+        "a lease from before the certificates needs the right to all its latches",
+        arguments: [0, 1])
+    func ownerlessLease(rightsPerPortion: Int) throws {
+        let (stage, lease) = try stage(withAcquisitions: 1, of: .unchecked) {
+            $0.thresholds.rightsPerPortion = rightsPerPortion
+        }
         func isDenied(_ caller: Caller, _ command: Command) -> Bool {
             if case .failed(.denied)? = stage.call(as: caller, { .command(command, $0) }) {
                 true

@@ -48,7 +48,11 @@ struct KeyTests {
     private let stage: NodeStage
 
     init() throws {
-        stage = try NodeStage(members: 3) { $0.limits.keyEvents = 2 }
+        stage = try NodeStage(members: 3) {
+            $0.limits.keyEvents = 2
+            // Every watch is then a crowd when the rules change.
+            $0.thresholds.rightsPerPortion = 0
+        }
         stage.links.areUp = true
         stage.node.startOnLoop()
     }
@@ -118,7 +122,13 @@ struct KeyTests {
         for index: UInt64 in 1...6 {
             machine.apply(Self.record(index), at: index, raftTerm: 1, into: &outcomes)
         }
-        stage.hearSnapshot(machine.encodeSnapshot(), at: Self.position(6))
+        let rule = AccessRule(identity: "a", right: .hold, namespace: "*", latch: "*")
+        let change = LogRecord(
+            origin: 2, number: 7, logTimeMilliseconds: 0,
+            command: .changeRules(of: 0, adding: [rule], removing: []))
+        machine.apply(change, at: 7, raftTerm: 1, into: &outcomes)
+        stage.hearSnapshot(machine.encodeSnapshot(), at: Self.position(7))
+        #expect(stage.node.access.revision != 0)
         #expect(one.revisions == [5, 6] && one.end == nil)
         #expect(all.revisions == [2] && all.end == .compacted(oldest: 4))
     }

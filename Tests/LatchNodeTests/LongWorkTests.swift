@@ -11,6 +11,8 @@ private final class Resumer: ResumingWatchSink, @unchecked Sendable {
     let loop: any EventLoop
     let interest: KeyInterest
     private(set) var snapshots: Int = 0
+    private(set) var events: Int = 0
+    private(set) var isDenied: Bool = false
 
     init(_ number: Int, on loop: any EventLoop) {
         self.loop = loop
@@ -18,11 +20,14 @@ private final class Resumer: ResumingWatchSink, @unchecked Sendable {
     }
 
     func complete(_ result: NodeResult) {}
-    func show(_ news: KeyNews) {}
+    func show(_ news: KeyNews) {
+        if case .events(let new) = news { events += new.count }
+        if case .ended(.denied) = news { isDenied = true }
+    }
     func noteSnapshot() { snapshots += 1 }
 }
 
-@Suite("Long reads, and crowds of watchers")
+@Suite("Long reads and writes, and crowds of watchers")
 struct LongWorkTests {
     @Test("a search of many namespaces takes several turns, and shows the state of its first one")
     func prefix() throws {
@@ -48,6 +53,119 @@ struct LongWorkTests {
         }
         #expect(old.map(\.name) == [wanted] && oldIndex == index)
         #expect(new.isEmpty && stage.node.reads.isEmpty)
+    }
+
+    @Test("Atomix's list also takes several turns if it passes many latches that it may not show")
+    func hiddenNames() throws {
+        let stage = try NodeStage.atNewestLevel { $0.thresholds.jumpsPerTurn = 4 }
+        let rule = AccessRule(identity: "reader", right: .observe, namespace: "*", latch: "b")
+        stage.apply(.changeRules(of: 0, adding: [rule], removing: []))
+        let wanted = PrimitiveName(namespace: "z", name: "b")
+        let hidden: [PrimitiveName] = (10..<50).map {
+            PrimitiveName(namespace: "n\($0)", name: "a")
+        }
+        for name in hidden + [wanted] { #expect(stage.open(name) > 0) }
+        let sink = ResultSink(loop: stage.loop)
+        stage.node.submit(.read(.primitives(namespace: nil), sink), from: Self.client("reader"))
+        stage.wait { stage.node.reads.longList != nil }
+        #expect(sink.isWaiting)
+        stage.wait { !sink.isWaiting }
+        guard case .primitives([wanted])? = sink.result else {
+            Issue.record("the list is \(String(describing: sink.result))")
+            return
+        }
+    }
+
+    private static func client(_ name: String) -> Caller {
+        PeerIdentity(cluster: "test", .client(name)).map { .known($0) } ?? .nobody("")
+    }
+
+    private static func put(_ key: String) -> Command {
+        let put = KeyPut(ByteString(key), value: ByteString(), lease: 1)
+        return .keyed(.transact(Transaction(then: [.put(put)])))
+    }
+
+    private static let deleteAll: Command = .keyed(
+        .transact(Transaction(then: [.delete(KeyRange(prefix: ByteString("k")))])))
+
+    @Test("another thread applies a large transaction, and later entries wait for it")
+    func largeWrite() throws {
+        let stage = try NodeStage.atNewestLevel { $0.thresholds.keyEffortOnLoop = 20 }
+        stage.apply(.keyed(.grant(1, seconds: 60)))
+        stage.background.isBusy = true
+        for number in 0..<5 { stage.apply(Self.put("k\(number)")) }
+        let index: UInt64 = stage.node.machine.lastApplied
+        let sinks: [ResultSink] = [Self.deleteAll, Self.put("k9")].map { command in
+            let sink = ResultSink(loop: stage.loop)
+            stage.node.submit(.command(command, sink))
+            return sink
+        }
+        stage.wait { stage.node.raft.commitIndex.rawValue == index + 2 }
+        stage.loop.advanceTime(by: .milliseconds(20))
+        #expect(stage.background.count == 1 && stage.node.machine.lastApplied == index)
+        #expect(sinks.map(\.isWaiting) == [true, true])
+        stage.background.isBusy = false
+        stage.wait { !sinks[1].isWaiting }
+        guard case .answer(.keyed(.transacted(true, _), index + 1), _)? = sinks[0].result else {
+            Issue.record("the transaction has no answer")
+            return
+        }
+        #expect(stage.node.machine.keyCount == 1 && stage.node.machine.lastApplied == index + 2)
+        #expect(stage.node.machine.brokenInvariants().isEmpty)
+    }
+
+    @Test("a snapshot replaces a transaction that another thread is applying")
+    func snapshotDuringLargeWrite() throws {
+        let stage = try NodeStage(members: 3) { $0.thresholds.keyEffortOnLoop = 0 }
+        stage.links.areUp = true
+        stage.node.startOnLoop()
+        let commands: [Command] = [
+            .keyed(.grant(1, seconds: 60)), Self.put("k1"), Self.put("k2"), Self.put("k3"),
+        ]
+        var (machine, outcomes, snapshot) = (LatchMachine(), [Outcome](), [UInt8]())
+        let entries: [Entry] = zip(UInt64(1)..., commands).map { index, command in
+            let record = LogRecord(
+                origin: 2, number: index, logTimeMilliseconds: 0, command: command)
+            machine.apply(record, at: index, raftTerm: 1, into: &outcomes)
+            if index == 3 { snapshot = machine.encodeSnapshot() }
+            return Entry(index: LogIndex(index), term: Term(1), payload: record.encoded())
+        }
+        let third = LogPosition(index: LogIndex(3), term: Term(1))
+        stage.background.isBusy = true
+        stage.hearLeader(
+            term: 1, after: LogPosition(index: .zero, term: .zero), Array(entries[..<2]),
+            committed: 2)
+        #expect(stage.node.machine.lastApplied == 1 && stage.background.count == 1)
+        stage.hearSnapshot(snapshot, at: third)
+        stage.hearLeader(term: 1, after: third, [entries[3]], committed: 4)
+        stage.background.isBusy = false
+        stage.wait { stage.node.machine.lastApplied == 4 }
+        #expect(stage.node.machine.digest == machine.digest && stage.node.machine.keyCount == 3)
+    }
+
+    @Test("new rules end a crowd of watches in portions, and none sees a later event")
+    func rulesChanged() throws {
+        let stage = try NodeStage.atNewestLevel {
+            ($0.thresholds.rightsPerPortion, $0.keyEffortAtOnce) = (10, 4)
+        }
+        let rules: [AccessRule] = ["stays", "goes"].map {
+            AccessRule(
+                identity: $0, right: .observe, namespace: PrimitiveName.keyNamespace, latch: "*")
+        }
+        stage.apply(.changeRules(of: 0, adding: rules, removing: []))
+        stage.apply(.keyed(.grant(1, seconds: 60)))
+        let sinks: [Resumer] = (0..<40).map { _ in Resumer(7, on: stage.loop) }
+        for (number, sink) in sinks.enumerated() {
+            stage.node.submit(.keyed(.watch(sink)), from: Self.client(rules[number % 2].identity))
+        }
+        stage.wait { stage.node.watchers.keys.count == 40 && !stage.node.watchers.keys.hasLaggards }
+        let ended = Growth(on: stage) { -$0.watchers.keys.count }
+        stage.apply(.changeRules(of: stage.node.access.revision, adding: [], removing: [rules[1]]))
+        stage.apply(Self.put("7/a"))
+        stage.wait { sinks.allSatisfy { $0.isDenied || $0.events == 1 } }
+        #expect(sinks.map(\.isDenied) == sinks.indices.map { $0 % 2 == 1 })
+        #expect(sinks.map(\.events) == sinks.indices.map { 1 - $0 % 2 })
+        #expect((1...10).contains(ended.most))
     }
 
     @Test("another thread answers a large read of keys, from the state at its turn")

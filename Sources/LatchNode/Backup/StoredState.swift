@@ -42,7 +42,8 @@ package struct StoredState: Sendable {
                 if entry.isConfiguration {
                     configuration = try ClusterConfiguration(decoding: entry.payload)
                 }
-                let record = try machine.apply(entry, into: &outcomes)
+                let record: LogRecord? = try entry.record
+                machine.apply(entry, record, into: &outcomes)
                 newestTimeMilliseconds = max(
                     newestTimeMilliseconds, record?.wallTimeMilliseconds ?? 0)
             } catch {

@@ -109,7 +109,7 @@ extension LatchNode {
 
     private func verdict(on work: LargeRequests.Work) -> Verdict? {
         switch work {
-        case .read(let query, let caller): caller.map { judge(query, of: $0) }
+        case .read(let query, let caller): caller.map { judge(query, of: $0, mayWait: false) }
         case .write(let transaction, .by(let who, _)):
             judge(KeyCommand.transact(transaction), of: who)
         case .write: nil

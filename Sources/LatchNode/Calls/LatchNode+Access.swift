@@ -13,6 +13,8 @@ package enum Verdict {
     /// with the owner of the session.
     case sign
     indirect case refuse(Denial)
+    /// The verdict needs a look at all latches of a large lease.
+    case later(LeaseID)
 }
 
 extension LatchMachine.Ownership {
@@ -88,6 +90,8 @@ struct AccessGate {
     var searched: [LeaseID: (caller: String, forbidden: PrimitiveName?)] = [:]
     var searchedUntil = Instant(milliseconds: 0)
     var searches: LeaseSearches = LeaseSearches()
+    /// The requests whose verdict comes later. Another thread searches the lease of the first.
+    var parked: [Submission] = []
 
     var earlyCount: Int { early.count }
 

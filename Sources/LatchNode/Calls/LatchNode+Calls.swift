@@ -71,6 +71,7 @@ extension LatchNode {
         }
         let verdict = judge(submission)
         if case .refuse(let denial) = verdict { return refuse(request, denial, at: now, deadline) }
+        if case .later(let lease) = verdict { return park(submission, untilSearched: lease) }
         func signed(_ command: Command) -> Command {
             if case .sign = verdict, let who = caller.name { .by(who, command) } else { command }
         }

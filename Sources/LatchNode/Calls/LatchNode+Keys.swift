@@ -82,10 +82,10 @@ extension LatchNode {
         }
     }
 
-    func judge(_ query: KeyQuery, of who: String) -> Verdict {
+    func judge(_ query: KeyQuery, of who: String, mayWait: Bool = true) -> Verdict {
         switch query {
         case .read(let transaction): refusal(who, transaction) ?? .pass
-        case .timeToLive(let id, _): refusal(who, ownerlessID: id) ?? .pass
+        case .timeToLive(let id, _): refusal(who, ownerlessID: id, mayWait: mayWait) ?? .pass
         // The answer has only the leases that the caller may use.
         case .leases: .pass
         }
@@ -116,8 +116,11 @@ extension LatchNode {
     }
 
     /// A lease from before the certificates serves only those who may hold all its keys.
-    private func refusal(_ who: String, ownerlessID id: KeyLeaseID) -> Verdict? {
-        ask { $0.lease(withID: id, for: who) }.flatMap { refusal(who, ownerless: $0) }
+    private func refusal(_ who: String, ownerlessID id: KeyLeaseID, mayWait: Bool = true)
+        -> Verdict?
+    {
+        let lease: LeaseID? = ask { $0.lease(withID: id, for: who) }
+        return lease.flatMap { refusal(who, ownerless: $0, mayWait: mayWait) }
     }
 
     /// Both branches need their rights, so the verdict tells nothing about the keys.
@@ -129,7 +132,8 @@ extension LatchNode {
             let right: Right = operation.isRead ? .observe : .hold
             if let refusal = refusal(who, right, operation.range) { return refusal }
             guard case .put(let put) = operation, let id = put.lease else { continue }
-            if let refusal = refusal(who, ownerlessID: id) { return refusal }
+            // A request can wait for only one lease. A lease has few keys, so this is short.
+            if let refusal = refusal(who, ownerlessID: id, mayWait: false) { return refusal }
         }
         return nil
     }

@@ -2,6 +2,7 @@ import DequeModule
 import LatchMachine
 import NIOCore
 import RaftCore
+import Sockets
 
 /// The leases whose rights are checked in portions. They take turns.
 struct LeaseSearches {
@@ -37,12 +38,47 @@ struct LeaseSearches {
 
 // The rights to the latches of a lease. A renewal names no latch, so the gate looks at them all.
 extension LatchNode {
+    /// The time for which the result of a search stands for a new one.
+    private static let searchLifeMilliseconds: UInt64 = 250
+
     /// Everybody may use a lease from before the certificates, but only with the right to all its
     /// latches.
-    func refusal(_ who: String, ownerless lease: LeaseID) -> Verdict? {
-        guard ask({ $0.isOwnerless(lease) }) else { return nil }
-        return forbidden(in: lease, for: who).flatMap { deny(who, .hold, $0) }
-            ?? refusal(who, keysOf: lease)
+    func refusal(_ who: String, ownerless lease: LeaseID, mayWait: Bool = true) -> Verdict? {
+        guard ask({ $0.isOwnerless(lease) }), !rules.allows(who, .hold, on: nil) else { return nil }
+        let forbidden: PrimitiveName?
+        if let known = recentSearch(of: lease, for: who) {
+            forbidden = known.forbidden
+        } else if mayWait,
+            machine.acquisitionCount(of: lease) > settings.thresholds.rightsPerPortion
+        {
+            return .later(lease)
+        } else {
+            forbidden = machine.firstLatch(of: lease, forbiddenTo: who, by: rules)
+            noteSearch(of: lease, for: who, found: forbidden)
+        }
+        return forbidden.flatMap { deny(who, .hold, $0) } ?? refusal(who, keysOf: lease)
+    }
+
+    /// Keeps a request until another thread has searched a copy of its lease. One search runs at a
+    /// time, and all parked requests meet the gate again after it.
+    func park(_ submission: Submission, untilSearched lease: LeaseID) {
+        guard gate.parked.count < tuning.maximumPendingCalls else {
+            let calls: String = counted(gate.parked.count, "call", "calls")
+            return refuse(submission.request, .overloaded("this node has \(calls) waiting"))
+        }
+        gate.parked.append(submission)
+        guard gate.parked.count == 1, let who = submission.caller.name else { return }
+        runInBackground { [self, machine, rules, revision = gate.revision] in
+            let found: PrimitiveName? = machine.firstLatch(of: lease, forbiddenTo: who, by: rules)
+            loop.execute { [self] in
+                if gate.revision == revision {
+                    gate.searched = [lease: (who, found)]
+                    gate.searchedUntil = now.advanced(byMilliseconds: Self.searchLifeMilliseconds)
+                }
+                inbox.putBack(gate.parked.takeAll())
+                queueTurn()
+            }
+        }
     }
 
     /// The refusal of a renewal. The lease of another caller is unknown instead.
@@ -101,24 +137,13 @@ extension LatchNode {
         }
     }
 
-    /// The first latch of a lease that the caller may not hold. A verdict cannot wait, so this has
-    /// no portions.
-    private func forbidden(in lease: LeaseID, for who: String) -> PrimitiveName? {
-        guard !rules.allows(who, .hold, on: nil) else { return nil }
-        if let known = recentSearch(of: lease, for: who) { return known.forbidden }
-        let (found, _) = machine.acquisitions(of: lease, looks: .max) { [rules] in
-            !rules.allows(who, .hold, on: $0)
-        }
-        noteSearch(of: lease, for: who, found: found.first?.latch)
-        return found.first?.latch
-    }
-
-    /// The search of a large lease that has begun within 250 ms.
+    /// The search of a large lease that was made a moment ago.
     private func recentSearch(
         of lease: LeaseID, for who: String
     ) -> (caller: String, forbidden: PrimitiveName?)? {
         if now >= gate.searchedUntil {
-            (gate.searched, gate.searchedUntil) = ([:], now.advanced(byMilliseconds: 250))
+            gate.searched = [:]
+            gate.searchedUntil = now.advanced(byMilliseconds: Self.searchLifeMilliseconds)
         }
         return gate.searched[lease].flatMap { $0.caller.utf8.elementsEqual(who.utf8) ? $0 : nil }
     }
@@ -126,5 +151,14 @@ extension LatchNode {
     private func noteSearch(of lease: LeaseID, for who: String, found: PrimitiveName?) {
         guard machine.acquisitionCount(of: lease) > settings.thresholds.smallLease else { return }
         gate.searched[lease] = (who, found)
+    }
+}
+
+extension LatchMachine {
+    fileprivate func firstLatch(
+        of lease: LeaseID, forbiddenTo who: String, by rules: RuleTable
+    ) -> PrimitiveName? {
+        acquisitions(of: lease, looks: .max) { !rules.allows(who, .hold, on: $0) }.found.first?
+            .latch
     }
 }

@@ -59,8 +59,9 @@ extension LatchNode {
         }
     }
 
-    /// Does one portion of the first list. Returns nil if more is left.
-    private func advance(_ list: LongList) -> NodeResult? {
+    /// Does one portion of the first list, which begins with `search`. Returns nil if more is left.
+    private func advance(_ search: @autoclosure () -> NameSearch) -> LongList? {
+        let list: LongList = reads.longList ?? LongList(search(), in: machine)
         list.search.advance(in: list.machine, jumps: settings.thresholds.jumpsPerTurn)
         guard list.search.isDone else {
             reads.longList = list
@@ -68,8 +69,7 @@ extension LatchNode {
         }
         // A snapshot may have replaced the machine, and left this copy as its last owner.
         if reads.longList.take() != nil { discard(list.machine) }
-        let rows: [LatchView] = list.search.found.compactMap(list.machine.view)
-        return .latches(rows, index: list.machine.lastApplied)
+        return list
     }
 
     /// The answer from local state, or nil if the read must wait for its session's commands, or
@@ -91,11 +91,13 @@ extension LatchNode {
         case .history(let primitive):
             return .history(machine.view(primitive), deletedBy: machine.deleter(of: primitive))
         case .list(let namespace, let prefix, let after, let limit):
-            if let begun = reads.longList { return advance(begun) }
-            let search = NameSearch(
-                namespace: namespace, prefix: prefix, after: after, limit: limit,
-                in: sight(of: caller))
-            return advance(LongList(search, in: machine))
+            let list: LongList? = advance(
+                NameSearch(
+                    namespace: namespace, prefix: prefix, after: after, limit: limit,
+                    in: sight(of: caller)))
+            guard let list else { return nil }
+            let rows: [LatchView] = list.search.found.compactMap(list.machine.view)
+            return .latches(rows, index: list.machine.lastApplied)
         case .lease(let lease, let sink): return watch(lease, sink, for: caller.name)
         case .keyed(let query):
             pace(.read(query, caller: caller.name), read.sink, until: read.deadline)
@@ -106,8 +108,11 @@ extension LatchNode {
         case .access: return .access(machine.access, index: machine.lastApplied)
         case .primitives(let namespace):
             let most = settings.thresholds.namesOfRead
-            let names = machine.primitives(
-                namespace: namespace, limit: most + 1, in: sight(of: caller))
+            let list: LongList? = advance(
+                NameSearch(
+                    namespace: namespace, prefix: "", after: nil, limit: most + 1,
+                    in: sight(of: caller)))
+            guard let names = list?.search.found else { return nil }
             guard names.count > most else { return .primitives(names) }
             return .failed(
                 .overloaded(

@@ -32,6 +32,7 @@ final class Inbox: Sendable {
         var snapshot: MachineImage?
         /// One result for each snapshot that the leader sent.
         var restored: [RestoredMachine] = []
+        var applied: [AppliedEntry] = []
         var storageFailure: StorageFailure?
     }
 

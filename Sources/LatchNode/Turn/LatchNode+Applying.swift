@@ -8,6 +8,8 @@ import RaftCore
 struct CommittedLog {
     /// The index of the snapshot that will replace the machine; nil if there is none.
     var restoring: LogIndex?
+    /// The index of the last entry that went to another thread, and its result once that is there.
+    var aside: (index: LogIndex, result: AppliedEntry?)?
     /// The entries that wait, also for that snapshot.
     private(set) var entries: Deque<Entry> = []
     /// Their payload bytes.
@@ -29,17 +31,19 @@ struct CommittedLog {
 
     var isApplied: Bool { restoring == nil && entries.isEmpty }
 
+    /// Whether another thread is at work on the machine's next state.
+    var awaitsThread: Bool { restoring != nil || aside.map { $0.result == nil } == true }
+
     mutating func append(_ new: [Entry]) {
         entries.append(contentsOf: new)
         for entry in new { waitingBytes += entry.payload.count }
     }
 
-    /// Removes and returns the next entry to apply.
-    mutating func takeNext() -> Entry? {
-        guard let entry = entries.popFirst() else { return nil }
-        waitingBytes -= entry.payload.count
-        bytesSinceSnapshot += entry.payload.count
-        return entry
+    /// Removes the next entry to apply.
+    mutating func removeNext() {
+        let bytes: Int = entries.removeFirst().payload.count
+        waitingBytes -= bytes
+        bytesSinceSnapshot += bytes
     }
 
     /// Notes that the snapshot at `index` replaces the entries that wait.
@@ -72,6 +76,13 @@ struct RestoredMachine {
     let machine: Result<LatchMachine, DecodingFailure>
 }
 
+/// An entry that another thread has applied to a copy of the machine.
+struct AppliedEntry {
+    let machine: LatchMachine
+    let outcomes: [Outcome]
+    let deleted: [DeletedLatch]
+}
+
 // Committed entries are applied in slices. Neither a long log nor a large snapshot may delay a
 // heartbeat.
 extension LatchNode {
@@ -101,7 +112,7 @@ extension LatchNode {
 
     /// Applies committed entries in order, up to one slice. Returns false if the node had to halt.
     func applyCommitted() -> Bool {
-        guard committed.restoring == nil, !committed.entries.isEmpty,
+        guard !committed.awaitsThread, !committed.entries.isEmpty,
             !watchers.subscribers.isResuming, schedule.isSliceDue(at: loop.now)
         else { return true }
         var moment: NIODeadline = loop.now
@@ -109,8 +120,18 @@ extension LatchNode {
         let wasFull: Bool = isBacklogFull
         var count = 0
         var outcomes: [Outcome] = []
-        while count < settings.maximumEntriesPerTurn, let entry = committed.takeNext() {
-            guard apply(entry, &outcomes) else { return false }
+        while count < settings.maximumEntriesPerTurn, let entry = committed.entries.first {
+            let record: LogRecord?
+            do { record = try entry.record } catch {
+                halt(.invariant("the committed entry \(entry.index) does not decode: \(error)"))
+                return false
+            }
+            if let record, committed.aside == nil, isLong(record.command) {
+                applyAside(entry, record)
+                break
+            }
+            committed.removeNext()
+            guard apply(entry, record, &outcomes) else { return false }
             count += 1
             let began: NIODeadline = moment
             moment = loop.now
@@ -122,12 +143,43 @@ extension LatchNode {
         return true
     }
 
+    /// A transaction is one revision, so it has no portions.
+    private func isLong(_ command: Command) -> Bool {
+        switch command {
+        case .by(_, let inner), .inPortions(let inner): isLong(inner)
+        case .keyed(.transact(let transaction)):
+            ask { $0.effort(of: transaction) } > settings.thresholds.keyEffortOnLoop
+        default: false
+        }
+    }
+
+    /// Lets another thread apply an entry to a copy of the machine. The entry stays the next one.
+    private func applyAside(_ entry: Entry, _ record: LogRecord) {
+        committed.aside = (entry.index, nil)
+        runInBackground { [weak self, machine] in
+            var (copy, outcomes): (LatchMachine, [Outcome]) = (machine, [])
+            let deleted: [DeletedLatch] = copy.apply(entry, record, into: &outcomes)
+            let result = AppliedEntry(machine: copy, outcomes: outcomes, deleted: deleted)
+            guard let self else { return }
+            if self.inbox.complete({ $0.applied.append(result) }) { self.wake() }
+        }
+    }
+
+    /// Keeps the result for the entry's turn, unless a snapshot has replaced the entry.
+    func note(_ result: AppliedEntry) {
+        guard committed.aside?.index.rawValue == result.machine.lastApplied else {
+            return discard(result)
+        }
+        committed.aside?.result = result
+    }
+
     // MARK: Snapshots of the leader
 
     /// Starts to replace the machine with the leader's snapshot, which is decoded in the
     /// background. Entries that wait are dropped, and none is applied until the decoding ends.
     func beginRestoring(_ snapshot: Snapshot) {
         discard(entries: committed.entries)
+        if let result = committed.aside.take()?.result { discard(result) }
         committed.awaitSnapshot(at: snapshot.lastIncludedIndex)
         // The snapshot replaced the entries that would answer these calls.
         for call in calls.removeInFlight() { fail(call.waiter, .outcomeUnknown) }
@@ -164,10 +216,10 @@ extension LatchNode {
         committed.lastAppliedTerm = restored.term
         committed.snapshotIndex = restored.index
         record(.snapshotInstalled(restored.index, bytes: restored.bytes))
-        // The calls of this turn meet the new machine, so they need its rules.
-        followRules()
         reads.machineRestored()
         if let garbage = watchers.restored(after: old.lastApplied) { discard(garbage) }
+        // The calls of this turn meet the new machine, so they need its rules.
+        followRules()
         catchUpLaggards()
         return true
     }
@@ -214,22 +266,29 @@ extension LatchNode {
     }
 }
 
-extension LatchMachine {
-    /// Applies an entry of the log, and returns its record. Returns nil if it has none. Its
-    /// outcomes take the place of those in `outcomes`. `deleting` gets the latches that it deletes.
-    mutating func apply(
-        _ entry: Entry, into outcomes: inout [Outcome],
-        deleting: ([DeletedLatch]) -> Void = { _ in }
-    ) throws(DecodingFailure) -> LogRecord? {
-        guard !entry.payload.isEmpty, !entry.isConfiguration else {
-            skip(to: entry.index.rawValue)
-            return nil
+extension Entry {
+    /// Nil if the entry has nothing for the machine.
+    var record: LogRecord? {
+        get throws(DecodingFailure) {
+            payload.isEmpty || isConfiguration ? nil : try LogRecord(decoding: payload)
         }
-        let record = try LogRecord(decoding: entry.payload)
+    }
+}
+
+extension LatchMachine {
+    /// Applies an entry of the log with its record, and returns the latches that it deletes. Its
+    /// outcomes take the place of those in `outcomes`.
+    @discardableResult
+    mutating func apply(
+        _ entry: Entry, _ record: LogRecord?, into outcomes: inout [Outcome]
+    ) -> [DeletedLatch] {
         outcomes.removeAll(keepingCapacity: true)
-        deleting(
-            apply(record, at: entry.index.rawValue, raftTerm: entry.term.rawValue, into: &outcomes))
-        return record
+        guard let record else {
+            skip(to: entry.index.rawValue)
+            return []
+        }
+        return apply(
+            record, at: entry.index.rawValue, raftTerm: entry.term.rawValue, into: &outcomes)
     }
 
     /// Restores the machine from a Raft snapshot.

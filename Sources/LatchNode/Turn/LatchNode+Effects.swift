@@ -55,20 +55,21 @@ extension LatchNode {
 
     /// Applies the next committed entry and delivers its outcomes, which take the place of the last
     /// ones in `outcomes`. Returns false if the node had to halt.
-    func apply(_ entry: Entry, _ outcomes: inout [Outcome]) -> Bool {
+    func apply(_ entry: Entry, _ record: LogRecord?, _ outcomes: inout [Outcome]) -> Bool {
         if entry.term > committed.lastAppliedTerm { enterTerm(entry.term) }
-        do throws(DecodingFailure) {
-            var deleted: [DeletedLatch] = []
-            if let record = try machine.apply(entry, into: &outcomes, deleting: { deleted = $0 }) {
-                deliver(outcomes, of: record, at: entry.index.rawValue)
-                for latch in deleted { report(latch) }
-                elections.note(
-                    record, in: entry.term,
-                    ledBy: entry.term == raft.currentTerm ? raft.leader?.number : nil)
-            }
-        } catch {
-            halt(.invariant("the committed entry \(entry.index) does not decode: \(error)"))
-            return false
+        let deleted: [DeletedLatch]
+        if let result = committed.aside.take()?.result {
+            discard((machine, result.outcomes))
+            (machine, outcomes, deleted) = (result.machine, result.outcomes, result.deleted)
+        } else {
+            deleted = machine.apply(entry, record, into: &outcomes)
+        }
+        if let record {
+            deliver(outcomes, of: record, at: entry.index.rawValue)
+            for latch in deleted { report(latch) }
+            elections.note(
+                record, in: entry.term,
+                ledBy: entry.term == raft.currentTerm ? raft.leader?.number : nil)
         }
         return !entry.index.rawValue.isMultiple(of: settings.digestEveryEntries)
             || compareDigest(at: entry.index)
@@ -244,6 +245,7 @@ extension LatchNode {
         }
         watchers.endAll(into: &outbox)
         for early in gate.takeEarly(limit: .max) { refuse(early.submission.request, .shuttingDown) }
+        for parked in gate.parked.takeAll() { refuse(parked.request, .shuttingDown) }
         for reply in wishes.removeAll() { outbox.fail(reply, .outcomeUnknown) }
         outbox.flush()
     }

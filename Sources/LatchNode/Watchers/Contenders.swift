@@ -134,10 +134,7 @@ struct Contenders {
 
     /// Notes that a snapshot replaced the machine. Any participant may have moved.
     mutating func machineRestored() {
-        for key in entries.keys.sorted() {
-            departed.append((key, nil))
-            for entry in entries[key] ?? [] { latchChanged(entry.latch) }
-        }
+        departed.append(contentsOf: entries.keys.sorted().lazy.map { ($0, nil) })
     }
 
     /// Shows news, and then the positions that are due, to about `limit` sinks.
@@ -150,6 +147,10 @@ struct Contenders {
             if let errand = begun.popLast() {
                 left -= show(errand, limit: limit, machine, &outbox)
             } else if let (key, departure) = departed.popFirst() {
+                // No entry tells of the latches that a snapshot has changed.
+                for entry in departure == nil ? entries[key] ?? [] : [] {
+                    latchChanged(entry.latch)
+                }
                 left -= show(Errand(key: key, departure: departure), limit: limit, machine, &outbox)
             } else if let key = granted.popFirst() {
                 left -= show(Errand(key: key), limit: limit, machine, &outbox)

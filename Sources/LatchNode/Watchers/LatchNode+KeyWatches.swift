@@ -61,7 +61,7 @@ extension LatchNode {
     func catchUpLaggards() {
         let end: NIODeadline = endOfSlice
         while watchers.keys.hasRoom, let (watch, start) = watchers.keys.resumeLaggard() {
-            catchUp(watch, from: start, with: past(of: watch, from: start))
+            if !dismiss(watch) { catchUp(watch, from: start, with: past(of: watch, from: start)) }
             if watchers.keys.hasLaggards { schedule.leaveWork() }
             if loop.now >= end { break }
         }
@@ -84,13 +84,24 @@ extension LatchNode {
         }
     }
 
-    /// Ends the watches whose callers have lost the right to their keys.
+    /// Ends the watches whose callers have lost the right to their keys. A crowd falls behind
+    /// instead, and each is judged before it catches up.
     func dismissWatches() {
-        for watch in watchers.keys.all {
-            guard let who = watch.caller,
-                case .refuse(let denial)? = refusal(who, .observe, watch.interest.range)
-            else { continue }
-            watchers.keys.end(watch, with: .ended(.denied(denial)), into: &outbox)
+        if watchers.keys.count <= settings.thresholds.rightsPerPortion {
+            for watch in watchers.keys.all { dismiss(watch) }
+        } else if let garbage = watchers.keys.leaveAllBehind(from: machine.lastApplied + 1) {
+            discard(garbage)
         }
+    }
+
+    /// Returns whether the watch has ended, because its caller lacks the right.
+    @discardableResult
+    private func dismiss(_ watch: KeyWatches.Watch) -> Bool {
+        guard let who = watch.caller,
+            case .refuse(let denial)? = refusal(who, .observe, watch.interest.range)
+        else { return false }
+        watchers.keys.charge(1, for: watch)
+        watchers.keys.end(watch, with: .ended(.denied(denial)), into: &outbox)
+        return true
     }
 }

@@ -115,19 +115,18 @@ package struct LongStep: Sendable, CustomStringConvertible {
     /// The steps whose work `StepTests` cannot bound: one revision of keys, the work for streams,
     /// the reads, and the portions of a node, which have the same size at every scale.
     package static let whole: [LongStep] = [
-        LongStep("delete 9,900 keys in one transaction") { meter in
+        // A larger transaction runs on another thread.
+        LongStep("delete 970 keys in one transaction") { meter in
             meter.fillKeys()
-            let range = KeyRange(ByteString("key-2"), end: ByteString("key-291"))
+            let range = KeyRange(ByteString("key-2"), end: ByteString("key-208"))
             meter.measure(.keyed(.transact(Transaction(then: [.delete(range)]))))
         },
-        // A read alone of this size runs on another thread.
-        LongStep("sort 99,000 keys by value for the first, in a transaction that writes") { meter in
+        LongStep("sort 8,000 keys by value, in a transaction that writes") { meter in
             meter.fillKeys()
-            meter.measure(sorting(limit: 1))
-        },
-        LongStep("the same for the first 40,000") { meter in
-            meter.fillKeys()
-            meter.measure(sorting(limit: 40_000))
+            var query = RangeQuery(KeyRange(ByteString("key-2"), end: ByteString("key-273")))
+            query.order = .value
+            let put = KeyPut(ByteString("lock/1"), value: ByteString("new"), lease: 1)
+            meter.measure(.keyed(.transact(Transaction(then: [.range(query), .put(put)]))))
         },
         LongStep("change a latch with 50,000 Atomix streams") { meter in
             for _ in 0..<meter.scale.streams { meter.session(on: 0, hasStream: true) }
@@ -171,32 +170,13 @@ package struct LongStep: Sendable, CustomStringConvertible {
             while !search.isDone { meter.measure { search.advance(in: $0.machine) } }
         },
         LongStep("check the rights to 200,000 latches by 1,000 rules") { meter in
-            let (lease, isForbidden) = leaseWithRights(&meter)
-            meter.withdraw(from: lease, where: isForbidden)
-        },
-        LongStep("the same for a lease from before the certificates") { meter in
-            let (lease, isForbidden) = leaseWithRights(&meter)
-            meter.measure { $0.machine.acquisitions(of: lease, looks: .max, where: isForbidden) }
+            let count = meter.limits.acquisitionsPerLease
+            let lease = meter.lease(count, in: 0..<count)
+            meter.apply(.changeRules(of: 0, adding: rules("a"), removing: []))
+            let table = meter.machine.access.table
+            meter.withdraw(from: lease) { !table.allows("a", .hold, on: $0) }
         },
     ]
-
-    private static func sorting(limit: UInt64) -> Command {
-        var query = RangeQuery(.everything)
-        (query.order, query.limit) = (.value, limit)
-        let put = KeyPut(ByteString("lock/1"), value: ByteString("new"), lease: 1)
-        return .keyed(.transact(Transaction(then: [.range(query), .put(put)])))
-    }
-
-    /// A full lease, and rules that allow all its latches.
-    private static func leaseWithRights(
-        _ meter: inout StepMeter
-    ) -> (LeaseID, isForbidden: (PrimitiveName) -> Bool) {
-        let count = meter.limits.acquisitionsPerLease
-        let lease = meter.lease(count, in: 0..<count)
-        meter.apply(.changeRules(of: 0, adding: rules("a"), removing: []))
-        let table = meter.machine.access.table
-        return (lease, { !table.allows("a", .hold, on: $0) })
-    }
 
     private static func rules(_ identity: String) -> [AccessRule] {
         (0..<1_000).map {

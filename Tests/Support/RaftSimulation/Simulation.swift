@@ -247,7 +247,9 @@ package final class Simulation: @unchecked Sendable {
                 settings: settings(of: process), disk: store, recovered: state, loop: loop,
                 seed: seed, logger: logger,
                 runInBackground: { [self] work in
-                    time.after(generator.draw(from: 0...30)) { edge.run(work) }
+                    time.after(generator.draw(from: options.backgroundMilliseconds)) {
+                        edge.run(work)
+                    }
                 },
                 onHalt: { [self] reason in noteHalt(of: process, reason) },
                 links: { onEvent in

@@ -129,6 +129,7 @@ package struct SwarmOptions: Sendable {
     package var clients = Clients()
     package var diskMilliseconds: ClosedRange<UInt64> = 0...2
     package var turnDelayMilliseconds: ClosedRange<UInt64> = 0...1
+    var backgroundMilliseconds: ClosedRange<UInt64> = 0...30
     package var snapshotEveryEntries: UInt64 = 20
     var snapshotEveryBytes: Int = 20 << 20
     package var digestEveryEntries: UInt64 = 8
@@ -250,6 +251,7 @@ package struct SwarmOptions: Sendable {
             }
         }
         shrinkSizes(for: seed)
+        shrinkKeyEffort(for: seed)
         drawModes(for: seed)
         let hasKeys = clients.keyClients > 0
         guard clients.leases > 0, generator.happens(permille: hasKeys ? 350 : 150) else { return }
@@ -316,6 +318,14 @@ package struct SwarmOptions: Sendable {
             self[keyPath: limit] = Int(generator.draw(from: range))
         }
         if hasSmallRoom { thresholds.smallRequestBytes = 0 }
+    }
+
+    /// Lets another thread do the transactions and the reads of keys in some seeds.
+    private mutating func shrinkKeyEffort(for seed: UInt64) {
+        var generator = SeededGenerator(seed: ~seed &* 7)
+        guard clients.keyClients > 0, generator.happens(permille: 200) else { return }
+        thresholds.keyEffortOnLoop = generator.pick([0, 10])
+        backgroundMilliseconds = 0...0
     }
 
     /// Whether a few entries that wait to be applied are enough to hold a leader's proposals back.
