@@ -7,10 +7,10 @@ package import RaftStorage
 import Sockets
 
 extension LatchNode {
-    /// NIO's own pool has a thread for each core. A large read would wait there for seconds, behind
-    /// a snapshot and a backup.
+    /// A large transaction holds all later entries back, so it must find a free thread. Beside it
+    /// run at most a snapshot, a backup, two large reads, a search of leases, and short work.
     private static let background: NIOThreadPool = {
-        let pool = NIOThreadPool(numberOfThreads: 4)
+        let pool = NIOThreadPool(numberOfThreads: 8)
         pool.start()
         return pool
     }()

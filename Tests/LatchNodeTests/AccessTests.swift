@@ -371,7 +371,7 @@ struct AccessTests {
     @Test("another thread searches a large lease from before the certificates, by the newest rules")
     func largeOwnerlessLease() throws {
         let (stage, lease) = try stage(withAcquisitions: 3, of: .unchecked) {
-            ($0.thresholds.rightsPerPortion, $0.tuning.maximumPendingCalls) = (2, 3)
+            ($0.thresholds.rightsPerPortion, $0.tuning.maximumPendingCalls) = (2, 2)
         }
         func renew(as callers: [Caller]) -> [ResultSink] {
             callers.map { caller in
@@ -382,12 +382,13 @@ struct AccessTests {
             }
         }
         stage.background.isBusy = true
-        let sinks: [ResultSink] = renew(as: [payments, billing, payments, billing])
-        #expect(sinks.map(\.isWaiting) == [true, true, true, false] && stage.background.count == 1)
+        let sinks: [ResultSink] = renew(as: [payments, billing, payments, billing, billing])
+        #expect(sinks.map(\.isWaiting) == [true, true, true, true, false])
+        #expect(stage.background.count == 1)
         change(stage, adding: [("billing", .hold, "demo")], removing: [("payments", .hold, "demo")])
         stage.background.isBusy = false
         stage.wait { !sinks.contains(where: \.isWaiting) }
-        #expect(sinks.map { isDenied($0.result, .hold) } == [true, false, true, false])
+        #expect(sinks.map { isDenied($0.result, .hold) } == [true, false, true, false, false])
         #expect(!sinks[1].isWaiting && stage.node.gate.parked.isEmpty)
 
         stage.loop.advanceTime(by: .seconds(1))

@@ -58,12 +58,14 @@ struct LongWorkTests {
     @Test("Atomix's list also takes several turns if it passes many latches that it may not show")
     func hiddenNames() throws {
         let stage = try NodeStage.atNewestLevel { $0.thresholds.jumpsPerTurn = 4 }
-        let rule = AccessRule(identity: "reader", right: .observe, namespace: "*", latch: "b")
-        stage.apply(.changeRules(of: 0, adding: [rule], removing: []))
         let wanted = PrimitiveName(namespace: "z", name: "b")
         let hidden: [PrimitiveName] = (10..<50).map {
             PrimitiveName(namespace: "n\($0)", name: "a")
         }
+        let rules: [AccessRule] = (hidden + [wanted]).map {
+            AccessRule(identity: "reader", right: .observe, namespace: $0.namespace, latch: "b")
+        }
+        stage.apply(.changeRules(of: 0, adding: rules, removing: []))
         for name in hidden + [wanted] { #expect(stage.open(name) > 0) }
         let sink = ResultSink(loop: stage.loop)
         stage.node.submit(.read(.primitives(namespace: nil), sink), from: Self.client("reader"))
@@ -143,10 +145,12 @@ struct LongWorkTests {
         #expect(stage.node.machine.digest == machine.digest && stage.node.machine.keyCount == 3)
     }
 
-    @Test("new rules end a crowd of watches in portions, and none sees a later event")
-    func rulesChanged() throws {
+    @Test(
+        "new rules end a crowd of watches in portions, and none sees a later event",
+        arguments: [10, 40])
+    func rulesChanged(portion: Int) throws {
         let stage = try NodeStage.atNewestLevel {
-            ($0.thresholds.rightsPerPortion, $0.keyEffortAtOnce) = (10, 4)
+            ($0.thresholds.rightsPerPortion, $0.keyEffortAtOnce) = (portion, 4)
         }
         let rules: [AccessRule] = ["stays", "goes"].map {
             AccessRule(
@@ -160,12 +164,44 @@ struct LongWorkTests {
         }
         stage.wait { stage.node.watchers.keys.count == 40 && !stage.node.watchers.keys.hasLaggards }
         let ended = Growth(on: stage) { -$0.watchers.keys.count }
-        stage.apply(.changeRules(of: stage.node.access.revision, adding: [], removing: [rules[1]]))
+        // One turn applies both entries.
+        let change = Command.changeRules(
+            of: stage.node.access.revision, adding: [], removing: [rules[1]])
+        stage.node.submit(.command(change, ResultSink(loop: stage.loop)))
         stage.apply(Self.put("7/a"))
         stage.wait { sinks.allSatisfy { $0.isDenied || $0.events == 1 } }
         #expect(sinks.map(\.isDenied) == sinks.indices.map { $0 % 2 == 1 })
         #expect(sinks.map(\.events) == sinks.indices.map { 1 - $0 % 2 })
-        #expect((1...10).contains(ended.most))
+        #expect((1...portion).contains(ended.most))
+    }
+
+    @Test(
+        "another thread searches each large lease without an owner that a transaction names",
+        arguments: [PrimitiveName.demo, .other])
+    func leasesOfTransaction(lastLatch: PrimitiveName) throws {
+        let stage = try NodeStage.atNewestLevel { $0.thresholds.rightsPerPortion = 0 }
+        let rules: [AccessRule] = [(PrimitiveName.keyNamespace, "*"), ("app", "demo")].map {
+            AccessRule(identity: "a", right: .hold, namespace: $0, latch: $1)
+        }
+        stage.apply(.changeRules(of: 0, adding: rules, removing: []))
+        for (id, latch) in [(KeyLeaseID(1), lastLatch), (2, .demo)] {
+            stage.apply(.keyed(.grant(id, seconds: 60)))
+            _ = stage.acquire(
+                latch, try #require(stage.node.machine.lease(withID: id, for: nil)), 1)
+        }
+        let puts: [KeyPut] = [1, 2].map { (id: KeyLeaseID) in
+            KeyPut(ByteString("key\(id)"), value: ByteString(), lease: id)
+        }
+        let sink = ResultSink(loop: stage.loop)
+        stage.background.isBusy = true
+        stage.node.submit(
+            .command(.keyed(.transact(Transaction(then: puts.map { .put($0) }))), sink),
+            from: Self.client("a"))
+        stage.loop.run()
+        #expect(stage.node.gate.parked.count == 1)
+        stage.background.isBusy = false
+        stage.wait { sink.result != nil }
+        #expect(stage.node.machine.keyCount == (lastLatch == .demo ? 2 : 0))
     }
 
     @Test("another thread answers a large read of keys, from the state at its turn")

@@ -85,7 +85,7 @@ extension LatchNode {
         while largeRequests.effortUnderWay < settings.keyEffortAtOnce,
             let request = largeRequests.removeOldest()
         {
-            // The rules may have changed while it waited.
+            // The rules may have changed while it waited. It waits for no second search of a lease.
             if case .refuse(let denial)? = verdict(on: request.work) {
                 outbox.complete(request.sink, with: .failed(.denied(denial)))
                 continue
@@ -109,7 +109,7 @@ extension LatchNode {
 
     private func verdict(on work: LargeRequests.Work) -> Verdict? {
         switch work {
-        case .read(let query, let caller): caller.map { judge(query, of: $0, mayWait: false) }
+        case .read(let query, let caller): caller.map { judge(query, of: $0) }
         case .write(let transaction, .by(let who, _)):
             judge(KeyCommand.transact(transaction), of: who)
         case .write: nil

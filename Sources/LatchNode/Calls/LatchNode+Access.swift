@@ -90,8 +90,8 @@ struct AccessGate {
     var searched: [LeaseID: (caller: String, forbidden: PrimitiveName?)] = [:]
     var searchedUntil = Instant(milliseconds: 0)
     var searches: LeaseSearches = LeaseSearches()
-    /// The requests whose verdict comes later. Another thread searches the lease of the first.
-    var parked: [Submission] = []
+    /// The requests whose verdict comes later. Another thread searches their leases.
+    var parked: [(submission: Submission, lease: LeaseID)] = []
 
     var earlyCount: Int { early.count }
 

@@ -69,6 +69,7 @@ extension LatchNode {
         if rivalWatch.rivalry.standsBack, let sink = request.caller {
             return outbox.complete(sink, with: .failed(.standsBack(rivalWatch.rivalry.reason)))
         }
+        noteSearches(of: submission)
         let verdict = judge(submission)
         if case .refuse(let denial) = verdict { return refuse(request, denial, at: now, deadline) }
         if case .later(let lease) = verdict { return park(submission, untilSearched: lease) }

@@ -82,10 +82,10 @@ extension LatchNode {
         }
     }
 
-    func judge(_ query: KeyQuery, of who: String, mayWait: Bool = true) -> Verdict {
+    func judge(_ query: KeyQuery, of who: String) -> Verdict {
         switch query {
         case .read(let transaction): refusal(who, transaction) ?? .pass
-        case .timeToLive(let id, _): refusal(who, ownerlessID: id, mayWait: mayWait) ?? .pass
+        case .timeToLive(let id, _): refusal(who, ownerlessID: id) ?? .pass
         // The answer has only the leases that the caller may use.
         case .leases: .pass
         }
@@ -116,11 +116,8 @@ extension LatchNode {
     }
 
     /// A lease from before the certificates serves only those who may hold all its keys.
-    private func refusal(_ who: String, ownerlessID id: KeyLeaseID, mayWait: Bool = true)
-        -> Verdict?
-    {
-        let lease: LeaseID? = ask { $0.lease(withID: id, for: who) }
-        return lease.flatMap { refusal(who, ownerless: $0, mayWait: mayWait) }
+    private func refusal(_ who: String, ownerlessID id: KeyLeaseID) -> Verdict? {
+        ask { $0.lease(withID: id, for: who) }.flatMap { refusal(who, ownerless: $0) }
     }
 
     /// Both branches need their rights, so the verdict tells nothing about the keys.
@@ -128,14 +125,16 @@ extension LatchNode {
         for comparison in transaction.comparisons {
             if let refusal = refusal(who, .observe, comparison.range) { return refusal }
         }
+        var later: Verdict?
         for operation in [transaction.success, transaction.failure].joined() {
             let right: Right = operation.isRead ? .observe : .hold
             if let refusal = refusal(who, right, operation.range) { return refusal }
             guard case .put(let put) = operation, let id = put.lease else { continue }
-            // A request can wait for only one lease. A lease has few keys, so this is short.
-            if let refusal = refusal(who, ownerlessID: id, mayWait: false) { return refusal }
+            guard let verdict = refusal(who, ownerlessID: id) else { continue }
+            guard case .later = verdict else { return verdict }
+            later = verdict
         }
-        return nil
+        return later
     }
 
     func refusal(_ who: String, _ right: Right, _ range: KeyRange) -> Verdict? {

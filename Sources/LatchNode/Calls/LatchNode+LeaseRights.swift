@@ -36,21 +36,23 @@ struct LeaseSearches {
     }
 }
 
+/// The result of a search in a large lease, by one revision of the rules.
+struct SearchedLease: Sendable {
+    let lease: LeaseID
+    let revision: UInt64
+    let forbidden: PrimitiveName?
+}
+
 // The rights to the latches of a lease. A renewal names no latch, so the gate looks at them all.
 extension LatchNode {
-    /// The time for which the result of a search stands for a new one.
-    private static let searchLifeMilliseconds: UInt64 = 250
-
     /// Everybody may use a lease from before the certificates, but only with the right to all its
     /// latches.
-    func refusal(_ who: String, ownerless lease: LeaseID, mayWait: Bool = true) -> Verdict? {
+    func refusal(_ who: String, ownerless lease: LeaseID) -> Verdict? {
         guard ask({ $0.isOwnerless(lease) }), !rules.allows(who, .hold, on: nil) else { return nil }
         let forbidden: PrimitiveName?
         if let known = recentSearch(of: lease, for: who) {
             forbidden = known.forbidden
-        } else if mayWait,
-            machine.acquisitionCount(of: lease) > settings.thresholds.rightsPerPortion
-        {
+        } else if machine.acquisitionCount(of: lease) > settings.thresholds.rightsPerPortion {
             return .later(lease)
         } else {
             forbidden = machine.firstLatch(of: lease, forbiddenTo: who, by: rules)
@@ -59,25 +61,53 @@ extension LatchNode {
         return forbidden.flatMap { deny(who, .hold, $0) } ?? refusal(who, keysOf: lease)
     }
 
-    /// Keeps a request until another thread has searched a copy of its lease. One search runs at a
-    /// time, and all parked requests meet the gate again after it.
+    /// Keeps a request until another thread has searched a copy of its lease. Other calls cannot
+    /// take the room of renewals.
     func park(_ submission: Submission, untilSearched lease: LeaseID) {
-        guard gate.parked.count < tuning.maximumPendingCalls else {
+        let room: Int = tuning.maximumPendingCalls * (submission.request.isRenewal ? 2 : 1)
+        guard gate.parked.count < room else {
             let calls: String = counted(gate.parked.count, "call", "calls")
             return refuse(submission.request, .overloaded("this node has \(calls) waiting"))
         }
-        gate.parked.append(submission)
-        guard gate.parked.count == 1, let who = submission.caller.name else { return }
-        runInBackground { [self, machine, rules, revision = gate.revision] in
-            let found: PrimitiveName? = machine.firstLatch(of: lease, forbiddenTo: who, by: rules)
-            loop.execute { [self] in
-                if gate.revision == revision {
-                    gate.searched = [lease: (who, found)]
-                    gate.searchedUntil = now.advanced(byMilliseconds: Self.searchLifeMilliseconds)
-                }
-                inbox.putBack(gate.parked.takeAll())
-                queueTurn()
+        gate.parked.append((submission, lease))
+        if gate.parked.count == 1 { searchParked() }
+    }
+
+    /// Searches for all parked requests, which then meet the gate again. Each takes its result
+    /// along, so the requests of other leases and callers cannot make it wait again.
+    private func searchParked() {
+        runInBackground { [self, machine, parked = gate.parked] in
+            let (rules, revision) = (machine.access.table, machine.access.revision)
+            var known: [LeaseID: [[UInt8]: SearchedLease]] = [:]
+            let searched: [Submission] = parked.map { submission, lease in
+                guard let who = submission.caller.name else { return submission }
+                let result: SearchedLease =
+                    known[lease]?[Array(who.utf8)]
+                    ?? SearchedLease(
+                        lease: lease, revision: revision,
+                        forbidden: machine.firstLatch(of: lease, forbiddenTo: who, by: rules))
+                known[lease, default: [:]][Array(who.utf8)] = result
+                var submission: Submission = submission
+                submission.searched.append(result)
+                return submission
             }
+            loop.execute { [self] in
+                // A node that has stopped has answered them.
+                guard gate.parked.count >= searched.count else { return }
+                gate.parked.removeFirst(searched.count)
+                inbox.putBack(searched)
+                queueTurn()
+                if !gate.parked.isEmpty { searchParked() }
+            }
+        }
+    }
+
+    /// Tells the gate the results that a request has brought, unless the rules have changed.
+    func noteSearches(of submission: Submission) {
+        for result in submission.searched where result.revision == machine.access.revision {
+            guard let who = submission.caller.name else { return }
+            forgetOldSearches()
+            gate.searched[result.lease] = (who, result.forbidden)
         }
     }
 
@@ -141,11 +171,13 @@ extension LatchNode {
     private func recentSearch(
         of lease: LeaseID, for who: String
     ) -> (caller: String, forbidden: PrimitiveName?)? {
-        if now >= gate.searchedUntil {
-            gate.searched = [:]
-            gate.searchedUntil = now.advanced(byMilliseconds: Self.searchLifeMilliseconds)
-        }
+        forgetOldSearches()
         return gate.searched[lease].flatMap { $0.caller.utf8.elementsEqual(who.utf8) ? $0 : nil }
+    }
+
+    private func forgetOldSearches() {
+        guard now >= gate.searchedUntil else { return }
+        (gate.searched, gate.searchedUntil) = ([:], now.advanced(byMilliseconds: 250))
     }
 
     private func noteSearch(of lease: LeaseID, for who: String, found: PrimitiveName?) {

@@ -9,6 +9,8 @@ import Synchronization
 package struct Submission: Sendable {
     let request: NodeRequest
     let caller: Caller
+    /// The searches for which it has waited at the gate.
+    var searched: [SearchedLease] = []
 
     package init(request: NodeRequest, caller: Caller) {
         self.request = request

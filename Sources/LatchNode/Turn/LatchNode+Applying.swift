@@ -149,7 +149,10 @@ extension LatchNode {
         case .by(_, let inner), .inPortions(let inner): isLong(inner)
         case .keyed(.transact(let transaction)):
             ask { $0.effort(of: transaction) } > settings.thresholds.keyEffortOnLoop
-        default: false
+        case .leaderElected, .openSession, .renew, .closeSession, .delete, .sequenced, .closeGap,
+            .expire, .handOverByOperator, .evict, .restore, .changeRules, .brief, .grantLease,
+            .acquire, .release, .withdraw, .inSlot, .keyed, .sweep, .drain:
+            false
         }
     }
 

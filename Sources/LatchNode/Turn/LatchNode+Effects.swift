@@ -57,6 +57,7 @@ extension LatchNode {
     /// ones in `outcomes`. Returns false if the node had to halt.
     func apply(_ entry: Entry, _ record: LogRecord?, _ outcomes: inout [Outcome]) -> Bool {
         if entry.term > committed.lastAppliedTerm { enterTerm(entry.term) }
+        let rulesBefore: UInt64 = ask { $0.access.revision }
         let deleted: [DeletedLatch]
         if let result = committed.aside.take()?.result {
             discard((machine, result.outcomes))
@@ -71,6 +72,8 @@ extension LatchNode {
                 record, in: entry.term,
                 ledBy: entry.term == raft.currentTerm ? raft.leader?.number : nil)
         }
+        // A watch that has lost its right must not see the next entry.
+        if ask({ $0.access.revision }) != rulesBefore { followRules() }
         return !entry.index.rawValue.isMultiple(of: settings.digestEveryEntries)
             || compareDigest(at: entry.index)
     }
@@ -245,7 +248,7 @@ extension LatchNode {
         }
         watchers.endAll(into: &outbox)
         for early in gate.takeEarly(limit: .max) { refuse(early.submission.request, .shuttingDown) }
-        for parked in gate.parked.takeAll() { refuse(parked.request, .shuttingDown) }
+        for (parked, _) in gate.parked.takeAll() { refuse(parked.request, .shuttingDown) }
         for reply in wishes.removeAll() { outbox.fail(reply, .outcomeUnknown) }
         outbox.flush()
     }

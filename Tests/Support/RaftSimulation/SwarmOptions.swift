@@ -325,7 +325,7 @@ package struct SwarmOptions: Sendable {
         var generator = SeededGenerator(seed: ~seed &* 7)
         guard clients.keyClients > 0, generator.happens(permille: 200) else { return }
         thresholds.keyEffortOnLoop = generator.pick([0, 10])
-        backgroundMilliseconds = 0...0
+        backgroundMilliseconds = 0...1
     }
 
     /// Whether a few entries that wait to be applied are enough to hold a leader's proposals back.
