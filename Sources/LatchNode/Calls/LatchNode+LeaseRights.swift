@@ -78,15 +78,15 @@ extension LatchNode {
     private func searchParked() {
         runInBackground { [self, machine, parked = gate.parked] in
             let (rules, revision) = (machine.access.table, machine.access.revision)
-            var known: [LeaseID: [[UInt8]: SearchedLease]] = [:]
+            var known: [LeaseID: [ExactText: SearchedLease]] = [:]
             let searched: [Submission] = parked.map { submission, lease in
                 guard let who = submission.caller.name else { return submission }
                 let result: SearchedLease =
-                    known[lease]?[Array(who.utf8)]
+                    known[lease]?[ExactText(who)]
                     ?? SearchedLease(
                         lease: lease, revision: revision,
                         forbidden: machine.firstLatch(of: lease, forbiddenTo: who, by: rules))
-                known[lease, default: [:]][Array(who.utf8)] = result
+                known[lease, default: [:]][ExactText(who)] = result
                 var submission: Submission = submission
                 submission.searched.append(result)
                 return submission

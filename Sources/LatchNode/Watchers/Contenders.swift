@@ -148,8 +148,8 @@ struct Contenders {
                 left -= show(errand, limit: limit, machine, &outbox)
             } else if let (key, departure) = departed.popFirst() {
                 // No entry tells of the latches that a snapshot has changed.
-                for entry in departure == nil ? entries[key] ?? [] : [] {
-                    latchChanged(entry.latch)
+                if departure == nil {
+                    for entry in entries[key] ?? [] { latchChanged(entry.latch) }
                 }
                 left -= show(Errand(key: key, departure: departure), limit: limit, machine, &outbox)
             } else if let key = granted.popFirst() {
