@@ -48,7 +48,11 @@ struct MembersTests {
                 #expect(try await tool.run(["members", "size", "5"]).code == 0)
                 for id in [4, 5] { try await cluster.start(id) }
                 try await cluster.settle(voters: [1, 2, 3, 4, 5])
-                let removal = try await tool.run(["members", "remove", "4", "5"])
+                // The removal is refused while one of the others is stalled.
+                let removal = try await eventually("a removal without a silent node") {
+                    let result = try await tool.run(["members", "remove", "4", "5"])
+                    return result.text.contains(" silent") ? nil : result
+                }
                 #expect(removal.code == 0, "\(removal.text)")
                 for id in [4, 5] { try await #expect(cluster.exitCode(of: id) == 67) }
                 try await cluster.settle(voters: [1, 2, 3])

@@ -280,6 +280,8 @@ package actor TestCluster {
     package func client(of nodes: [Int]? = nil, as identity: String? = nil) throws -> LatchCluster {
         var settings = LatchSettings()
         settings.timeout = .seconds(60)
+        // A repeated call may be refused because its first attempt has succeeded.
+        if self.settings.timing == .patient { settings.attemptTimeout = settings.timeout }
         settings.tls = identity.map { folder.appendingPathComponent($0).path }
         let client = try LatchCluster(
             endpoints: (nodes ?? ids).map(endpoint(of:)), settings: settings)
