@@ -62,6 +62,8 @@ type attempt struct {
 	isEstablished bool
 	// isLate marks a renewal whose answer may still come. c.mu guards it.
 	isLate bool
+	// sentAt is the sending of its newest request. c.mu guards it.
+	sentAt instant
 }
 
 func (a *attempt) latches() pb.LatchServiceClient { return pb.NewLatchServiceClient(a.conn) }
@@ -214,11 +216,16 @@ func (c *Client) begin(a *attempt, p *plan) (err error) {
 	case p.lease != nil && p.lease.era != k.era:
 		return errRestored()
 	}
-	a.node, a.era = k.best(), k.era
+	a.node, a.era, a.sentAt = k.best(), k.era, now()
 	if a.conn, err = c.connect(a.node, p.lane); err != nil {
 		return err
 	}
-	a.watchdog = time.AfterFunc(least(p.Patience, p.Left(now())), a.cancel)
+	patience := p.Patience
+	if p.lease != nil && p.gate != nil && p.Timeout == 0 {
+		// Slow renewals keep the place of a waiter, so its answer may be as slow.
+		patience = most(patience, 2*p.lease.roundTrip)
+	}
+	a.watchdog = time.AfterFunc(least(patience, p.Left(now())), a.cancel)
 	a.ctx = metadata.NewOutgoingContext(a.ctx, k.signature)
 	if p.lease != nil {
 		p.lease.attempts[a] = struct{}{}

@@ -26,6 +26,10 @@ type lease struct {
 	timer    *time.Timer
 	wakeAt   instant
 	attempts map[*attempt]struct{}
+	// suspects has the nodes that have left a renewal unconfirmed, each with the sending of the newest.
+	suspects map[*node]instant
+	// roundTrip is the time that the last confirmed renewal took.
+	roundTrip time.Duration
 }
 
 // A pool has the lease for the new participants of one TTL.
@@ -158,7 +162,7 @@ func (c *Client) startLease(a *attempt, l *lease, ttl time.Duration, validForMs 
 	case a.era != c.cluster.era:
 		return nil, passing(ErrUnavailable, "", "the cluster was restored meanwhile")
 	}
-	l.c, l.era, l.attempts = c, a.era, map[*attempt]struct{}{}
+	l.c, l.era, l.attempts, l.suspects = c, a.era, map[*attempt]struct{}{}, map[*node]instant{}
 	l.ctx, l.stop = context.WithCancel(c.ctx)
 	if l.session == nil {
 		l.core = rules.NewLease(now(), ttl, sentAt, duration(validForMs))

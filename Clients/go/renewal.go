@@ -29,22 +29,33 @@ func (l *lease) leave(a *attempt) bool {
 	if l.over != nil {
 		return false
 	}
-	// The other calls of the lease would notice a frozen node much later.
 	l.c.cluster.demote(a.node)
-	a.isLate = true
-	var stuck []*attempt
-	for other := range l.attempts {
-		if other.node == a.node && !other.isLate {
-			stuck = append(stuck, other)
-		}
-	}
-	// A cancellation calls the context of the program.
-	go func() {
-		for _, other := range stuck {
-			other.cancel()
-		}
-	}()
+	a.isLate, l.suspects[a.node] = true, a.sentAt
 	return true
+}
+
+// overtake cancels the calls that a confirmed renewal has overtaken, at the nodes that have left an
+// earlier one unconfirmed. They would notice a frozen node much later. A node that is only slow keeps
+// its calls: its late answers keep the lease alive, so a waiter must hear of its grant too.
+func (l *lease) overtake(sentAt instant) {
+	for suspect, since := range l.suspects {
+		if since > sentAt {
+			continue
+		}
+		delete(l.suspects, suspect)
+		var stuck []*attempt
+		for other := range l.attempts {
+			if since < sentAt && other.node == suspect && other.sentAt < sentAt && !other.isLate {
+				stuck = append(stuck, other)
+			}
+		}
+		// A cancellation calls the context of the program.
+		go func() {
+			for _, other := range stuck {
+				other.cancel()
+			}
+		}()
+	}
 }
 
 // sendBeats returns nil if another goroutine has taken over, because an answer was late.
@@ -55,7 +66,7 @@ func (l *lease) sendBeats(a *attempt, patience time.Duration) error {
 	}
 	for sequence := uint64(1); ; sequence++ {
 		a.watchdog.Stop()
-		request, sentAt, err := l.awaitBeat(a.ctx)
+		request, sentAt, err := l.awaitBeat(a)
 		if err != nil {
 			return err
 		}
@@ -79,6 +90,10 @@ func (l *lease) sendBeats(a *attempt, patience time.Duration) error {
 				result, validForMs = l.applyBeat(at, response)
 			}
 			l.core.Renewed(at, sentAt, result, duration(validForMs))
+			if result == rules.Alive {
+				l.roundTrip = at - sentAt
+				l.overtake(sentAt)
+			}
 		})
 		switch {
 		case isLate:
@@ -93,7 +108,7 @@ func (l *lease) sendBeats(a *attempt, patience time.Duration) error {
 }
 
 // awaitBeat returns the next renewal when it is due.
-func (l *lease) awaitBeat(ctx context.Context) (request *pb.KeepAliveRequest, sentAt instant, err error) {
+func (l *lease) awaitBeat(a *attempt) (request *pb.KeepAliveRequest, sentAt instant, err error) {
 	for request == nil && err == nil {
 		var pause time.Duration
 		l.stepFirst(func(at instant) {
@@ -102,7 +117,7 @@ func (l *lease) awaitBeat(ctx context.Context) (request *pb.KeepAliveRequest, se
 			}
 			l.core.Beat(at)
 			l.c.refresh()
-			request, sentAt = &pb.KeepAliveRequest{}, at
+			request, sentAt, a.sentAt = &pb.KeepAliveRequest{}, at, at
 			if l.session != nil {
 				request.Sessions = []*pb.Session{l.session}
 			} else {
@@ -111,7 +126,7 @@ func (l *lease) awaitBeat(ctx context.Context) (request *pb.KeepAliveRequest, se
 		})
 		if request == nil {
 			// Timers may stand still while the machine sleeps.
-			err = l.c.sleep(ctx, least(pause, time.Second))
+			err = l.c.sleep(a.ctx, least(pause, time.Second))
 		}
 	}
 	return request, sentAt, err

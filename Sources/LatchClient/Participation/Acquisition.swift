@@ -14,7 +14,7 @@ final class Acquisition: Participation, SharedTracker {
         var requestID: UInt64 = 0
         /// The state of the member until it has joined, and after its end.
         var member: MemberRules
-        var call: (end: DirectCall.End, endpoint: Endpoint)?
+        var call: (end: DirectCall.End, endpoint: Endpoint, began: ContinuousClock.Instant)?
     }
 
     /// An earlier attempt has used up the request id, and its answer was lost. The next attempt
@@ -185,7 +185,7 @@ final class Acquisition: Participation, SharedTracker {
                 request.wire(leaseID: lease.id, requestID: ask.requestID), in: attempt
             ) { end in
                 let hasEnded: Bool = state.withLock { state in
-                    state.call = (end, attempt.endpoint)
+                    state.call = (end, attempt.endpoint, .now)
                     return state.member.tracker.end != nil
                 }
                 if hasEnded { end.fail(CancellationError()) }
@@ -221,9 +221,10 @@ final class Acquisition: Participation, SharedTracker {
         return response.state != .queued
     }
 
-    /// Leaves the node at `endpoint`, because it is suspected.
-    func leave(_ endpoint: Endpoint) {
-        guard let call = state.withLock({ $0.call }), call.endpoint == endpoint else { return }
+    /// Leaves a suspected node, if the call there began before `moment`.
+    func leave(_ endpoint: Endpoint, before moment: ContinuousClock.Instant) {
+        guard let call = state.withLock({ $0.call }), call.endpoint == endpoint, call.began < moment
+        else { return }
         call.end.fail(RPCError(code: .unavailable, message: "the node does not answer keep-alives"))
     }
 

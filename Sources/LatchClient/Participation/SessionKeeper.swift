@@ -26,6 +26,10 @@ final class SessionKeeper: Sendable {
         var isWeak = false
         /// Whether an answer was a decision since the current stream began.
         var wasUseful = false
+        /// The sending of the newest beat on the current stream, or else its beginning.
+        var sentAt: ContinuousClock.Instant = .now
+        /// The nodes whose stream has failed, each with that moment of the stream.
+        var suspects: [Endpoint: ContinuousClock.Instant] = [:]
     }
 
     private let calls: Calls
@@ -106,33 +110,27 @@ final class SessionKeeper: Sendable {
         while true {
             let endpoint = state.withLock { state -> Endpoint? in
                 guard !state.sessions.isEmpty else {
-                    state.running = nil
-                    state.endpoint = nil
+                    (state.running, state.endpoint, state.suspects) = (nil, nil, [:])
+                    calls.noteRenewal(took: .zero)
                     return nil
                 }
                 (state.isWeak, state.wasUseful, state.end) = (false, false, nil)
+                state.sentAt = .now
                 state.endpoint = calls.order()[0]
                 return state.endpoint
             }
             guard let endpoint else { return }
             let end = await sendBeats(at: endpoint)
-            let (sessions, wasUseful) = state.withLock { state in
+            let wasUseful: Bool = state.withLock { state in
                 // The streams that leave this node must not prefer it again.
                 state.endpoint = nil
-                return (Array(state.sessions.values), state.wasUseful)
+                return state.wasUseful
             }
             switch end {
             case .idle: continue
             case .hopeless(let error): abandonAll(error)
             case .failed:
                 calls.recordOutcome(of: endpoint, failed: true)
-                // The other streams to this node may be dead too.
-                for session in sessions {
-                    switch session {
-                    case .lease(let lease): lease.leave(endpoint)
-                    case .session(let session): session.stream.leave(endpoint)
-                    }
-                }
                 failures = wasUseful ? 1 : failures + 1
                 await pause(after: failures)
             }
@@ -191,6 +189,7 @@ final class SessionKeeper: Sendable {
         feed.finish()
         let late: (beats: [BeatBook.Beat], ttl: Duration) = state.withLock { state in
             state.stream += 1
+            if case .failed = end { state.suspects[endpoint] = state.sentAt }
             return state.book.streamEnded(at: .now)
         }
         LibraryThread.renewals.start {
@@ -233,6 +232,7 @@ final class SessionKeeper: Sendable {
                 var due: [Latchd_V1_KeepAliveRequest] = []
                 while let beat = state.book.takeDue(at: now) {
                     due.append(request(beat, in: state))
+                    state.sentAt = now
                 }
                 let isSlow: Bool = state.book.takeProbe(at: now)
                 let isStalled = state.isWeak || state.book.stallsAt.map { $0 <= now } ?? false
@@ -283,6 +283,7 @@ final class SessionKeeper: Sendable {
         var deliveries: [() -> Void] = []
         state.withLock { state in
             guard let beat = state.book.takeAnswered(response.sequence) else { return }
+            var isDecided: Bool = false
             for key in beat.sessions {
                 let answer: Lifetime.Answer?
                 switch state.sessions[key] {
@@ -312,11 +313,29 @@ final class SessionKeeper: Sendable {
                 if answer == nil || answer == .jeopardy {
                     if stream == state.stream { state.isWeak = true }
                 } else {
-                    state.wasUseful = true
+                    (state.wasUseful, isDecided) = (true, true)
                 }
             }
+            if isDecided { deliveries += overtake(by: beat, in: &state) }
         }
         for deliver in deliveries { deliver() }
         alarm.ring()
+    }
+
+    /// Returns the steps that move the streams that a confirmed beat has overtaken away from the
+    /// suspects. A node that is only slow keeps them: its late answers keep the sessions alive, so
+    /// a waiter must hear of its grant too.
+    private func overtake(by beat: BeatBook.Beat, in state: inout State) -> [() -> Void] {
+        calls.noteRenewal(took: .now - beat.sentAt)
+        let left: [Endpoint] = state.suspects.filter { $0.value < beat.sentAt }.map(\.key)
+        state.suspects = state.suspects.filter { $0.value > beat.sentAt }
+        return left.flatMap { endpoint in
+            state.sessions.values.map { session -> () -> Void in
+                switch session {
+                case .lease(let lease): { lease.leave(endpoint, before: beat.sentAt) }
+                case .session(let one): { one.stream.leave(endpoint, before: beat.sentAt) }
+                }
+            }
+        }
     }
 }

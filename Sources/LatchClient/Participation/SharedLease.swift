@@ -176,12 +176,14 @@ final class SharedLease: Sendable {
         change { $0.finish(at: $1) }
     }
 
-    /// Leaves the node at `endpoint`, because it is suspected.
-    func leave(_ endpoint: Endpoint) {
-        stream.leave(endpoint)
+    /// Moves the streams that began before `moment` away from a suspected node.
+    func leave(_ endpoint: Endpoint, before moment: Instant) {
+        stream.leave(endpoint, before: moment)
         let members: [Acquisition] = state.withLock { Array($0.members.values) }
         // There may be many, and the next beat must not wait for them.
-        LibraryThread.releases.start { for member in members { member.leave(endpoint) } }
+        LibraryThread.releases.start {
+            for member in members { member.leave(endpoint, before: moment) }
+        }
     }
 
     // MARK: The end

@@ -17,6 +17,7 @@ final class Calls: Sendable {
     let channels: Channels
     let log: ClientLog
     private let rotation: Mutex<EndpointRotation>
+    private let roundTrip: Mutex<Duration> = Mutex(.zero)
 
     init(endpoints: [Endpoint], settings: LatchSettings) {
         self.settings = settings
@@ -37,6 +38,12 @@ final class Calls: Sendable {
         rotation.withLock { failed ? $0.failed(endpoint) : $0.succeeded(endpoint) }
         if failed { cluster.lookSoon() }
     }
+
+    /// The time for the first answer of a stream that is repeated without a limit. Slow renewals
+    /// keep the place of a waiter, so its answer may be as slow.
+    var firstAnswerTime: Duration { max(settings.attemptTimeout, roundTrip.withLock { $0 } * 2) }
+
+    func noteRenewal(took time: Duration) { roundTrip.withLock { $0 = time } }
 
     func learn(_ members: [MemberStatus], from endpoint: Endpoint) {
         let addresses = members.compactMap { Endpoint($0.clientAddress) }

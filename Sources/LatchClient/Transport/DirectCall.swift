@@ -38,7 +38,7 @@ extension Calls {
         cluster.sign(&metadata)
         let call = DirectCall(
             method: method, metadata: metadata, request: try request.serializedBytes(),
-            timeout: attempt.options.timeout ?? settings.attemptTimeout,
+            timeout: attempt.options.timeout ?? firstAnswerTime,
             patience: settings.streamPatience, onResponse: onResponse)
         do {
             try await attempt.transport.perform(call, onStart: onStart)

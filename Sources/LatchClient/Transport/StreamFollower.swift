@@ -6,6 +6,7 @@ final class StreamFollower: Sendable {
     private struct State {
         var endpoint: Endpoint?
         var reading: Task<Void, any Error>?
+        var began: ContinuousClock.Instant = .now
         var quietUntil = ContinuousClock.now
         var wasHeard = false
     }
@@ -32,9 +33,9 @@ final class StreamFollower: Sendable {
         }
     }
 
-    /// Leaves the node at `endpoint`, because it is suspected.
-    func leave(_ endpoint: Endpoint) {
-        state.withLock { $0.endpoint == endpoint ? $0.reading : nil }?.cancel()
+    /// Leaves a suspected node, if the stream there began before `moment`.
+    func leave(_ endpoint: Endpoint, before moment: ContinuousClock.Instant) {
+        state.withLock { $0.endpoint == endpoint && $0.began < moment ? $0.reading : nil }?.cancel()
     }
 
     /// Runs `read` until it returns or the task is cancelled. If a stream breaks, `read` runs again
@@ -80,13 +81,13 @@ final class StreamFollower: Sendable {
             // A stream that has outlasted its limit for the first message was heard.
             let began = ContinuousClock.now
             defer {
-                let wasHeard = .now - began > calls.settings.attemptTimeout * 2
+                let wasHeard = .now - began > calls.firstAnswerTime * 2
                 state.withLock { $0.wasHeard = wasHeard }
             }
             return try await read(endpoint)
         }
         let reading = Task(executorPreference: thread) { try await read(endpoint) }
-        let firstLimit = ContinuousClock.now + calls.settings.attemptTimeout
+        let firstLimit = ContinuousClock.now + calls.firstAnswerTime
         state.withLock {
             $0 = State(endpoint: endpoint, reading: reading, quietUntil: firstLimit)
         }

@@ -3,16 +3,57 @@ import collections
 import threading
 import time
 
-from nodes import PATIENCE, until
+import grpc
+from nodes import PATIENCE, expect, until
 from relay import Relay
-from scripted import Node
+from scripted import Node, holding, wire
 
 # The first renewal is due after 3 s. The rest is too short to wait for each silent connection in turn.
 TTL = 9
 
 
+def queue_waiters(node, team, ttl, then):
+    """Queues `b` of each library, and returns their streams. `then` goes on with each."""
+    def answer(request, context):
+        streams.append(context)
+        yield wire.AcquireResponse(state=wire.ACQUIRE_STATE_QUEUED, index=2)
+        yield from then(context)
+
+    streams, node.on_acquire = [], answer
+    team.take("b", latch="@-busy", ttl=ttl)
+    until("the waiters", PATIENCE, lambda: len(streams) >= len(team.runners))
+    return streams
+
+
+def slow_node(stage, ttl=15, delay=2.5):
+    """Every answer takes longer than an attempt may. The renewals still count, so a waiter must get its grant."""
+    def break_later(context):
+        is_slow.wait(PATIENCE)
+        context.abort(grpc.StatusCode.UNAVAILABLE, "the node stops")
+
+    def grant_slowly(request, context):
+        time.sleep(delay)
+        return [holding(3)]
+
+    node, is_slow = Node(), threading.Event()
+    stage.stack.callback(node.server.stop, 0)
+    stage.stack.callback(is_slow.set)
+    node.on_beat = lambda request: time.sleep(delay)
+    team = stage.team(node.address, is_known=False)
+    team.take("a", ttl=ttl)
+    team.held("a")
+    queue_waiters(node, team, ttl, break_later)
+    team.renewed("a", ttl)
+    node.on_acquire = grant_slowly
+    is_slow.set()
+    team.held("b")
+
+
 def late_answer(stage, has_leases=True):
-    """The first renewal is answered after the library has sent it again, and no other one is. It counts."""
+    """The first renewal is answered after the library has sent it again, and no other one is. It counts.
+
+    It keeps the place of a waiter too, so the waiter must keep its stream: the next one would be as slow.
+    """
     def answer(request):
         owner = request.leases[0].lease_id if request.leases else request.sessions[0].id
         with lock:
@@ -32,9 +73,12 @@ def late_answer(stage, has_leases=True):
     team = stage.team(node.address, is_known=False)
     team.take("a", ttl=TTL)
     team.held("a")
+    streams = queue_waiters(node, team, TTL, node.stay) if has_leases else []
     # No first deadline is as late as this.
     first = {latch: runner.heard_at["a"] + TTL for latch, runner in team.runners.items()}
     until("the effect of the late answer", PATIENCE, is_renewed)
+    expect("no waiter has left its stream", all(stream.is_active() for stream in streams))
+    expect("no waiter has asked again", len(streams) <= len(team.runners))
 
 
 def late_answer_for_a_session(stage):

@@ -32,6 +32,7 @@ from renewals import (
     forgotten_connections,
     late_answer,
     late_answer_for_a_session,
+    slow_node,
 )
 from team import LONG, Team
 
@@ -359,7 +360,8 @@ def level_1(stage):
 MAIN = (basics, slots_and_interval, refusals, late_answer, forgotten_connections, killed_leader, no_quorum, paused_client,
         eviction, withdrawn_right, blind_site, preferred_leader, modes_at_old_nodes)
 OTHERS = (late_answer_for_a_session, frozen_node, full_latch, outage, hand_over, returned_right, rotated_certificate,
-          restore, two_clusters, level_1, forgotten_after_an_outage, readers, groups, drained_hand_over, forced_drains)
+          restore, two_clusters, level_1, forgotten_after_an_outage, readers, groups, drained_hand_over, forced_drains,
+          slow_node)
 SCENARIOS = {scenario.__name__.replace("_", "-"): scenario for scenario in MAIN + OTHERS}
 
 

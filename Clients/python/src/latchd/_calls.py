@@ -140,17 +140,18 @@ class Pool:
             self._connections[endpoint] = [one for one in known if not one.is_closed] + [connection]
         return Call(connection, method, request.SerializeToString(), metadata, leave_gate)
 
-    def leave(self, endpoint: str, silent_since: float | None) -> None:
-        """Moves all streams away from a node. Silence may be the fault of the connections, so it retires them.
+    def interrupt(self, endpoint: str, before: float) -> None:
+        """Moves the streams away from a node, if they began before that moment."""
+        for connection in self._connections.get(endpoint, ()):
+            for call in connection.calls.values():
+                if call.method.is_stream and call.began < before:
+                    call.fail(Failure(INTERRUPTED, "no answer yet"))
+
+    def retire(self, endpoint: str, silent_since: float) -> None:
+        """Silence may be the fault of the connections, so they get no new calls.
 
         A connection that is younger than the silence stays, because its handshake may have taken the time.
         """
-        for connection in self._connections.get(endpoint, ()):
-            for call in connection.calls.values():
-                if call.method.is_stream:
-                    call.fail(Failure(INTERRUPTED, "no answer yet"))
-        if silent_since is None:
-            return
         # A firewall that has forgotten one connection has often forgotten all.
         for other, connections in self._connections.items():
             for connection in connections:

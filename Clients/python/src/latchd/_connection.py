@@ -239,6 +239,7 @@ class Call(Generic[Response]):
         leave_gate: Callable[[bool], None] | None = None,
     ) -> None:
         self.connection, self.method, self.endpoint = connection, method, connection.endpoint
+        self.began = now()
         self.headers: dict[bytes, bytes] = {}
         #: Whether the last response has come. The node then ends the stream, and nodes and proxies limit resets.
         self.is_done = False

@@ -169,6 +169,9 @@ class Lease:
             return await one.change
         with await retry.attempt(lambda: self._request(one)) as call:
             doubts, patience = self.rules.ask(now(), member), retry.patience
+            if member.is_placed:
+                # Slow renewals keep the place, so its answer may be as slow.
+                patience = max(patience, 2 * self.nodes.round_trip)
             self._obey()
             try:
                 while not member.end and self._follow(one, doubts, call, await call.read(patience)):
@@ -288,8 +291,7 @@ class Lease:
             if rules.confirmed >= sent or (beat.done() and not beat.result()):
                 failures = 0
                 continue
-            self.nodes.demote(endpoint)
-            self.nodes.pool.leave(endpoint, silent_since=None if beat.done() else sent)
+            self.nodes.suspect(endpoint, sent, is_silent=not beat.done())
             failures += 1
             rounds, rest = divmod(failures, len(self.nodes.order))
             if not rest:
@@ -303,6 +305,8 @@ class Lease:
         try:
             with self.nodes.call(endpoint, _calls.BEAT, self._renewal()) as call:
                 self._receive(await call.read(min(max(self.ttl, 1), PATIENCE)), sent)
+            if self.rules.confirmed == sent:
+                self.nodes.overtake(sent)
         except Failure as failure:
             if failure.reason == "other-cluster":
                 self.nodes.demote(endpoint, failure)

@@ -39,6 +39,10 @@ class Nodes:
         self.pool = Pool(runtime, settings.certificate)
         #: The program's calls and its releases take turns, each among themselves.
         self.calls, self.releases = Gate(200), Gate(80)
+        #: The time that the last confirmed renewal took.
+        self.round_trip = 0.0
+        #: The endpoints that have left a renewal unconfirmed, each with the sending of the newest.
+        self._suspects: dict[str, float] = {}
         self._name = settings.cluster
         self._log: Log | None = None
         self._metadata: Headers = ()
@@ -71,6 +75,24 @@ class Nodes:
             self._look()
         elif self._next_look > now() + _SOON:
             self._look_in(_SOON)
+
+    def suspect(self, endpoint: str, sent: float, is_silent: bool) -> None:
+        """Notes that a node has not confirmed a renewal in its time."""
+        self.demote(endpoint)
+        self._suspects[endpoint] = sent
+        if is_silent:
+            self.pool.retire(endpoint, silent_since=sent)
+
+    def overtake(self, sent: float) -> None:
+        """A confirmed renewal moves the streams that it has overtaken away from the suspects.
+
+        A node that is only slow keeps them: its late answers keep the lease alive, so a waiter must hear of its grant.
+        """
+        self.round_trip = now() - sent
+        for endpoint, since in self._suspects.items():
+            if since < sent:
+                self.pool.interrupt(endpoint, before=sent)
+        self._suspects = {endpoint: since for endpoint, since in self._suspects.items() if since > sent}
 
     def close(self) -> None:
         for work in (self._timer, self._round):
