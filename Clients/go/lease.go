@@ -26,10 +26,11 @@ type lease struct {
 	timer    *time.Timer
 	wakeAt   instant
 	attempts map[*attempt]struct{}
-	// suspects has the nodes that have left a renewal unconfirmed, each with the sending of the newest.
+	// suspects has the nodes that have left a renewal unconfirmed, each with the sending of the first.
 	suspects map[*node]instant
-	// roundTrip is the time that the last confirmed renewal took.
-	roundTrip time.Duration
+	// The sending of the newest confirmed renewal, and the time that it took.
+	confirmedAt instant
+	roundTrip   time.Duration
 }
 
 // A pool has the lease for the new participants of one TTL.

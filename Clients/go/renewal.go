@@ -30,7 +30,10 @@ func (l *lease) leave(a *attempt) bool {
 		return false
 	}
 	l.c.cluster.demote(a.node)
-	a.isLate, l.suspects[a.node] = true, a.sentAt
+	a.isLate = true
+	if _, isKnown := l.suspects[a.node]; !isKnown {
+		l.suspects[a.node] = a.sentAt
+	}
 	return true
 }
 
@@ -90,8 +93,8 @@ func (l *lease) sendBeats(a *attempt, patience time.Duration) error {
 				result, validForMs = l.applyBeat(at, response)
 			}
 			l.core.Renewed(at, sentAt, result, duration(validForMs))
-			if result == rules.Alive {
-				l.roundTrip = at - sentAt
+			if result == rules.Alive && sentAt > l.confirmedAt {
+				l.confirmedAt, l.roundTrip = sentAt, at-sentAt
 				l.overtake(sentAt)
 			}
 		})

@@ -18,7 +18,8 @@ public struct LatchSettings: Sendable {
     public var tls: String?
     /// The time limit of a call with all its attempts.
     public var timeout: Duration = .seconds(10)
-    /// The time limit of one attempt. After it the client asks the next node.
+    /// The time limit of one attempt. After it the client asks the next node. A participant that
+    /// has its place waits longer while its renewals are slower.
     public var attemptTimeout: Duration = .seconds(2)
     /// The pause after all nodes have failed once. It doubles with every further round, with
     /// jitter.

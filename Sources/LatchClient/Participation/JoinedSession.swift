@@ -48,7 +48,8 @@ final class JoinedSession: Participation {
         self.calls = calls
         self.keeper = keeper
         schedule = calls.settings.schedule(for: request.ttl)
-        stream = StreamFollower(calls, patience: calls.settings.streamPatience, on: .releases)
+        stream = StreamFollower(
+            calls, patience: calls.settings.streamPatience, on: .releases, isOfSession: true)
         let progress = Alarm()
         self.progress = progress
         facts = Mutex(ParticipationReport(sessionID: wire.id))

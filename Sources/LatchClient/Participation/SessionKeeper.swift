@@ -28,8 +28,10 @@ final class SessionKeeper: Sendable {
         var wasUseful = false
         /// The sending of the newest beat on the current stream, or else its beginning.
         var sentAt: ContinuousClock.Instant = .now
-        /// The nodes whose stream has failed, each with that moment of the stream.
+        /// The nodes whose stream has failed, each with that moment of its first such stream.
         var suspects: [Endpoint: ContinuousClock.Instant] = [:]
+        /// The sequence of the newest beat that a node has confirmed.
+        var confirmed: UInt64 = 0
     }
 
     private let calls: Calls
@@ -189,7 +191,9 @@ final class SessionKeeper: Sendable {
         feed.finish()
         let late: (beats: [BeatBook.Beat], ttl: Duration) = state.withLock { state in
             state.stream += 1
-            if case .failed = end { state.suspects[endpoint] = state.sentAt }
+            if case .failed = end, state.suspects[endpoint] == nil {
+                state.suspects[endpoint] = state.sentAt
+            }
             return state.book.streamEnded(at: .now)
         }
         LibraryThread.renewals.start {
@@ -326,6 +330,8 @@ final class SessionKeeper: Sendable {
     /// suspects. A node that is only slow keeps them: its late answers keep the sessions alive, so
     /// a waiter must hear of its grant too.
     private func overtake(by beat: BeatBook.Beat, in state: inout State) -> [() -> Void] {
+        guard beat.sequence > state.confirmed else { return [] }
+        state.confirmed = beat.sequence
         calls.noteRenewal(took: .now - beat.sentAt)
         let left: [Endpoint] = state.suspects.filter { $0.value < beat.sentAt }.map(\.key)
         state.suspects = state.suspects.filter { $0.value > beat.sentAt }

@@ -16,9 +16,15 @@ final class StreamFollower: Sendable {
     private let patience: Duration?
     /// The thread that reads and watches the stream. Nil: the cooperative pool.
     private let thread: LibraryThread?
+    /// Whether renewals move the stream away from a frozen node. It may then be as slow as they.
+    private let isOfSession: Bool
     private let state = Mutex(State())
 
-    init(_ calls: Calls, patience: Duration?, on thread: LibraryThread? = nil) {
+    init(
+        _ calls: Calls, patience: Duration?, on thread: LibraryThread? = nil,
+        isOfSession: Bool = false
+    ) {
+        self.isOfSession = isOfSession
         self.thread = thread
         self.calls = calls
         self.patience = patience
@@ -87,7 +93,8 @@ final class StreamFollower: Sendable {
             return try await read(endpoint)
         }
         let reading = Task(executorPreference: thread) { try await read(endpoint) }
-        let firstLimit = ContinuousClock.now + calls.firstAnswerTime
+        let first: Duration = isOfSession ? calls.firstAnswerTime : calls.settings.attemptTimeout
+        let firstLimit = ContinuousClock.now + first
         state.withLock {
             $0 = State(endpoint: endpoint, reading: reading, quietUntil: firstLimit)
         }

@@ -41,7 +41,7 @@ class Nodes:
         self.calls, self.releases = Gate(200), Gate(80)
         #: The time that the last confirmed renewal took.
         self.round_trip = 0.0
-        #: The endpoints that have left a renewal unconfirmed, each with the sending of the newest.
+        #: The endpoints that have left a renewal unconfirmed, each with the sending of the first.
         self._suspects: dict[str, float] = {}
         self._name = settings.cluster
         self._log: Log | None = None
@@ -79,7 +79,7 @@ class Nodes:
     def suspect(self, endpoint: str, sent: float, is_silent: bool) -> None:
         """Notes that a node has not confirmed a renewal in its time."""
         self.demote(endpoint)
-        self._suspects[endpoint] = sent
+        self._suspects.setdefault(endpoint, sent)
         if is_silent:
             self.pool.retire(endpoint, silent_since=sent)
 
