@@ -64,6 +64,8 @@ struct BlackBoxSearch {
     private let budget: Budget
     private let deadline: ContinuousClock.Instant
     private(set) var visited = 0
+    /// The explanations that were tried for all answers.
+    private var tries: Int = 0
     /// The reason why the search was not complete.
     private var doubt: String?
     /// The node with the most operations in order, for the report.
@@ -125,7 +127,9 @@ struct BlackBoxSearch {
             bytes += node.bytes
             visited += 1
             if bytes > budget.searchBytes { return "more than \(budget.searchBytes) bytes" }
-            if visited > budget.searchSteps { return "more than \(budget.searchSteps) steps" }
+            if visited + tries / 10 > budget.searchSteps {
+                return "more than \(budget.searchSteps) steps"
+            }
             // Check the time at each node, because its successors may take milliseconds.
             if ContinuousClock.now > deadline { return "no time left" }
             if node.done.base == piece.upperBound {
@@ -246,7 +250,8 @@ struct BlackBoxSearch {
         at place: LatchModel.Place
     ) -> [LatchModel] {
         let seen = state.observe(reply, by: observer, at: place)
-        if !seen.isComplete {
+        tries += budget.explanationTries - seen.triesLeft
+        if seen.triesLeft <= 0 {
             doubt = "an answer has more than \(budget.explanationTries) explanations to try"
         }
         return seen.states

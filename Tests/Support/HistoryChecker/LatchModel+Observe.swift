@@ -43,18 +43,19 @@ extension LatchModel {
     /// terms. If only joins of sessions are possible, the answer is compared as a whole.
     /// Otherwise ``UnseenSteps`` tries the commands step by step.
     ///
-    /// - Returns: The possible states, and whether there are no others.
+    /// - Returns: The possible states, and the tries that are left. At 0 there may be more states.
     func observe(
         _ reply: Reply, by observer: Observer, at place: Place
-    ) -> (states: [LatchModel], isComplete: Bool) {
-        if let session = observer.session, ended.contains(session) { return ([], true) }
+    ) -> (states: [LatchModel], triesLeft: Int) {
+        let all: Int = max(place.mostTries, 1)
+        if let session = observer.session, ended.contains(session) { return ([], all) }
         if case .standing(.gone, let session) = reply,
             ended.contains(session) || place.partition.sessions[session].endFrom <= place.bound
         {
             // The next answer shows when the participant left, as after a close.
             var next = self
             next.ended.insert(session)
-            return ([next], true)
+            return ([next], all)
         }
         guard case .view(let view) = reply, observer.move.map({ $0.joining != nil }) ?? true,
             members.allSatisfy({ $0.lease == nil }),
@@ -67,7 +68,7 @@ extension LatchModel {
         }
         var explanation = Explanation(model: self, view: view, observer: observer, at: place)
         explanation.matchMembers(0, 0)
-        return (explanation.found, explanation.triesLeft > 0)
+        return (explanation.found, explanation.triesLeft)
     }
 }
 

@@ -42,8 +42,8 @@ struct UnseenSteps {
         wanted = Dictionary(view.participants.map { ($0, 1) }, uniquingKeysWith: +)
     }
 
-    /// Returns all states that are possible after the answer, and whether the search was complete.
-    mutating func run() -> (states: [LatchModel], isComplete: Bool) {
+    /// Returns all states that are possible after the answer, and the tries that are left.
+    mutating func run() -> (states: [LatchModel], triesLeft: Int) {
         var open = [model]
         var seen = FreestStates()
         seen.insert(model)
@@ -63,7 +63,7 @@ struct UnseenSteps {
                 if seen.insert(state) { open.append(state) }
             }
         }
-        return (found.all, triesLeft > 0)
+        return (found.all, triesLeft)
     }
 
     /// Places the answer here. Returns the state after it; nil if it does not fit.

@@ -58,7 +58,8 @@ package struct Budget: Sendable {
     package var search: Duration
     /// The memory limit for one latch's search in bytes, estimated.
     package var searchBytes: Int
-    /// The largest number of states that one latch's search visits.
+    /// The largest number of states that one latch's search visits. Ten explanations that it tries
+    /// count as one.
     package var searchSteps: Int = .max
     /// The largest number of operations that the search accepts for one latch. Larger latches are
     /// only replayed. Nil: no latch is searched.

@@ -242,7 +242,7 @@ struct WitnessReplay {
         for state in states {
             let seen = state.observe(reply, by: observer, at: place)
             next += seen.states
-            if !seen.isComplete {
+            if seen.triesLeft <= 0 {
                 doubt = "an answer has more than \(budget.explanationTries) explanations to try"
             }
         }
