@@ -404,7 +404,12 @@ func TestOutageDuringAWaitIsNoBusyLatch(t *testing.T) {
 		}
 		return refuse(stream.Context(), codes.Unavailable, "no-leader", "")
 	})
-	_, err := client.Acquire(ctx, "a", Wait(time.Second))
+	// Only a repetition shows that the client has read the refusal before the end of its wait.
+	var err error
+	for count.Load() < 2 && ctx.Err() == nil {
+		count.Store(0)
+		_, err = client.Acquire(ctx, "a", Wait(time.Second))
+	}
 	expect(t, err, ErrUnavailable, "")
 }
 
