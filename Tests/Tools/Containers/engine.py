@@ -2,6 +2,18 @@
 import os, resource, subprocess, sys, tempfile, time
 
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", ".."))
+HELPERS = "/usr/lib/podman"
+# A bridge takes the lowest MAC address of its ports, unless it has one of its own. Debian 12's netavark gives it none.
+# So a new container can cut the others off from their name server, until their ARP entries expire.
+NETAVARK = f"""#!/bin/sh
+options=$(cat)
+printf %s "$options" | {HELPERS}/netavark "$@" || exit
+case " $* " in *" setup "*)
+    for bridge in $(printf %s "$options" | grep -oP '"network_interface":"\\K[^"]+'); do
+        ip link set "$bridge" address 02:00:00:00:73:01 || exit
+    done
+esac
+"""
 
 
 def run(*command, may_fail=False, text=None, **added):
@@ -58,6 +70,10 @@ class Engine:
         """Starts podman's service, which offers docker's protocol on a socket. All its data is in the folder."""
         limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
         has_systemd = os.path.isdir("/run/systemd/system")
+        if os.path.exists(f"{HELPERS}/netavark"):
+            with open(f"{self.folder}/netavark", "w") as file:
+                file.write(NETAVARK)
+            os.chmod(file.name, 0o755)
         with open(f"{self.folder}/containers.conf", "w") as file:
             file.write(f"""
 [containers]
@@ -65,6 +81,7 @@ default_ulimits = ["nofile={limit}:{limit}", "nproc=4096:4096"]
 [engine]
 cgroup_manager = "{'systemd' if has_systemd else 'cgroupfs'}"
 runtime = "runc"
+helper_binaries_dir = ["{self.folder}", "{HELPERS}", "/usr/libexec/podman"]
 [network]
 network_backend = "netavark"
 network_config_dir = "{self.folder}/networks"
