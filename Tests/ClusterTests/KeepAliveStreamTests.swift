@@ -37,8 +37,8 @@ struct KeepAliveStreamTests {
         return try await body(sender, received)
     }
 
-    /// Repeats a beat until all its sessions are decided. A node answers within a second, so a busy
-    /// one may leave them in jeopardy. The earlier beats must have the numbers from 1 on.
+    /// Repeats a beat until all its sessions are decided. A busy node may leave them in jeopardy.
+    /// The earlier beats must have the numbers from 1 on.
     private func decide(
         _ sessions: [Latchd_V1_Session],
         _ sender: AsyncStream<Latchd_V1_KeepAliveRequest>.Continuation,
@@ -182,6 +182,23 @@ struct LatchV1Failover {
                     return life.state == .jeopardy ? nil : life
                 }
                 #expect(after.state == .alive)
+            }
+        }
+    }
+
+    @Test("A node whose writes take over a second confirms the first beat of a stream")
+    func slowDisk() async throws {
+        try await TestCluster.withCluster(of: 1, hasShim: true) { cluster in
+            try #require(cluster.shim != nil, "this test needs cc")
+            try await NodeConnection.with(endpoint: cluster.endpoint(of: 1)) { connection in
+                let session = try await LatchV1Caller(connection, "slow-disk").open()
+                try await cluster.order(1) { $0.syncDelayMilliseconds = 1_100 }
+                // The node may learn of its orders only after the first beat.
+                for _ in 1...2 {
+                    try await until("a confirmed beat") {
+                        try await beat(connection, session).state == .alive
+                    }
+                }
             }
         }
     }

@@ -23,16 +23,16 @@ struct KeepAliveBeatsTests {
         #expect(beats.takeComplete() == nil)
         beats.settle(first, 0, .lost, at: 0)
         #expect(beats.takeComplete() == nil)
-        beats.giveUp(at: 999)
+        beats.giveUp(at: 999, isReady: false)
         #expect(beats.takeComplete() == nil)
-        beats.giveUp(at: 1_000)
+        beats.giveUp(at: 1_000, isReady: false)
         let answer = beats.takeComplete()
         #expect(answer?.sequence == 7)
         #expect(answer?.sessions.map(\.state) == [.lost, .jeopardy])
         #expect(beats.takeComplete()?.sessions.first?.validForMs == 9_990)
         // This decision comes too late and has no effect.
         beats.settle(first, 1, .lost, at: 0)
-        beats.giveUp(at: 5_000)
+        beats.giveUp(at: 5_000, isReady: false)
         #expect(beats.isEmpty && beats.sessions == 0)
         // An empty beat is complete at once.
         _ = beats.begin(9, [])
@@ -72,17 +72,24 @@ struct KeepAliveBeatsTests {
         #expect(beats.patienceMilliseconds(at: 200_000) == 1_000)
     }
 
-    @Test("a cluster that needs a third of the timeout confirms every second beat")
-    func slowCluster() {
+    @Test(
+        "A ready node waits for half of the timeout, at most 5 s, but not after it has lost touch",
+        arguments: [
+            (nil, .max, 5_000), (60_000, .max, 5_000), (1_000, .max, 500), (10, .max, 50),
+            (nil, 0, 1_000), (nil, 1_500, 2_000), (1_000, 250, 400),
+        ] as [(UInt64?, UInt64, UInt64)])
+    func slowCluster(timeout: UInt64?, readyUntil: UInt64, answeredAt: UInt64) throws {
         var beats = KeepAliveBeats()
-        let states = (0..<5 as Range<UInt64>).map { round in
-            let number = beats.begin(round, [7], at: round * 400)
-            beats.giveUp(at: round * 400 + 333)
-            let early = beats.takeComplete()
-            beats.settle(number, 0, .renewed(timeout: 1_000, nil), at: round * 400 + 333)
-            return (early ?? beats.takeComplete())?.sessions.first?.state
+        if let timeout { renew(&beats, timeout: timeout) }
+        _ = beats.takeComplete()
+        _ = beats.begin(1, [7])
+        var now: UInt64 = 0
+        for _ in 0..<10 where !beats.isEmpty {
+            now = try #require(beats.deadline)
+            beats.giveUp(at: now, isReady: now < readyUntil)
+            _ = beats.takeComplete()
         }
-        #expect(states == [.alive, .jeopardy, .alive, .jeopardy, .alive])
+        #expect(beats.isEmpty && now == answeredAt)
     }
 }
 

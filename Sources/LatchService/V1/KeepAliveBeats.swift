@@ -10,8 +10,10 @@ struct KeepAliveBeats {
         let number: UInt64
         var response: Latchd_V1_KeepAliveResponse
         var unsettled: Int
-        /// The time in milliseconds at which the beat is answered even if it is incomplete.
-        let deadline: UInt64
+        /// The time in milliseconds at which a node that is not ready answers an incomplete beat.
+        var deadline: UInt64
+        /// The time at which a ready node does so too.
+        let lastDeadline: UInt64
     }
 
     private var beats: CircularBuffer<Beat> = []
@@ -23,10 +25,8 @@ struct KeepAliveBeats {
     /// with a timeout below `window` is renewed within each window.
     private var shortestTimeout = UInt64.max
     private var shortestRenewedAt: UInt64 = 0
-    /// Whether the last beat that ended was given up.
-    private var isSlow = false
 
-    /// In milliseconds. Longer timeouts do not change the time limit of a beat.
+    /// In milliseconds. No beat waits longer.
     private static let window: UInt64 = 5_000
 
     var isEmpty: Bool { beats.isEmpty }
@@ -47,7 +47,8 @@ struct KeepAliveBeats {
         beats.append(
             Beat(
                 number: number, response: response, unsettled: count,
-                deadline: milliseconds + patienceMilliseconds(at: milliseconds)))
+                deadline: milliseconds + patienceMilliseconds(at: milliseconds),
+                lastDeadline: milliseconds + patienceMilliseconds(at: milliseconds, isReady: true)))
         self.sessions += max(1, count)
         return number
     }
@@ -85,18 +86,21 @@ struct KeepAliveBeats {
         }
         guard let place = place(of: number) else { return }
         beats.modify(place) { $0.settle(position, decision) }
-        if beats[place].unsettled == 0 { isSlow = false }
     }
 
     /// The deadline of the oldest beat. Later beats are answered after it anyway.
     var deadline: UInt64? { beats.first?.deadline }
 
-    /// Completes all beats whose deadline has passed. Their undecided sessions stay in jeopardy.
-    mutating func giveUp(at milliseconds: UInt64) {
+    /// Completes all beats whose deadline has passed. Their undecided sessions stay in jeopardy. A
+    /// ready node moves the deadlines instead, as far as it may.
+    mutating func giveUp(at milliseconds: UInt64, isReady: Bool) {
+        let later: UInt64 = milliseconds + patienceMilliseconds(at: milliseconds)
         var place = beats.startIndex
         while place != beats.endIndex, beats[place].deadline <= milliseconds {
-            if beats[place].unsettled > 0 { isSlow = true }
-            beats.modify(place) { $0.unsettled = 0 }
+            beats.modify(place) { beat in
+                beat.deadline = min(later, beat.lastDeadline)
+                if !isReady || beat.deadline <= milliseconds { beat.unsettled = 0 }
+            }
             beats.formIndex(after: &place)
         }
     }
@@ -110,11 +114,12 @@ struct KeepAliveBeats {
     }
 
     /// Returns the time limit for a beat in milliseconds: a fifth of the shortest session timeout.
-    /// So the client can still ask other nodes before a session expires. If it stays, its next beat
-    /// gets half of the timeout. Otherwise a cluster that is only slow would never confirm one.
-    func patienceMilliseconds(at milliseconds: UInt64) -> UInt64 {
+    /// So the client can still ask other nodes before a session expires. A ready node waits for
+    /// half of the timeout. Otherwise a cluster that is only slow would never confirm a beat.
+    func patienceMilliseconds(at milliseconds: UInt64, isReady: Bool = false) -> UInt64 {
         let isOutdated = milliseconds >= shortestRenewedAt + 2 * Self.window
-        return isOutdated ? 1_000 : min(max(shortestTimeout / (isSlow ? 2 : 5), 50), 1_000)
+        let (parts, longest): (UInt64, UInt64) = isReady ? (2, Self.window) : (5, 1_000)
+        return isOutdated ? longest : min(max(shortestTimeout / parts, 50), longest)
     }
 
     /// Returns the position of an unanswered beat.

@@ -91,7 +91,7 @@ final class KeepAliveStream: @unchecked Sendable {
         let patience = Int64(deadline - min(deadline, milliseconds))
         call.loop.scheduleTask(in: .milliseconds(patience + 1)) { [self] in
             if timerDue == deadline { timerDue = .max }
-            beats.giveUp(at: milliseconds)
+            beats.giveUp(at: milliseconds, isReady: node.status.readiness == .ready)
             answer()
         }
     }
