@@ -6,6 +6,7 @@ import (
 	"net"
 	"reflect"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -397,18 +398,21 @@ func TestOutageIsNoBusyLatch(t *testing.T) {
 
 func TestOutageDuringAWaitIsNoBusyLatch(t *testing.T) {
 	f, client, ctx := start(t)
-	var count atomic.Int32
-	f.onAcquire(func(_ *pb.AcquireRequest, stream acquireStream) error {
-		if count.Add(1) == 1 {
+	// A request of an earlier call may arrive late, so each call has its own participant.
+	var asked sync.Map
+	f.onAcquire(func(request *pb.AcquireRequest, stream acquireStream) error {
+		if _, isRepeated := asked.LoadOrStore(request.Participant, false); isRepeated {
+			asked.Store(request.Participant, true)
+		} else {
 			_ = stream.Send(&pb.AcquireResponse{State: pb.AcquireState_ACQUIRE_STATE_QUEUED})
 		}
 		return refuse(stream.Context(), codes.Unavailable, "no-leader", "")
 	})
 	// Only a repetition shows that the client has read the refusal before the end of its wait.
 	var err error
-	for count.Load() < 2 && ctx.Err() == nil {
-		count.Store(0)
-		_, err = client.Acquire(ctx, "a", Wait(time.Second))
+	for name, isRepeated := "p", any(false); isRepeated != true && ctx.Err() == nil; name += "p" {
+		_, err = client.Acquire(ctx, "a", Participant(name), Wait(time.Second))
+		isRepeated, _ = asked.Load(name)
 	}
 	expect(t, err, ErrUnavailable, "")
 }
