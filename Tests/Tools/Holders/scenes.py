@@ -271,7 +271,10 @@ class Round:
     def preempt_fault(self, victims):
         """Rivals of higher priority ask for the held latches. Each victim also reads, and takes a group."""
         options = ["priority=1", f"preempt={self.ttl_ms // 2}"]
-        preemptors = [self.take(self.jobs[self.rivals[job]], latch, 2, options=options) for job, latch in self.held.items()]
+        # A thread's `latch` gives up before the drain is over, so it might never get the latch.
+        rivals = {latch: self.jobs[self.rivals[job]] for job, latch in self.held.items()}
+        preemptors = [self.take(rival, latch, 2, how="elect" if rival.kind == "threads" else None, options=options)
+                      for latch, rival in rivals.items()]
         others = [self.take(victim, "book", 2, options=[option]) for victim in victims for option in ("shared", "also=one")]
         self.expect("draining or lost or done", self.held)
         self.expect("begin or done", others)
