@@ -238,7 +238,8 @@ private let slotStory: [Command] = {
 private let lock = PrimitiveName(key: ByteString("a"))
 
 /// Three leases of etcd's API: a queue, a plain key, every kind of operation, and an eviction.
-private let keyStory: [Command] = {
+/// It is not stored: the leak sanitizer does not follow a pointer that carries the tag of an enum.
+private var keyStory: [Command] {
     func put(_ key: String, _ lease: KeyLeaseID?) -> KeyOperation {
         .put(KeyPut(ByteString(key), value: ByteString("v"), lease: lease, returnsPrevious: true))
     }
@@ -256,7 +257,7 @@ private let keyStory: [Command] = {
     return commands.map(Command.keyed) + [
         .evict(lock, participant: "a/-2", session: 0, fencingToken: 0)
     ]
-}()
+}
 
 /// Two latches are too many for one entry.
 private let smallPortions: Limits = {
