@@ -71,7 +71,9 @@ extension Simulation {
             options.clients.losesUsedRights ? isUsed(rule) : !spared.contains(rule.latch)
         }
         guard !aims.isEmpty else { return }
-        let rule = generator.pick(aims)
+        // Only a lease with several latches shows whether a withdrawal takes too much.
+        let partial = aims.filter { options.clients.losesUsedRights && isUsed($0, among: 2) }
+        let rule = generator.pick(partial.isEmpty ? aims : partial)
         // The client may keep a lesser right.
         let lesser = generator.pick([[], [], [Right.observe], [Right.hold]]).map {
             AccessRule(
@@ -80,12 +82,14 @@ extension Simulation {
         change(access.revision, adding: lesser, removing: [rule])
     }
 
-    private func isUsed(_ rule: AccessRule) -> Bool {
+    /// Whether a lease with at least so many latches needs the rule.
+    private func isUsed(_ rule: AccessRule, among count: Int = 1) -> Bool {
         leaseClients.contains { client in
             guard let lease = client.lease, client.caller.name == rule.identity else {
                 return false
             }
-            return lease.wishes.values.contains { $0.request.latch.name == rule.latch }
+            let latches = Set(lease.wishes.values.map(\.request.latch.name))
+            return latches.count >= count && latches.contains(rule.latch)
         }
     }
 
@@ -177,7 +181,11 @@ extension Simulation {
         let command = Command.changeRules(of: revision, adding: adding, removing: removing)
         submit(to: server(), .command(command), as: operatorCaller) { [self] _ in
             guard options.hasAmbushes, !removing.isEmpty, !areFaultsOver else { return }
-            for client in leaseClients { if let id = client.lease?.id { client.flood(id) } }
+            for client in leaseClients {
+                if let id = client.lease?.id { client.flood(id) }
+                // Most acquisitions would end before the next regular renewal.
+                if options.clients.losesUsedRights { client.lease?.renewAt = 0 }
+            }
         }
     }
 }
