@@ -399,10 +399,10 @@ func TestOutageIsNoBusyLatch(t *testing.T) {
 func TestOutageDuringAWaitIsNoBusyLatch(t *testing.T) {
 	f, client, ctx := start(t)
 	// A request of an earlier call may arrive late, so each call has its own participant.
-	var asked sync.Map
+	var asked, repeated sync.Map
 	f.onAcquire(func(request *pb.AcquireRequest, stream acquireStream) error {
-		if _, isRepeated := asked.LoadOrStore(request.Participant, false); isRepeated {
-			asked.Store(request.Participant, true)
+		if _, isRepeated := asked.LoadOrStore(request.Participant, nil); isRepeated {
+			repeated.Store(request.Participant, nil)
 		} else {
 			_ = stream.Send(&pb.AcquireResponse{State: pb.AcquireState_ACQUIRE_STATE_QUEUED})
 		}
@@ -410,9 +410,9 @@ func TestOutageDuringAWaitIsNoBusyLatch(t *testing.T) {
 	})
 	// Only a repetition shows that the client has read the refusal before the end of its wait.
 	var err error
-	for name, isRepeated := "p", any(false); isRepeated != true && ctx.Err() == nil; name += "p" {
+	for name, isRepeated := "p", false; !isRepeated && ctx.Err() == nil; name += "p" {
 		_, err = client.Acquire(ctx, "a", Participant(name), Wait(time.Second))
-		isRepeated, _ = asked.Load(name)
+		_, isRepeated = repeated.Load(name)
 	}
 	expect(t, err, ErrUnavailable, "")
 }

@@ -84,12 +84,13 @@ struct KeepAliveBeatsTests {
         _ = beats.takeComplete()
         _ = beats.begin(1, [7])
         var now: UInt64 = 0
+        var state: Latchd_V1_SessionState?
         for _ in 0..<10 where !beats.isEmpty {
             now = try #require(beats.deadline)
             beats.giveUp(at: now, isReady: now < readyUntil)
-            _ = beats.takeComplete()
+            state = beats.takeComplete()?.sessions[0].state
         }
-        #expect(beats.isEmpty && now == answeredAt)
+        #expect(state == .jeopardy && now == answeredAt)
     }
 }
 

@@ -26,7 +26,7 @@ struct KeepAliveBeats {
     private var shortestTimeout = UInt64.max
     private var shortestRenewedAt: UInt64 = 0
 
-    /// In milliseconds. No beat waits longer.
+    /// In milliseconds.
     private static let window: UInt64 = 5_000
 
     var isEmpty: Bool { beats.isEmpty }
@@ -118,7 +118,7 @@ struct KeepAliveBeats {
     /// half of the timeout. Otherwise a cluster that is only slow would never confirm a beat.
     func patienceMilliseconds(at milliseconds: UInt64, isReady: Bool = false) -> UInt64 {
         let isOutdated = milliseconds >= shortestRenewedAt + 2 * Self.window
-        let (parts, longest): (UInt64, UInt64) = isReady ? (2, Self.window) : (5, 1_000)
+        let (parts, longest): (UInt64, UInt64) = isReady ? (2, 5_000) : (5, 1_000)
         return isOutdated ? longest : min(max(shortestTimeout / parts, 50), longest)
     }
 
