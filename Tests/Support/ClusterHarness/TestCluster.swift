@@ -327,12 +327,20 @@ package actor TestCluster {
     /// Waits until every running node has applied the same last entry with the same digest.
     package func agreement(within seconds: Double = hangGuard) async throws {
         try await until("equal state on all nodes", within: seconds) {
-            var seen: Set<[UInt64]> = []
-            for id in ids where isRunning(id) {
-                let node = try await status(of: id).node
-                seen.insert([node.lastApplied, node.stateDigest])
+            // All are asked at once, because a leader may write its time every second.
+            let seen: Set<[UInt64]> = try await withThrowingTaskGroup(of: [UInt64].self) { group in
+                for id in ids where isRunning(id) {
+                    group.addTask {
+                        let node = try await self.status(of: id).node
+                        return [node.lastApplied, node.stateDigest]
+                    }
+                }
+                var seen: Set<[UInt64]> = []
+                for try await state in group { seen.insert(state) }
+                return seen
             }
-            return seen.count == 1
+            guard seen.count == 1 else { throw HarnessError("indexes and digests: \(seen)") }
+            return true
         }
     }
 }
