@@ -71,7 +71,7 @@ struct KeepAliveStreamTests {
             let caller = LatchV1Caller(connection, name)
             var sessions: [Latchd_V1_Session] = []
             for _ in 0..<effort(short: 30, long: 300) {
-                sessions.append(try await caller.open(ttl: 60_000))
+                sessions.append(try await caller.open())
             }
             _ = try await connection.latchV1.closeSession(.with { $0.session = sessions[7] })
             let all = sessions
@@ -90,7 +90,7 @@ struct KeepAliveStreamTests {
                     #expect(answer.sessions.map(\.sessionID) == all.map(\.id))
                     for (place, life) in answer.sessions.enumerated() {
                         #expect([.jeopardy, place == 7 ? .lost : .alive].contains(life.state))
-                        #expect(life.validForMs == (life.state == .alive ? 59_940 : 0))
+                        #expect(life.validForMs == (life.state == .alive ? 599_400 : 0))
                     }
                 }
                 sender.finish()
@@ -102,7 +102,7 @@ struct KeepAliveStreamTests {
     @Test("200 simultaneous beats of one session each get an answer")
     func oneSessionEach() async throws {
         try await onEveryNode("v1-one-each") { connection, name in
-            let session = try await LatchV1Caller(connection, name).open(ttl: 60_000)
+            let session = try await LatchV1Caller(connection, name).open()
             try await withStream(connection) { sender, received in
                 for beat in Self.beats(200, of: session) { sender.yield(beat) }
                 try await received.wait("the last answer") { $0.sequence == 200 }

@@ -53,7 +53,7 @@ struct LatchctlRunTests {
             try await #expect(code(["codes", "--", "sh", "-c", "kill -TERM $$"]) == 143)
             try await #expect(code(["codes", "--", "/etc/passwd"]) == 126)
             try await #expect(code(["codes", "--", "no-such-command"]) == 127)
-            let holder = try rig.start(["codes", "--ttl", "10m", "--", "sleep", "60"])
+            let holder = try rig.start(["codes", "--ttl", "10m", "--", "sleep", "600"])
             try await holder.wait(for: "the command runs")
             for once in [["--if-free"], ["--once"], ["--wait", "0s"]] {
                 try await #expect(code(["codes"] + once + ["--", "true"]) == 123)

@@ -26,7 +26,7 @@ struct LeaseContractTests {
     @Test("one beat renews sessions and leases, and answers for each in its order")
     func beat() async throws {
         try await onEveryNode("lease-beat") { connection, name in
-            let live = try await LeaseCaller(connection, name, ttl: 60_000)
+            let live = try await LeaseCaller(connection, name)
             let over = try await LeaseCaller(connection, name)
             let session = try await LatchV1Caller(connection, name).open()
             try await over.revoke()
@@ -43,7 +43,7 @@ struct LeaseContractTests {
             #expect(answer.leases.map(\.leaseID) == [over.id, live.id, session.id])
             try #require(answer.leases.map(\.state) == [.lost, .alive, .lost])
             let state = answer.leases[1]
-            #expect((59_000..<60_000).contains(state.validForMs) && state.index > held.index)
+            #expect((599_000..<600_000).contains(state.validForMs) && state.index > held.index)
             #expect(state.lossCount == 0 && state.losses.isEmpty && !state.reset)
             let refused = try await failure { try await wrong.acquire(1, "two") }
             #expect(refused.reason == "unknown-session")

@@ -219,7 +219,7 @@ struct LeaseLibraryTests {
                 #expect(run.code == 122 && run.text.contains("upgrade --finish"), "\(run.text)")
             }
             let publisher = try tool.start(
-                ["run", "told", "--publish", "here", "--", "sleep", "60"])
+                ["run", "told", "--publish", "here", "--", "sleep", "600"])
             defer { publisher.kill() }
             try await until("the value") {
                 try await client.latch("told").value == "here"

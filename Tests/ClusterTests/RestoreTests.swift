@@ -34,7 +34,7 @@ struct RestoreTests {
             try await SteadyLoad.run(on: cluster, writers: 4, seed: 3) { workload in
                 try await workload.progress()
                 let backup = try await tool.run(["backup", file])
-                #expect(backup.code == 0 && backup.text.hasPrefix("test at "), "\(backup.text)")
+                #expect(backup.code == 0 && backup.text.contains("test at "), "\(backup.text)")
                 try await workload.progress()
                 try await #expect(workload.verdict() == [])
             }

@@ -204,7 +204,7 @@ struct RunContractTests {
                 }
                 """)
             let process = try machine.start(
-                #"XDG_RUNTIME_DIR=$PWD \#(hanging) exec "$0" run --ttl 2s slow -- sleep 60"#)
+                #"XDG_RUNTIME_DIR=$PWD \#(hanging) exec "$0" run --ttl 2s slow -- sleep 600"#)
             defer { process.kill() }
             try await outlastTTL(of: "slow", on: machine)
             process.send(SIGTERM)

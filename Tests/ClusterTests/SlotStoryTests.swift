@@ -14,7 +14,7 @@ struct SlotStoryTests {
         try await withClient { tool, client in
             var workers: [NodeProcess] = []
             defer { for worker in workers { worker.kill() } }
-            let command = "echo works in $LATCHD_SLOT of $LATCHD_SLOTS; exec sleep 60"
+            let command = "echo works in $LATCHD_SLOT of $LATCHD_SLOTS; exec sleep 600"
             for number in 0..<4 {
                 let name = "w\(number)"
                 let worker = try tool.start(
@@ -151,7 +151,7 @@ struct SlotStoryTests {
                 [
                     "run", "again", "--retry", "--min-interval", "3s", "--participant", "r",
                     "--ttl", "10m", "--",
-                    "sh", "-c", "mkdir \"$0\" || exit 7; echo began; exec sleep 60", mark,
+                    "sh", "-c", "mkdir \"$0\" || exit 7; echo began; exec sleep 600", mark,
                 ])
             defer { retried.kill() }
             try await retried.wait(for: "began\n")

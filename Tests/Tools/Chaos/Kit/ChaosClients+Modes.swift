@@ -48,7 +48,9 @@ extension ChaosClients {
         while continues {
             round += 1
             guard var lease = await grantLease(client: client) else { return }
-            let (latch, time) = ("leader-\(lease.id)", UInt64(100 + random(below: 300)))
+            let (latch, releases) = ("leader-\(lease.id)", random(below: 3) > 0)
+            // A short drain may be over before a renewal shows it, so a long one stays to be seen.
+            let time = UInt64(releases ? 10_000 : 100 + random(below: 300))
             var (old, new) = (
                 lease.next(latch, wait: nil, hasValue: false),
                 lease.next(latch, wait: nil, hasValue: false)
@@ -64,7 +66,7 @@ extension ChaosClients {
             }
             await renew(&lease)
             guard lease.isAsked else { continue }
-            if random(below: 3) > 0 { await release(old, lease) }
+            if releases { await release(old, lease) }
             _ = await takeTurn(new, &lease)
             await revoke(lease)
         }
