@@ -49,7 +49,7 @@ final class JoinSink: PlaceSink, @unchecked Sendable {
             expect(shown != nil, "is answered at \(index) without its place")
         }
         simulation.follow(process, while: { [self] in !isEnded }, expectNews(upTo:))
-        let isPatient = simulation.generator.happens(permille: 300)
+        let isPatient = simulation.generator.happens(permille: 300) || interest.groupSize > 1
         simulation.time.after(simulation.generator.draw(from: 0...(isPatient ? 3_000 : 500)), leave)
     }
 

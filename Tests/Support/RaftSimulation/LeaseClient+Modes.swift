@@ -13,12 +13,16 @@ extension LeaseClient {
         guard !themes.isEmpty, happens(850) else { return plain }
         let names = SimulatedClient.names
         let isPlain = plain.slots == 1 && plain.intervalMilliseconds == 0
-        let name = isPlain && happens(600) ? names[0] : plain.latch
+        var name = isPlain && happens(600) ? names[0] : plain.latch
         var (mode, also) = (Mode(hearsDrain: happens(800)), [PrimitiveName]())
         mode.isShared = isPlain && themes.contains(.readers) && happens(500)
-        if isPlain, themes.contains(.groups), happens(450) {
+        if isPlain, themes.contains(.groups), happens(550) {
             let others = names.filter { $0 != name }
             also = simulation.generator.pick([others, others.reversed(), [others[0]]])
+            // A node knows a group by its first latch. If that one is quiet, no change of it tells
+            // the node that the wait for another is over.
+            let quiet = also.lastIndex { simulation.truth.machine.view($0)?.state.holder == nil }
+            if let quiet, happens(750) { swap(&name, &also[quiet]) }
         }
         if themes.contains(.priorities), !mode.isShared, also.isEmpty {
             mode.priority = simulation.generator.pick([-1, 0, 1, 1, 2])
