@@ -58,7 +58,7 @@ struct HealthStoryTests {
             try await holder.wait(for: "HOLDING")
             let busy = try await patient.run(
                 ["run", "--wait", "\(wait / 3)ms", "--ttl", "10m", "job", "--", "true"])
-            try inTime(busy.code == 124 || busy.text.contains("waiting"), busy.text)
+            try inTime(busy.code == 124 || busy.text.contains("waiting, behind"), busy.text)
             #expect(busy.code == 124, "\(busy.text)")
             let began = ContinuousClock.now
             let waiter = try tool.start(

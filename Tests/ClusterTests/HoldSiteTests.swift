@@ -82,7 +82,7 @@ struct HoldSiteTests {
         try await withShortTime(3_000) { ttl in
             let paused = try hold("d", first, "\(ttl)ms")
             defer { paused.kill() }
-            try await paused.waitInTime(for: "waiting")
+            try await paused.waitInTime(for: "waiting, behind")
             let handover = try await tool.run(["handover", "site", "d"])
             try inTime(handover.code != 4, handover.text)
             #expect(handover.code == 0, "\(handover.text)")

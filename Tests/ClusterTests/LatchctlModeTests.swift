@@ -95,7 +95,7 @@ struct LatchctlModeTests {
             let late = try await tool.run([
                 "run", "a", "--also", "b", "--ttl", "5m", "--wait", "\(wait)ms", "--", "true",
             ])
-            try inTime(late.code == 124 || late.text.contains("waiting"), late.text)
+            try inTime(late.code == 124 || late.text.contains("waiting, behind"), late.text)
             #expect(late.code == 124, "\(late.text)")
         }
         // A group that still waits answers an eviction at once.

@@ -60,7 +60,7 @@ struct LatchctlRunTests {
             }
             try await withShortTime(300) { wait in
                 let late = try await rig.run(["codes", "--wait", "\(wait)ms", "--", "true"])
-                try inTime(late.code == 124 || late.text.contains("waiting"), late.text)
+                try inTime(late.code == 124 || late.text.contains("waiting, behind"), late.text)
                 #expect(late.code == 124, "\(late.text)")
             }
             // latchctl passes SIGTERM on to the command, and ends with the command's result.
