@@ -163,6 +163,11 @@ class Story:
             answer = self.show(response, is_inner=method in ("LeaseGrant", "LeaseTimeToLive", "LeaseLeases"))
         return f"{method} {fields}", (answer, [self.show(kv) for kv in self.state])
 
+    def catch_up(self):
+        """Returns when every node has applied all changes."""
+        for client in self.clients:
+            client.Range(key=b"d")
+
     # Watches
 
     def receive(self):
@@ -186,8 +191,7 @@ class Story:
         if self.revisions:
             fields |= self.some(0.5, start_revision=self.random.choice(self.revisions) + self.random.choice((0, 1)))
         # A watch from now begins at the state of its node, so that node must know all changes.
-        for client in self.clients:
-            client.Range(key=b"d")
+        self.catch_up()
         response = self.steer(create_request=fields)
         self.watches[response.watch_id] = Watch(sees_deletes="NODELETE" not in filters)
         return f"watch {fields}", self.show(response)
@@ -226,10 +230,11 @@ class Story:
             "Txn": self.txn, "Put": self.lone_put, "Range": self.range, "DeleteRange": self.delete, "LeaseLeases": dict,
             "LeaseGrant": lambda: {**lease, "TTL": self.random.choice((600, 900))}, "LeaseRevoke": lambda: lease,
             "LeaseTimeToLive": lambda: {**lease, **self.some(0.7, keys=True)}}
-        if method in ("LeaseTimeToLive", "LeaseLeases"):
-            for client in self.clients:
-                client.Range(key=b"d")
-        return self.call(method, requests[method]())
+        fields = requests[method]()
+        # etcd answers these, and a Txn that only compares, from the state of one node.
+        if method in ("LeaseTimeToLive", "LeaseLeases") or fields.get("success") == fields.get("failure") == []:
+            self.catch_up()
+        return self.call(method, fields)
 
     def tell(self):
         for lease in LEASES:
