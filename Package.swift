@@ -347,7 +347,7 @@ let package = Package(
             name: "LatchClientTests",
             dependencies: [
                 "ConsoleOutput", "LatchAPI", "LatchClient", "latchctl", "CommandGuard",
-                "SeededRandom", "GRPCEdge", "LocalMachine",
+                "SeededRandom", "GRPCEdge", "LocalMachine", "ClusterHarness",
                 arguments, grpcCore, logging, nioCore, nioPosix, protobuf,
             ],
             swiftSettings: strict),

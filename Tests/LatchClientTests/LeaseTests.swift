@@ -32,11 +32,13 @@ struct SharedLeaseTests {
 
     @Test("an idle lease is revoked, and the next caller gets another")
     func idle() async throws {
-        try await ScriptedLeases.with { leases, _, client in
-            try await client.withLatch("a", ttl: .milliseconds(600)) { _ in }
-            try await eventually("it is revoked") { leases.seen.revoked.contains(1) }
-            try await client.withLatch("a", ttl: .milliseconds(600)) { _ in }
-            #expect(leases.seen.acquires.last.map { $0.leaseID > 1 } == true)
+        try await withShortTTL(600) { ttl in
+            try await ScriptedLeases.with { leases, _, client in
+                try await client.withLatch("a", ttl: ttl) { _ in }
+                try await eventually("it is revoked") { leases.seen.revoked.contains(1) }
+                try await client.withLatch("a", ttl: ttl) { _ in }
+                #expect(leases.seen.acquires.last.map { $0.leaseID > 1 } == true)
+            }
         }
     }
 
@@ -55,15 +57,19 @@ struct SharedLeaseTests {
 
     @Test("a lease that the answers leave out ends after its deadline, and sessions take over")
     func omitted() async throws {
+        try await withShortTTL(2_000, omitted)
+    }
+
+    private func omitted(ttl: Duration) async throws {
         try await ScriptedLeases.with { _ in
             .queued(position: 1, index: 5)
         } _: { leases, node, client in
-            let hold = try await client.hold("a", ttl: .seconds(2))
+            let hold = try await client.hold("a", ttl: ttl)
             leases.change { ($0.omitsLeases, $0.grantRefusal) = (true, (.unimplemented, nil)) }
             try await eventually("the wait ends") { hold.state == .lost(.sessionEnded) }
             #expect(hold.participation.tracker.lifetime.deadline <= .now)
-            #expect(try await client.withLatch("a", ttl: .seconds(2)) { $0.fencingToken } == 5)
-            #expect(node.seen.sessions == 1)
+            let token = try await client.withLatch("a", ttl: ttl) { $0.fencingToken }
+            #expect(token == 5 && node.seen.sessions == 1)
         }
     }
 

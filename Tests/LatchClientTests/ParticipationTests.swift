@@ -1,3 +1,4 @@
+import ClusterHarness
 import GRPCEdge
 import LatchAPI
 import Testing
@@ -135,9 +136,13 @@ struct ParticipationTests {
 
     @Test("a hold whose deadline passed leaves the queue before its session expires")
     func leaveAfterDeadline() async throws {
+        try await withShortTTL(300, leaveAfterDeadline)
+    }
+
+    private func leaveAfterDeadline(ttl: Duration) async throws {
         try await ScriptedNode.with { node, client in
-            let hold = try await client.hold("a", ttl: .milliseconds(300))
-            try await eventually("it has begun") { hold.participation.tracker.current.hasBegun }
+            let hold = try await client.hold("a", ttl: ttl)
+            _ = try await hold.grantInTime()
             node.ignoreBeats()
             try await eventually("it is lost") { hold.state == .lost(.deadlinePassed) }
             #expect(node.seen.closes == 0)

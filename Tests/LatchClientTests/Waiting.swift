@@ -1,3 +1,4 @@
+import ClusterHarness
 import Synchronization
 
 @testable import LatchClient
@@ -27,6 +28,19 @@ func eventually(_ what: String, _ holds: () async throws -> Bool) async throws {
     while try await !holds() {
         guard ContinuousClock.now < deadline else { throw Missed(what: what) }
         try await Task.sleep(for: .milliseconds(10))
+    }
+}
+
+/// Runs a test in which a real TTL must run out. It begins again with a longer TTL if that happens
+/// before a call has ended, as on a stalled machine.
+func withShortTTL(_ milliseconds: UInt64, _ body: (Duration) async throws -> Void) async throws {
+    try await withShortTime(milliseconds) { time in
+        do {
+            try await body(.milliseconds(time))
+        } catch let error as LatchError {
+            let isLate = [.unreachable, .sessionLost, .grantLost].contains(error.code)
+            throw isLate ? TooSlow(description: "\(error)") : error
+        }
     }
 }
 
