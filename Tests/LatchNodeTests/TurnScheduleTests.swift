@@ -63,6 +63,16 @@ struct TurnScheduleTests {
         #expect(schedule.wasPaused(until: now.advanced(byMilliseconds: 551)))
     }
 
+    @Test("a deadline that is long past gets a turn at once, and shows no pause")
+    func overdue() {
+        var schedule = TurnSchedule()
+        loop.advanceTime(by: .seconds(10))
+        schedule.wake(at: Instant(milliseconds: 0), on: loop, now: now) { [turns] in turns.run() }
+        loop.run()
+        #expect(count == 1 && !schedule.wasPaused(until: now))
+        #expect(schedule.wasPaused(until: now.advanced(byMilliseconds: 501)))
+    }
+
     @Test("the next slice of long work waits until the sockets were read")
     func slices() throws {
         var schedule = TurnSchedule()

@@ -51,7 +51,8 @@ struct TurnSchedule {
         if let wakeUp, wakeUp.moment <= next, wakeUp.moment > now { return }
         cancelWakeUp()
         let delay = Int64(clamping: next.milliseconds(since: now))
-        wakeUp = (next, loop.scheduleTask(in: .milliseconds(delay), turn))
+        // A deadline may be long past. Its turn is due now, and is no sign of a pause.
+        wakeUp = (max(next, now), loop.scheduleTask(in: .milliseconds(delay), turn))
     }
 
     func cancelWakeUp() { wakeUp?.task.cancel() }
