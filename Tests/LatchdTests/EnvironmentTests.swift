@@ -125,12 +125,14 @@ struct EnvironmentTests {
         #expect(plain.contains("election_timeout"))
         #expect(try effectiveSettings(Self.odd) == plain)
 
+        // The stamp has only milliseconds.
+        let before = Date.now - 0.001
         let latchd = try LatchdProcess(environment: Self.odd)
         defer { latchd.kill() }
         #expect(try await eventually { latchd.output.contains("node started") })
         let line = try #require(latchd.output.split(separator: "\n").last)
         let stamp = String(line.prefix { $0 != " " })
         let time = try Date.ISO8601FormatStyle(includingFractionalSeconds: true).parse(stamp)
-        #expect(abs(time.timeIntervalSinceNow) < 60, "\(stamp) is not the time in UTC")
+        #expect(before <= time && time <= .now + 0.001, "\(stamp) is not the time in UTC")
     }
 }
