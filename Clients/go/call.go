@@ -223,7 +223,7 @@ func (c *Client) begin(a *attempt, p *plan) (err error) {
 	patience := p.Patience
 	if p.lease != nil && p.gate != nil && p.Timeout == 0 {
 		// Slow renewals keep the place of a waiter, so its answer may be as slow.
-		patience = most(patience, 2*p.lease.roundTrip)
+		patience = most(patience, 2*c.roundTrip)
 	}
 	a.watchdog = time.AfterFunc(least(patience, p.Left(now())), a.cancel)
 	a.ctx = metadata.NewOutgoingContext(a.ctx, k.signature)

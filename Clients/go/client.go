@@ -65,6 +65,8 @@ type Client struct {
 	isClosed bool
 	cluster  cluster
 	leases   map[*lease]struct{}
+	// roundTrip is the time that the last confirmed renewal took. It is zero without leases.
+	roundTrip time.Duration
 	// pools has the lease for new participants, by TTL.
 	pools map[time.Duration]*pool
 	// held has the valid grants.

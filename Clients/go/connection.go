@@ -55,18 +55,30 @@ type connection struct {
 	probedAt instant
 	// roundTrip is the time of the quickest survey or probe. It keeps a slow network from counting as silent.
 	roundTrip time.Duration
-	isRetired bool
+	// connectTimeout limits each of its attempts to connect.
+	connectTimeout time.Duration
+	isRetired      bool
 	// handshake is the trouble with certificates in the last handshake.
 	handshake atomic.Pointer[string]
 }
 
 func (c *connection) isSilent() bool { return c.probedAt != 0 && now()-c.probedAt > 2*c.roundTrip }
 
+// isUnfit tells whether the connection is down, and has far less or far more time to connect than is due.
+func (c *connection) isUnfit(due time.Duration) bool {
+	return (3*c.connectTimeout < 2*due || c.connectTimeout > 3*due) && c.GetState() != connectivity.Ready
+}
+
 // connect reserves a stream until node.free, so that no call waits for one. It needs c.mu, and does
 // not wait for the network.
 func (c *Client) connect(n *node, lane lane) (*connection, error) {
-	if roomy := n.roomy[lane]; len(roomy) == 0 || roomy[len(roomy)-1].isSilent() {
-		if err := c.dial(n, lane); err != nil {
+	roomy, timeout := n.roomy[lane], 2*c.patience
+	if lane == programLane {
+		// Slow renewals keep the place of a waiter, so the handshake of its connection may be as slow.
+		timeout = most(timeout, 6*c.roundTrip)
+	}
+	if last := len(roomy) - 1; last < 0 || roomy[last].isSilent() || roomy[last].isUnfit(timeout) {
+		if err := c.dial(n, lane, timeout); err != nil {
 			return nil, err
 		}
 	}
@@ -161,8 +173,8 @@ func (c *Client) probe(n *node, conn *connection) {
 	c.noteAnswer(n, conn, elapsed)
 }
 
-func (c *Client) dial(n *node, lane lane) (err error) {
-	conn := &connection{lane: lane}
+func (c *Client) dial(n *node, lane lane, timeout time.Duration) (err error) {
+	conn := &connection{lane: lane, connectTimeout: timeout}
 	// The successors of WithInsecure and Dial are missing in Debian 12.
 	security := grpc.WithInsecure()
 	if c.certificate != nil {
@@ -174,7 +186,7 @@ func (c *Client) dial(n *node, lane lane) (err error) {
 			Backoff: grpcbackoff.Config{
 				BaseDelay: 50 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: time.Second,
 			},
-			MinConnectTimeout: 2 * c.patience,
+			MinConnectTimeout: timeout,
 		}),
 		// Pings replace a connection whose packets vanish.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 20 * time.Second, Timeout: 10 * time.Second}),

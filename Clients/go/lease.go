@@ -28,9 +28,8 @@ type lease struct {
 	attempts map[*attempt]struct{}
 	// suspects has the nodes that have left a renewal unconfirmed, each with the sending of the first.
 	suspects map[*node]instant
-	// The sending of the newest confirmed renewal, and the time that it took.
+	// The sending of the newest confirmed renewal.
 	confirmedAt instant
-	roundTrip   time.Duration
 }
 
 // A pool has the lease for the new participants of one TTL.
@@ -212,7 +211,9 @@ func (l *lease) settle() {
 			l.timer.Reset(at - now())
 		}
 	} else if l.ctx.Err() == nil {
-		delete(c.leases, l)
+		if delete(c.leases, l); len(c.leases) == 0 {
+			c.roundTrip = 0
+		}
 		if c.pools[l.core.TTL].ready() == l {
 			delete(c.pools, l.core.TTL)
 		}

@@ -94,7 +94,7 @@ func (l *lease) sendBeats(a *attempt, patience time.Duration) error {
 			}
 			l.core.Renewed(at, sentAt, result, duration(validForMs))
 			if result == rules.Alive && sentAt > l.confirmedAt {
-				l.confirmedAt, l.roundTrip = sentAt, at-sentAt
+				l.confirmedAt, l.c.roundTrip = sentAt, at-sentAt
 				l.overtake(sentAt)
 			}
 		})

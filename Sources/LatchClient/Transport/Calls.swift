@@ -17,7 +17,6 @@ final class Calls: Sendable {
     let channels: Channels
     let log: ClientLog
     private let rotation: Mutex<EndpointRotation>
-    private let roundTrip: Mutex<Duration> = Mutex(.zero)
 
     init(endpoints: [Endpoint], settings: LatchSettings) {
         self.settings = settings
@@ -41,9 +40,9 @@ final class Calls: Sendable {
 
     /// The time for the first answer of a stream that is repeated without a limit. Slow renewals
     /// keep the place of a waiter, so its answer may be as slow.
-    var firstAnswerTime: Duration { max(settings.attemptTimeout, roundTrip.withLock { $0 } * 2) }
+    var firstAnswerTime: Duration { max(settings.attemptTimeout, channels.roundTrip * 2) }
 
-    func noteRenewal(took time: Duration) { roundTrip.withLock { $0 = time } }
+    func noteRenewal(took time: Duration) { channels.roundTrip = time }
 
     func learn(_ members: [MemberStatus], from endpoint: Endpoint) {
         let addresses = members.compactMap { Endpoint($0.clientAddress) }

@@ -33,6 +33,7 @@ final class Channels: Sendable {
     private static let mostBesideRenewals: Int = 32
 
     private let state = Mutex(State())
+    private let lastRenewal: Mutex<Duration> = Mutex(.zero)
     private let transportSettings: NodeTransport.Settings
     private let cluster: KnownCluster
 
@@ -44,6 +45,12 @@ final class Channels: Sendable {
         transport.names = settings.names
         transport.certificate = settings.tls.map(OwnCertificate.init)
         transportSettings = transport
+    }
+
+    /// The time that the last renewal took.
+    var roundTrip: Duration {
+        get { lastRenewal.withLock { $0 } }
+        set { lastRenewal.withLock { $0 = newValue } }
     }
 
     /// Nil: the client speaks plaintext.
@@ -63,7 +70,8 @@ final class Channels: Sendable {
             settings.addresses = state.addresses[endpoint] ?? KnownAddresses()
             state.addresses[endpoint] = settings.addresses
             switch lane {
-            case .calls: break
+            // Slow renewals keep the place of a waiter, so this lane may connect as slowly.
+            case .calls: settings.roundTrip = { [weak self] in self?.roundTrip ?? .zero }
             case .renewals: settings.loops = LibraryThread.renewals.loop
             case .releases: settings.loops = LibraryThread.releases.loop
             }

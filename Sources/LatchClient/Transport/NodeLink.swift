@@ -72,6 +72,7 @@ final class NodeLink: Sendable {
     /// An attempt to connect. It ends with a connection, or with ``NotConnected``.
     struct Attempt {
         let link: EventLoopFuture<NodeLink>
+        let limit: Duration
         fileprivate let made: EventLoopPromise<NodeLink>
 
         /// Closes what is there of the connection.
@@ -81,7 +82,8 @@ final class NodeLink: Sendable {
     /// Connects to a node. The time limit covers the look-up of the name, the connection, and the
     /// node's first frame.
     static func connect(to endpoint: Endpoint, _ settings: NodeTransport.Settings) -> Attempt {
-        let timeout = TimeAmount.milliseconds(milliseconds(settings.connectTimeout))
+        let limit: Duration = max(settings.connectTimeout, settings.roundTrip() * 4)
+        let timeout = TimeAmount.milliseconds(milliseconds(limit))
         let loop = settings.loops.next()
         let made = loop.makePromise(of: NodeLink.self)
         let resolver: RememberingResolver = RememberingResolver(
@@ -106,8 +108,19 @@ final class NodeLink: Sendable {
             made.fail(ChannelError.connectTimeout(timeout))
         }
         made.futureResult.whenComplete { _ in deadline.cancel() }
+        if limit > settings.connectTimeout {
+            // The longer limit lasts only while the renewals are slow.
+            let (began, period) = (ContinuousClock.now, TimeAmount(settings.connectTimeout))
+            let review = loop.scheduleRepeatedTask(initialDelay: period, delay: period) { _ in
+                let age: Duration = .now - began
+                guard age > settings.roundTrip() * 4 else { return }
+                made.fail(ChannelError.connectTimeout(TimeAmount(age)))
+            }
+            made.futureResult.whenComplete { _ in review.cancel() }
+        }
         return Attempt(
-            link: made.futureResult.flatMapErrorThrowing { throw NotConnected($0) }, made: made)
+            link: made.futureResult.flatMapErrorThrowing { throw NotConnected($0) }, limit: limit,
+            made: made)
     }
 
     private static func configure(

@@ -26,6 +26,8 @@ package final class NodeTransport: ClientTransport {
         /// The threads of the connections.
         var loops: any EventLoopGroup = MultiThreadedEventLoopGroup.singleton
         var addresses: KnownAddresses = KnownAddresses()
+        /// An attempt has the time of four round trips, if that is more than `connectTimeout`.
+        var roundTrip: @Sendable () -> Duration = { .zero }
 
         package init() {}
     }
@@ -205,17 +207,18 @@ package final class NodeTransport: ClientTransport {
     private func link(within timeout: Duration? = nil) async throws -> NodeLink {
         if let link = try state.withLock({ try beginCall(&$0) }) { return link }
         let turn = settings.loops.next().makePromise(of: NodeLink.self)
-        state.withLock { state in
+        let limit: Duration = state.withLock { state in
             do {
                 // The attempt to connect may have ended in the meantime.
-                guard let link = try beginCall(&state) else { return state.waiting.append(turn) }
-                turn.succeed(link)
+                let link: NodeLink? = try beginCall(&state)
+                if let link { turn.succeed(link) } else { state.waiting.append(turn) }
             } catch {
                 turn.fail(error)
             }
+            return if case .connecting(let attempt) = state.phase { attempt.limit } else { .zero }
         }
         // An attempt to connect has its own limit, so only a shorter one needs a timer.
-        if let timeout, timeout < settings.connectTimeout {
+        if let timeout, timeout < limit {
             turn.futureResult.eventLoop.scheduleTask(in: TimeAmount(timeout)) {
                 turn.fail(NotConnected(ChannelError.connectTimeout(TimeAmount(timeout))))
             }

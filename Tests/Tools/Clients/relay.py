@@ -2,6 +2,7 @@
 import contextlib
 import socket
 import threading
+import time
 
 
 def in_thread(target, *arguments):
@@ -14,6 +15,8 @@ class Relay:
     def __init__(self, ports):
         # Data passes while its gate is set.
         self.requests, self.answers, self.old_gates, self.sockets = threading.Event(), threading.Event(), [], set()
+        # The seconds until a new connection carries data, and the connections by the port that a node sees.
+        self.handshake, self.by_port = 0, {}
         self.heal()
         self.listeners = [socket.create_server(("127.0.0.1", 0), backlog=1024) for _ in ports]
         self.endpoints = ",".join(f"127.0.0.1:{listener.getsockname()[1]}" for listener in self.listeners)
@@ -28,6 +31,8 @@ class Relay:
     def connect(self, near, port):
         with near, contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port)) as far:
             self.sockets.add(near)
+            self.by_port[far.getsockname()[1]] = near
+            time.sleep(self.handshake)
             if not self.is_refusing:
                 in_thread(self.copy, far, near, self.answers)
                 self.copy(near, far, self.requests)

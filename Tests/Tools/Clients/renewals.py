@@ -1,9 +1,10 @@
 """The scenarios in which a renewal gets no answer in time, although the node is well."""
 import collections
+import contextlib
+import socket
 import threading
 import time
 
-import grpc
 from nodes import PATIENCE, expect, until
 from relay import Relay
 from scripted import Node, holding, wire
@@ -26,27 +27,31 @@ def queue_waiters(node, team, ttl, then):
 
 
 def slow_node(stage, ttl=15, delay=2.5):
-    """Every answer takes longer than an attempt may. The renewals still count, so a waiter must get its grant."""
-    def break_later(context):
-        is_slow.wait(PATIENCE)
-        context.abort(grpc.StatusCode.UNAVAILABLE, "the node stops")
+    """Every answer takes longer than an attempt may, and a new connection takes two such round trips.
 
+    The renewals still count. So a waiter whose connection breaks must get its grant, and its release must arrive.
+    """
     def grant_slowly(request, context):
         time.sleep(delay)
         return [holding(3)]
 
-    node, is_slow = Node(), threading.Event()
+    node = Node()
     stage.stack.callback(node.server.stop, 0)
-    stage.stack.callback(is_slow.set)
     node.on_beat = lambda request: time.sleep(delay)
-    team = stage.team(node.address, is_known=False)
+    relay = Relay([int(node.address.split(":")[1])])
+    stage.stack.callback(relay.close)
+    team = stage.team(relay.endpoints, is_known=False)
     team.take("a", ttl=ttl)
     team.held("a")
-    queue_waiters(node, team, ttl, break_later)
+    streams = queue_waiters(node, team, ttl, node.stay)
     team.renewed("a", ttl)
-    node.on_acquire = grant_slowly
-    is_slow.set()
+    node.on_acquire, relay.handshake = grant_slowly, 2 * delay
+    for port in [int(stream.peer().rpartition(":")[2]) for stream in streams if stream.is_active()]:
+        with contextlib.suppress(OSError):
+            relay.by_port[port].shutdown(socket.SHUT_RDWR)
     team.held("b")
+    team.release("b")
+    until("the releases", PATIENCE, lambda: len(node.seen["release"]) >= len(team.runners))
 
 
 def late_answer(stage, has_leases=True):

@@ -118,6 +118,8 @@ class Pool:
         self._lookups: dict[str, asyncio.Future[list[Any]]] = {}
         self._reading: asyncio.Future[Certificate] | None = None
         self.is_closed = False
+        #: The time that the last confirmed renewal took. The end of a lease resets it.
+        self.round_trip = 0.0
 
     def call(
         self,
@@ -136,7 +138,7 @@ class Pool:
             tls = self._certificate.context if self._certificate else None
             resolve = functools.partial(self._resolve, endpoint, self._dials[endpoint, method.is_vital])
             self._dials[endpoint, method.is_vital] += 1
-            connection = Connection(self._runtime, endpoint, resolve, tls, method.is_vital)
+            connection = Connection(self._runtime, endpoint, resolve, tls, method.is_vital, lambda: self.round_trip)
             self._connections[endpoint] = [one for one in known if not one.is_closed] + [connection]
         return Call(connection, method, request.SerializeToString(), metadata, leave_gate)
 
@@ -155,7 +157,8 @@ class Pool:
         # A firewall that has forgotten one connection has often forgotten all.
         for other, connections in self._connections.items():
             for connection in connections:
-                if (other == endpoint or connection.is_vital) and connection.made < silent_since:
+                is_suspect = connection.is_vital or (other == endpoint and not connection.is_young)
+                if is_suspect and connection.made < silent_since:
                     connection.retire()
 
     def tidy(self, wanted: list[str]) -> None:

@@ -52,12 +52,13 @@ class Connection(asyncio.Protocol):
         resolve: Callable[[], Awaitable[list[Any]]],
         tls: ssl.SSLContext | None,
         is_vital: bool,
+        round_trip: Callable[[], float],
     ) -> None:
         self.runtime, self.endpoint, self.is_vital = runtime, endpoint, is_vital
         #: By stream id.
         self.calls: dict[int, Call[Any]] = {}
         self.is_retired = self.is_closed = False
-        self.made = now()
+        self.made, self._round_trip = now(), round_trip
         self._most_streams = _FIRST_STREAMS
         self._head = (
             (b":method", b"POST"),
@@ -153,6 +154,11 @@ class Connection(asyncio.Protocol):
     @property
     def has_room(self) -> bool:
         return not self.is_retired and len(self.calls) < self._most_streams
+
+    @property
+    def is_young(self) -> bool:
+        """Whether its handshake may have taken the time of a call, on a path as slow as the last renewal."""
+        return now() - self.made < 6 * self._round_trip()
 
     def begin(self, call: "Call[Any]", request: bytes, metadata: Headers) -> int:
         """Returns the id of the call's stream."""
@@ -319,6 +325,6 @@ class Call(Generic[Response]):
             except DecodeError as error:
                 self._failure = Failure(BROKEN, f"the answer cannot be decoded: {error}")
         assert self._failure
-        if self._failure.reason in (SILENT, BROKEN):
+        if self._failure.reason == BROKEN or (self._failure.reason == SILENT and not self.connection.is_young):
             self.connection.retire()
         raise self._failure

@@ -171,7 +171,7 @@ class Lease:
             doubts, patience = self.rules.ask(now(), member), retry.patience
             if member.is_placed:
                 # Slow renewals keep the place, so its answer may be as slow.
-                patience = max(patience, 2 * self.nodes.round_trip)
+                patience = max(patience, 2 * self.nodes.pool.round_trip)
             self._obey()
             try:
                 while not member.end and self._follow(one, doubts, call, await call.read(patience)):
@@ -363,6 +363,7 @@ class Lease:
         if self._is_stopped:
             return
         self._is_stopped = True
+        self.nodes.pool.round_trip = 0.0
         for work in (self._timer, *self._tasks):
             if work and work is not asyncio.current_task():
                 work.cancel()

@@ -39,8 +39,6 @@ class Nodes:
         self.pool = Pool(runtime, settings.certificate)
         #: The program's calls and its releases take turns, each among themselves.
         self.calls, self.releases = Gate(200), Gate(80)
-        #: The time that the last confirmed renewal took.
-        self.round_trip = 0.0
         #: The endpoints that have left a renewal unconfirmed, each with the sending of the first.
         self._suspects: dict[str, float] = {}
         self._name = settings.cluster
@@ -88,7 +86,7 @@ class Nodes:
 
         A node that is only slow keeps them: its late answers keep the lease alive, so a waiter must hear of its grant.
         """
-        self.round_trip = now() - sent
+        self.pool.round_trip = now() - sent
         for endpoint, since in self._suspects.items():
             if since < sent:
                 self.pool.interrupt(endpoint, before=sent)

@@ -44,6 +44,9 @@ class Retry:
 
     @property
     def patience(self) -> float:
+        if math.isinf(self._limit):
+            # Slow renewals keep a latch that is not released, so such a call may be as slow.
+            return max(ATTEMPT, 2 * self._nodes.pool.round_trip)
         return min(ATTEMPT, max(self._limit - now(), 0.05))
 
     async def ask(self, method: Method[Response], request: Message) -> Response:

@@ -1,5 +1,7 @@
 """Parts of the Python package that need no node."""
+import asyncio
 import random
+import socket
 import threading
 import time
 import unittest
@@ -30,6 +32,25 @@ class Parts(unittest.TestCase):
         runtime.post(None, fill)
         self.assertTrue(done.wait(PATIENCE))
         self.assertLessEqual({"release", "renewal"}, set(order[:4]))
+
+    def test_a_new_connection_outlasts_silence_only_while_renewals_are_slow(self):
+        runtime, calls = latchd._runtime.current(), latchd._calls
+        mute = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        endpoint = f"127.0.0.1:{mute.getsockname()[1]}"
+
+        async def connections(round_trips):
+            pool, used = calls.Pool(runtime, None), []
+            for pool.round_trip in round_trips:
+                call = pool.call(endpoint, calls.ACQUIRE, calls.wire.AcquireRequest(), ())
+                with call, self.assertRaisesRegex(latchd._errors.Failure, "no answer in time"):
+                    await call.read(0.01)
+                pool.retire(endpoint, latchd._runtime.now())
+                used.append(call.connection)
+            pool.close()
+            return [used.index(connection) for connection in used]
+
+        result = asyncio.run_coroutine_threadsafe(connections([3600, 3600, 0, 0]), runtime.loop)
+        self.assertEqual(result.result(PATIENCE), [0, 0, 0, 3])
 
     def test_remembered_header_blocks_follow_the_table(self):
         chance, near, far = random.Random(1), latchd._http2.Http2(), latchd._http2.Http2()
