@@ -159,21 +159,22 @@ extension ChaosClients {
         }
     }
 
-    /// Makes a call that is safe to repeat, on up to six nodes.
+    /// Repeats a call until it is answered, or the lease has ended. A client that gave up a release
+    /// would go on renewing, and so would block the latch for the rest of the run.
     private func repeatUntilAnswered(
         _ call: Call, _ lease: OwnLease,
         _ body: (Latchd_V1_LatchService.Client<NodeTransport>, CallOptions) async throws -> (
             Outcome, index: UInt64?
         )
     ) async {
-        for _ in 0..<6 where continues {
+        while continues {
             let node = pickNode()
             let result = await recorder.attempt(call, client: lease.client, node: node + 1) {
                 try await body(connections[node].latchV1, attempt(at: node).options)
             } outcome: {
                 $0
             }
-            if result.answer != nil { return }
+            if result.answer != nil || result.outcome == .unknownSession { return }
             avoid(node)
             await pause()
         }
