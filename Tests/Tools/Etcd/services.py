@@ -1,5 +1,7 @@
 """The Lock and Election services: what happens to a waiting call."""
-from trial import check, equal, in_time, until
+from functools import partial
+
+from trial import check, equal, holds_within, in_time, until
 from wire import PATIENCE, outcome
 
 NO_LEASE = ("NOT_FOUND", "etcdserver: requested lease not found")
@@ -34,23 +36,34 @@ def without_lease(t):
 def cancelled_call(t):
     """a waiter that cancels its call, passes its deadline or closes its connection leaves the queue"""
     client, key = held(t)
-    for method in ("Lock", "Campaign"):
-        waiting = client.begin(method, name=t.key, lease=client.grant())
-        t.await_queue(client, t.key, 2)
-        waiting.cancel()
-        t.await_queue(client, t.key, 1)
 
-    def wait_with_deadline(seconds):
-        lease = client.grant()
+    def cancel(lease, _, method="Lock"):
+        waiting = client.begin(method, name=t.key, lease=lease)
+        t.await_queue(client, t.key, 2)
+        return waiting.cancel()
+
+    def pass_deadline(lease, seconds):
         call = client.begin("Lock", name=t.key, lease=lease, timeout=seconds)
-        return is_queued(t, client, [lease], call.done) and call
+        was_queued = is_queued(t, client, [lease], call.done)
+        assert outcome(call.result, PATIENCE)[0] != "OK"
+        return was_queued
 
-    assert outcome(in_time(wait_with_deadline).result, PATIENCE)[0] != "OK"
-    t.await_queue(client, t.key, 1)
-    with t.server.connect(2) as other:
-        waiting = other.begin("Lock", name=t.key, lease=client.grant())
-        t.await_queue(client, t.key, 2)
-    equal([kv.key for kv in t.await_queue(client, t.key, 1)], [key])
+    def disconnect(lease, _):
+        with t.server.connect(2) as other:
+            waiting = other.begin("Lock", name=t.key, lease=lease)
+            t.await_queue(client, t.key, 2)
+        return waiting
+
+    for end in (cancel, partial(cancel, method="Campaign"), pass_deadline, disconnect):
+        def end_a_waiting_call(seconds, end=end):
+            lease = client.grant()
+            was_waiting = end(lease, seconds)
+            # etcd keeps the key if the call ends between its write and its wait. Nothing shows that it waits.
+            if was_waiting and (t.server.is_latchd or holds_within(seconds, lambda: len(client.queue(t.key)) == 1)):
+                return t.await_queue(client, t.key, 1)
+            client.LeaseRevoke(ID=lease)
+
+        equal([kv.key for kv in in_time(end_a_waiting_call)], [key])
 
 
 @check(short=True)

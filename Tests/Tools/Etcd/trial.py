@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import dataclass
 
-from servers import HERE, wait_for
+from servers import HERE, Failure, wait_for
 from wire import PATIENCE
 
 # Tests/Tools/Etcd/run installs the clients there.
@@ -46,6 +46,13 @@ def equal(found, expected):
 
 def until(what, condition):
     return wait_for(what, PATIENCE, condition)
+
+
+def holds_within(seconds, condition):
+    try:
+        return wait_for("", seconds, condition)
+    except Failure:
+        return False
 
 
 def in_time(attempt):
