@@ -18,8 +18,9 @@ struct UnfinishedCalls {
     private var calls: [Call] = []
     /// No call is overdue before this moment, because a portion was applied a short time ago.
     private var patienceEnd = Instant(milliseconds: 0)
-    /// Whether the machine may have finished a call since the last look.
-    private var hasNews = false
+    /// The machine's index at the last look. Not only a portion finishes a call: so does the end of
+    /// the lease whose group it releases.
+    private var seen: UInt64 = 0
 
     var count: Int { calls.count }
     var isEmpty: Bool { calls.isEmpty }
@@ -28,13 +29,13 @@ struct UnfinishedCalls {
 
     mutating func add(_ call: Call) { calls.append(call) }
 
-    mutating func notePortion(waitingUntil end: Instant) { (patienceEnd, hasNews) = (end, true) }
+    mutating func notePortion(waitingUntil end: Instant) { patienceEnd = end }
 
     /// Removes and returns the calls that are finished or overdue.
     mutating func removeDue(at now: Instant, by machine: LatchMachine) -> [Call] {
-        guard hasNews || !machine.needsSweep || nextDeadline <= now else { return [] }
+        guard seen != machine.lastApplied || nextDeadline <= now else { return [] }
         var due: [Call] = []
-        hasNews = false
+        seen = machine.lastApplied
         calls.removeAll { [patienceEnd] call in
             let isDue =
                 max(call.deadline, patienceEnd) <= now || !machine.isUnfinished(call.command)

@@ -72,9 +72,8 @@ extension Simulation {
             {
                 return expectAnswer(to: request, on: sink, from: process)
             }
-            fail(
-                Violation(
-                    "C17 answered once", "\(process.id) has not answered a call for \(bound) ms"))
+            let text = "\(process.id) has not answered for \(bound) ms: \(request)"
+            fail(Violation("C17 answered once", text))
         }
     }
 
