@@ -1,3 +1,4 @@
+import ClusterHarness
 import Dispatch
 import NIOCore
 import NIOPosix
@@ -41,11 +42,13 @@ enum Sample {
 @Suite("The health of a cluster")
 struct ClusterStatusTests {
     @Test("a silent name server does not delay the status, which the other nodes report")
-    func silentNameServer() async throws {
+    func silentNameServer() async throws { try await withShortTime(2_000, silentNameServer) }
+
+    private func silentNameServer(timeout: UInt64) async throws {
         let gate = DispatchSemaphore(value: 0)
         defer { gate.signal() }
         var settings = LatchSettings.patient()
-        settings.timeout = .seconds(2)
+        settings.timeout = .milliseconds(timeout)
         settings.names = HostNames { name in
             gate.wait()
             return .failure(.init(name: name, reason: "the test is over"))
@@ -55,11 +58,12 @@ struct ClusterStatusTests {
         let cluster = try LatchCluster(
             endpoints: ["gone.example:7401", node.endpoint], settings: settings)
         let status = try await cluster.status()
+        await cluster.shutdown()
+        await node.stop()
+        try inTime(status.nodes.contains { $0.status != nil }, "no node has answered")
         #expect(status.nodes.count { $0.status != nil } == 1)
         let gone = try #require(status.nodes.first { $0.status == nil })
         #expect(gone.endpoint?.host == "gone.example" && gone.failure != nil)
-        await cluster.shutdown()
-        await node.stop()
     }
 
     @Test(

@@ -147,7 +147,8 @@ struct ParticipationTests {
             try await eventually("it is lost") { hold.state == .lost(.deadlinePassed) }
             #expect(node.seen.closes == 0)
             try await hold.leave()
-            try await eventually("it is closed") { node.seen.closes == 1 }
+            // A late answer may leave the call little time. It is then repeated.
+            try await eventually("it is closed") { node.seen.closes > 0 }
         }
     }
 }
@@ -192,7 +193,7 @@ struct ShutdownPatienceTests {
                 beats = node.seen.beats
                 #expect(node.seen.closes == 0)
             }
-            try await eventually("it is left") { node.seen.closes == 1 }
+            try await eventually("it is left") { node.seen.closes > 0 }
             #expect(last == .idle && node.seen.beats == beats)
         }
     }
