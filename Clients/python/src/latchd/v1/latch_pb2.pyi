@@ -45,9 +45,10 @@ TOKEN_VERDICT_UNKNOWN: TokenVerdict
 TOKEN_VERDICT_UNSPECIFIED: TokenVerdict
 
 class AcquireRequest(_message.Message):
-    __slots__ = ["also", "hears_drain", "latch", "lease_id", "min_interval_ms", "participant", "preempt_drain_ms", "priority", "report_position", "request_id", "shared", "slots", "value", "wait_ms"]
+    __slots__ = ["also", "hears_drain", "keeps_grant", "latch", "lease_id", "min_interval_ms", "participant", "preempt_drain_ms", "priority", "report_position", "request_id", "shared", "slots", "value", "wait_ms"]
     ALSO_FIELD_NUMBER: _ClassVar[int]
     HEARS_DRAIN_FIELD_NUMBER: _ClassVar[int]
+    KEEPS_GRANT_FIELD_NUMBER: _ClassVar[int]
     LATCH_FIELD_NUMBER: _ClassVar[int]
     LEASE_ID_FIELD_NUMBER: _ClassVar[int]
     MIN_INTERVAL_MS_FIELD_NUMBER: _ClassVar[int]
@@ -62,6 +63,7 @@ class AcquireRequest(_message.Message):
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     also: _containers.RepeatedCompositeFieldContainer[LatchName]
     hears_drain: bool
+    keeps_grant: bool
     latch: LatchName
     lease_id: int
     min_interval_ms: int
@@ -74,7 +76,7 @@ class AcquireRequest(_message.Message):
     slots: int
     value: str
     wait_ms: int
-    def __init__(self, lease_id: _Optional[int] = ..., request_id: _Optional[int] = ..., latch: _Optional[_Union[LatchName, _Mapping]] = ..., participant: _Optional[str] = ..., value: _Optional[str] = ..., wait_ms: _Optional[int] = ..., report_position: bool = ..., slots: _Optional[int] = ..., min_interval_ms: _Optional[int] = ..., shared: bool = ..., priority: _Optional[int] = ..., preempt_drain_ms: _Optional[int] = ..., also: _Optional[_Iterable[_Union[LatchName, _Mapping]]] = ..., hears_drain: bool = ...) -> None: ...
+    def __init__(self, lease_id: _Optional[int] = ..., request_id: _Optional[int] = ..., latch: _Optional[_Union[LatchName, _Mapping]] = ..., participant: _Optional[str] = ..., value: _Optional[str] = ..., wait_ms: _Optional[int] = ..., report_position: bool = ..., slots: _Optional[int] = ..., min_interval_ms: _Optional[int] = ..., shared: bool = ..., priority: _Optional[int] = ..., preempt_drain_ms: _Optional[int] = ..., also: _Optional[_Iterable[_Union[LatchName, _Mapping]]] = ..., hears_drain: bool = ..., keeps_grant: bool = ...) -> None: ...
 
 class AcquireResponse(_message.Message):
     __slots__ = ["cause", "fencing_token", "grants", "heartbeat", "holder", "index", "position", "session_id", "since_last_term_ms", "slot", "state", "term", "waits_for"]
@@ -149,6 +151,22 @@ class DeleteResponse(_message.Message):
     DELETIONS_FIELD_NUMBER: _ClassVar[int]
     deletions: _containers.RepeatedScalarFieldContainer[Deletion]
     def __init__(self, deletions: _Optional[_Iterable[_Union[Deletion, str]]] = ...) -> None: ...
+
+class DrainRecord(_message.Message):
+    __slots__ = ["by", "called_off", "kind", "log_time_ms", "participant", "wall_time_ms"]
+    BY_FIELD_NUMBER: _ClassVar[int]
+    CALLED_OFF_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    LOG_TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    PARTICIPANT_FIELD_NUMBER: _ClassVar[int]
+    WALL_TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    by: str
+    called_off: bool
+    kind: DrainKind
+    log_time_ms: int
+    participant: str
+    wall_time_ms: int
+    def __init__(self, kind: _Optional[_Union[DrainKind, str]] = ..., participant: _Optional[str] = ..., by: _Optional[str] = ..., log_time_ms: _Optional[int] = ..., wall_time_ms: _Optional[int] = ..., called_off: bool = ...) -> None: ...
 
 class DrainRequest(_message.Message):
     __slots__ = ["drain_ms", "evict", "fencing_token", "latch", "slot", "to"]
@@ -491,20 +509,26 @@ class OpenSessionResponse(_message.Message):
     def __init__(self, session: _Optional[_Union[Session, _Mapping]] = ..., life: _Optional[_Union[SessionLife, _Mapping]] = ...) -> None: ...
 
 class ParticipantMode(_message.Message):
-    __slots__ = ["group_size", "hears_drain", "position", "preempts", "priority", "shared"]
+    __slots__ = ["group_size", "hears_drain", "incomplete", "keeps_grant", "position", "preempts", "priority", "shared", "waits_for"]
     GROUP_SIZE_FIELD_NUMBER: _ClassVar[int]
     HEARS_DRAIN_FIELD_NUMBER: _ClassVar[int]
+    INCOMPLETE_FIELD_NUMBER: _ClassVar[int]
+    KEEPS_GRANT_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     PREEMPTS_FIELD_NUMBER: _ClassVar[int]
     PRIORITY_FIELD_NUMBER: _ClassVar[int]
     SHARED_FIELD_NUMBER: _ClassVar[int]
+    WAITS_FOR_FIELD_NUMBER: _ClassVar[int]
     group_size: int
     hears_drain: bool
+    incomplete: bool
+    keeps_grant: bool
     position: int
     preempts: bool
     priority: int
     shared: bool
-    def __init__(self, position: _Optional[int] = ..., shared: bool = ..., priority: _Optional[int] = ..., preempts: bool = ..., group_size: _Optional[int] = ..., hears_drain: bool = ...) -> None: ...
+    waits_for: LatchName
+    def __init__(self, position: _Optional[int] = ..., shared: bool = ..., priority: _Optional[int] = ..., preempts: bool = ..., group_size: _Optional[int] = ..., hears_drain: bool = ..., keeps_grant: bool = ..., incomplete: bool = ..., waits_for: _Optional[_Union[LatchName, _Mapping]] = ...) -> None: ...
 
 class PublishRequest(_message.Message):
     __slots__ = ["fencing_token", "latch", "lease_id", "request_id", "session", "slot", "value"]
@@ -585,9 +609,10 @@ class SessionLife(_message.Message):
     def __init__(self, session_id: _Optional[int] = ..., state: _Optional[_Union[SessionState, str]] = ..., valid_for_ms: _Optional[int] = ..., fencing_token: _Optional[int] = ..., term: _Optional[int] = ..., index: _Optional[int] = ..., cause: _Optional[_Union[Cause, str]] = ..., denied: bool = ...) -> None: ...
 
 class Term(_message.Message):
-    __slots__ = ["began", "chain", "drain_end", "ended", "ended_by", "exit_status", "fencing_token", "gap_ms", "holder", "overlap_bound_ms", "preempted", "session_id", "shared", "slot", "term"]
+    __slots__ = ["began", "chain", "drain_end", "drains", "ended", "ended_by", "exit_status", "fencing_token", "gap_ms", "holder", "incomplete", "overlap_bound_ms", "preempted", "session_id", "shared", "slot", "term"]
     BEGAN_FIELD_NUMBER: _ClassVar[int]
     CHAIN_FIELD_NUMBER: _ClassVar[int]
+    DRAINS_FIELD_NUMBER: _ClassVar[int]
     DRAIN_END_FIELD_NUMBER: _ClassVar[int]
     ENDED_BY_FIELD_NUMBER: _ClassVar[int]
     ENDED_FIELD_NUMBER: _ClassVar[int]
@@ -595,6 +620,7 @@ class Term(_message.Message):
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     GAP_MS_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
+    INCOMPLETE_FIELD_NUMBER: _ClassVar[int]
     OVERLAP_BOUND_MS_FIELD_NUMBER: _ClassVar[int]
     PREEMPTED_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
@@ -604,19 +630,21 @@ class Term(_message.Message):
     began: TermEdge
     chain: int
     drain_end: DrainEnd
+    drains: _containers.RepeatedCompositeFieldContainer[DrainRecord]
     ended: TermEdge
     ended_by: str
     exit_status: int
     fencing_token: int
     gap_ms: int
     holder: str
+    incomplete: bool
     overlap_bound_ms: int
     preempted: bool
     session_id: int
     shared: bool
     slot: int
     term: int
-    def __init__(self, term: _Optional[int] = ..., fencing_token: _Optional[int] = ..., holder: _Optional[str] = ..., session_id: _Optional[int] = ..., began: _Optional[_Union[TermEdge, _Mapping]] = ..., ended: _Optional[_Union[TermEdge, _Mapping]] = ..., gap_ms: _Optional[int] = ..., overlap_bound_ms: _Optional[int] = ..., chain: _Optional[int] = ..., ended_by: _Optional[str] = ..., slot: _Optional[int] = ..., exit_status: _Optional[int] = ..., shared: bool = ..., drain_end: _Optional[_Union[DrainEnd, str]] = ..., preempted: bool = ...) -> None: ...
+    def __init__(self, term: _Optional[int] = ..., fencing_token: _Optional[int] = ..., holder: _Optional[str] = ..., session_id: _Optional[int] = ..., began: _Optional[_Union[TermEdge, _Mapping]] = ..., ended: _Optional[_Union[TermEdge, _Mapping]] = ..., gap_ms: _Optional[int] = ..., overlap_bound_ms: _Optional[int] = ..., chain: _Optional[int] = ..., ended_by: _Optional[str] = ..., slot: _Optional[int] = ..., exit_status: _Optional[int] = ..., shared: bool = ..., drain_end: _Optional[_Union[DrainEnd, str]] = ..., preempted: bool = ..., drains: _Optional[_Iterable[_Union[DrainRecord, _Mapping]]] = ..., incomplete: bool = ...) -> None: ...
 
 class TermEdge(_message.Message):
     __slots__ = ["cause", "index", "log_time_ms", "raft_term", "wall_time_ms"]
