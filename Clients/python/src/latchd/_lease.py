@@ -280,14 +280,14 @@ class Lease:
         """A late answer still counts while the next node is asked."""
         rules, failures = self.rules, 0
         while self.participants or now() - self.last_use < min(max(3 * self.ttl, 1), 30):
-            if (left := rules.renew_at - now()) > 0:
+            if (left := rules.renew_at(math.inf) - now()) > 0:
                 await asyncio.sleep(min(left, 1))
                 continue
             endpoint, sent = self.nodes.order[0], now()
-            rules.beat(sent)
+            rules.beat(sent, hash(sent))
             self._obey()
             beat = self._spawn(self._beat(endpoint, sent))
-            await asyncio.wait([beat], timeout=rules.patience)
+            await asyncio.wait([beat], timeout=min(self.ttl / 5, ATTEMPT))
             if rules.confirmed >= sent or (beat.done() and not beat.result()):
                 failures = 0
                 continue
@@ -310,7 +310,7 @@ class Lease:
         except Failure as failure:
             if failure.reason == "other-cluster":
                 self.nodes.demote(endpoint, failure)
-            self.rules.renewed(now(), sent, "failed")
+            self.rules.renewed(now(), hash(sent), sent, "broken")
             has_had_chance = failure.reason != INTERRUPTED
         self._obey()
         return has_had_chance
@@ -320,10 +320,10 @@ class Lease:
 
     def _receive(self, answer: wire.KeepAliveResponse, sent: float) -> None:
         if not answer.leases:
-            return self.rules.renewed(now(), sent, "omitted")
+            return self.rules.renewed(now(), hash(sent), sent, "omitted")
         news = answer.leases[0]
         self._apply(news)
-        self.rules.renewed(now(), sent, LIVES.get(news.state, "jeopardy"), news.valid_for_ms / 1000)
+        self.rules.renewed(now(), hash(sent), sent, LIVES.get(news.state, "jeopardy"), news.valid_for_ms / 1000)
 
     async def _watch(self) -> None:
         """Hears of a loss before the next renewal."""

@@ -9,6 +9,7 @@ import math
 from collections.abc import Sequence
 
 from ._member import Drain, Loss, Member, Place
+from ._race import Race
 
 #: The longest time that one node has for an answer.
 ATTEMPT = 2.0
@@ -57,8 +58,7 @@ class LeaseRules:
         self.ttl = ttl
         #: A timer is never early, so grants end this long before their deadline.
         self.lead = min(ttl / 20, 0.25)
-        #: One node's time for a renewal. Three can be asked before the deadline.
-        self.patience = min(ttl / 5, ATTEMPT)
+        self.race = Race(ttl)
         #: The lease certainly lives until `deadline`, because of a request that was sent at `confirmed`.
         self.deadline = self.confirmed = -math.inf
         self.is_over = False
@@ -74,7 +74,6 @@ class LeaseRules:
         self._last_number = 0
         #: A grant that was reported up to this log index may be over.
         self._stale_index = 0
-        self._beat_sent = self._beat_limit = -math.inf
         self._is_doubted = self._has_lapsed = False
         self._alarms: list[tuple[float, int]] = []
         self._confirm(sent, valid)
@@ -98,10 +97,10 @@ class LeaseRules:
         is_late = now >= self.deadline_of(member) - self.lead
         return member.end or ((member.doubt or self.late_reason) if is_late else "")
 
-    @property
-    def renew_at(self) -> float:
-        """A renewal is due every third of the TTL, so that two may be lost."""
-        return max(self.confirmed + self.ttl / 3, self._beat_limit if self._beat_sent > self.confirmed else -math.inf)
+    def renew_at(self, width: float) -> float:
+        """A renewal is due every third of the TTL. `width` is that of `Race.due`."""
+        due = self.race.due(width)
+        return self.confirmed + self.ttl / 3 if due is None else due
 
     @property
     def wake_at(self) -> float:
@@ -255,15 +254,15 @@ class LeaseRules:
 
     # Renewals and losses
 
-    def beat(self, now: float) -> None:
-        """A renewal is sent."""
+    def beat(self, now: float, number: int) -> None:
+        """A try of a renewal is sent."""
         self.advance(now)
-        self._beat_sent, self._beat_limit = now, now + self.patience
+        self.race.sent(number, now)
 
-    def renewed(self, now: float, sent: float, state: str, valid: float = 0) -> None:
-        """Applies the answer to a renewal. `news` must get the losses in it before.
+    def renewed(self, now: float, number: int, sent: float, state: str, valid: float = 0) -> None:
+        """Applies the answer to a try. `news` must get the losses in it before.
 
-        `state` is `alive`, `jeopardy`, `lost`, `omitted` by a release without leases, or `failed`.
+        `state` is `alive`, `jeopardy`, `lost`, `omitted` by a release without leases, or `broken`.
         """
         self.advance(now)
         # A release without leases will never report the end of this one.
@@ -271,9 +270,8 @@ class LeaseRules:
             return self.finish(now, "ended")
         if state != "alive":
             self._is_doubted |= state == "jeopardy" and sent > self.confirmed
-            if sent == self._beat_sent:
-                self._beat_limit = now
-            return
+            return self.race.failed(number)
+        self.race.confirmed(number, now)
         self._confirm(sent, valid)
         if self._has_lapsed and now < self.deadline - self.lead:
             self._has_lapsed = False

@@ -93,7 +93,7 @@ class Session(Lease):
         if state == "alive":
             for member in list(rules.members.values()):
                 rules.shows(now(), member, life.fencing_token, life.index, cause)
-        rules.renewed(now(), sent, state, life.valid_for_ms / 1000)
+        rules.renewed(now(), hash(sent), sent, state, life.valid_for_ms / 1000)
 
     def _drop(self, one: Participant) -> None:
         super()._drop(one)

@@ -16,7 +16,7 @@ from world import VALID, Violation, World
 # The seeds must reach these states, or they prove little.
 MARKS = {*VALID, "waiting", "pending", "deadline", "evicted", "deleted", "handed-over", "denied", "unconfirmed",
          "ended", "released", "busy", "unavailable", "limit", "used-up", "preempted", "draining", "draining group",
-         "lost group"}
+         "lost group", "healthy renewal", "quick try", "try without credit", "try beyond the width"}
 
 
 def number_or_word(text):
@@ -82,17 +82,14 @@ def scripted():
         yield title, list(read_script(lines))
 
 
-def differences(event, expected, state, before, ttl, is_beat_open):
+def differences(event, expected, state, before):
     """Yields what is wrong with the state after an event."""
     at, is_over = event["at"], state["lease"] == "over"
     for key in ("lease", "known")[:1 if is_over else 2]:
         if key in expected and state[key] != expected[key]:
             yield f"{key} is {state[key]}, not {expected[key]}"
-    if "renew" in expected and not is_over:
-        late = max(state["renew"], at) - max(expected["renew"], at)
-        # After a failure a library may pause for a tenth of the TTL.
-        if not (late <= ttl / 10 + 0.01 if is_beat_open else abs(late) <= 0.01):
-            yield f"renew is {state['renew']}, not {expected['renew']}"
+    if "renew" in expected and not is_over and abs(max(state["renew"], at) - max(expected["renew"], at)) > 1:
+        yield f"renew is {state['renew']}, not {expected['renew']}"
     if len(expected.get("members", state["members"])) != len(state["members"]):
         yield "the number of members is wrong"
     for who, (wanted, member) in enumerate(zip(expected.get("members", ()), state["members"]), 1):
@@ -110,13 +107,9 @@ def differences(event, expected, state, before, ttl, is_beat_open):
 
 def judge(history, states):
     """Returns the events up to the first wrong state, as text."""
-    before, beats, confirmed = None, {}, 0
+    before = None
     for step, ((event, expected), state) in enumerate(zip(history, states)):
-        if event["do"] == "beat":
-            beats[event["n"]] = len(beats) + 1
-        if event["do"] == "renewed" and event["state"] == "alive":
-            confirmed = max(confirmed, beats[event["n"]])
-        if wrong := list(differences(event, expected, state, before, history[0][0]["ttl"], confirmed < len(beats))):
+        if wrong := list(differences(event, expected, state, before)):
             return "\n".join([*(f"    {json.dumps(one)}" for one, _ in history[:step + 1]), *wrong])
         before = state
     return None

@@ -4,6 +4,7 @@ The model knows who really holds each latch, and checks the contract after each 
 """
 import heapq
 import itertools
+import math
 import random
 
 from player import Player
@@ -80,6 +81,41 @@ class Cluster:
                 "drains": list(self.drains.values())}
 
 
+class Load:
+    """Checks the renewals that a client sends: none too many, and none too late."""
+
+    def __init__(self, ttl, width, marks):
+        self.ttl, self.width, self.marks = ttl, width, marks
+        self.slow_pace = min(ttl / 10, 1000)
+        #: The sending of each try since the last win, and those without an answer.
+        self.tries, self.open = {}, set()
+        self.confirmed, self.credit = 0, 32
+
+    def sent(self, n, at, is_healthy):
+        if is_healthy:
+            self.marks.add("healthy renewal")
+        if (is_healthy or not self.tries) and (self.tries or at < self.confirmed + self.ttl / 3 - 1):
+            raise Violation("a cluster that has answered in time gets an extra renewal")
+        if len(self.tries) > 1:
+            mark = ("try without credit" if not self.credit else
+                    "try beyond the width" if len(self.open) >= self.width else "quick try")
+            self.marks.add(mark)
+            if mark != "quick try" and at < max(self.tries.values()) + self.slow_pace - 1:
+                raise Violation(f"a {mark} comes too soon")
+        self.credit = max(self.credit - bool(self.tries), 0)
+        self.tries[n] = at
+        self.open.add(n)
+
+    def answered(self, n, state):
+        if state == "alive" and n in self.open:
+            self.confirmed, self.credit, self.tries, self.open = self.tries[n], min(self.credit + 1, 32), {}, set()
+        self.open.discard(n)
+
+    def check(self, renew):
+        if self.tries and renew > max(self.tries.values()) + 2 * self.slow_pace + 1:
+            raise Violation(f"a late renewal is repeated only at {renew}")
+
+
 class World:
     def __init__(self, seed, player=None):
         self.random = random.Random(seed)
@@ -97,9 +133,14 @@ class World:
         self.is_calm = False
         #: The request id of each member, the grants whose drain the client has heard of, and what the history shows.
         self.ids, self.asked, self.marks = [], set(), set()
+        self.width = self.random.choice(({}, {"width": 2}, {"width": 6}))
+        self.load = Load(self.ttl, self.width.get("width", math.inf), self.marks)
+        #: No renewal reaches the cluster in this time.
+        begin = self.random.uniform(0, 4) * self.ttl if self.chance(1.5) else math.inf
+        self.outage = (begin, begin + self.random.uniform(0, 1) * self.ttl)
 
     def run(self):
-        self.tell("lease", ttl=self.ttl, sent=0, valid=self.ttl)
+        self.tell("lease", ttl=self.ttl, sent=0, valid=self.ttl, **self.width)
         for _ in range(40):
             self.after(self.random.uniform(0, 5), self.act)
         self.after(5, self.calm_down)
@@ -136,9 +177,17 @@ class World:
     def tell(self, do, **keys):
         # The fraction grows, so no two events are whole milliseconds apart, and none falls on a limit.
         self.last_at = round(self.now + len(self.history) / 1000, 3)
+        assert len(self.history) < 1000
         event = {"at": self.last_at, "do": do, **keys}
         self.state = self.player.play(event)
         self.history.append((event, self.state))
+        if do == "beat":
+            # A process that wakes up may see its timer before the answer.
+            self.load.sent(keys["n"], self.last_at, not self.trouble and self.now > self.paused_until + self.ttl / 10)
+        if do == "renewed":
+            self.load.answered(keys["n"], keys["state"])
+        if self.state["lease"] != "over":
+            self.load.check(self.state["renew"])
         cluster = self.cluster
         for drain in keys.get("drains", ()):
             who = max(one for one in self.ids if one <= drain["who"])
@@ -228,9 +277,11 @@ class World:
     # The cluster
 
     def renew(self, n, known):
+        if self.outage[0] < self.now < self.outage[1]:
+            return
         answer = self.cluster.news(known)
         if self.chance(0.5):
-            answer = {"state": "jeopardy", "count": 0, "index": 0, "losses": []}
+            answer = {"state": self.random.choice(("jeopardy", "broken")), "count": 0, "index": 0, "losses": []}
         elif self.cluster.is_alive:
             self.cluster.expiry = self.now + self.ttl
         self.send(self.in_client, self.hear, "renewed", {"n": n, "valid": self.ttl, **answer})

@@ -1,6 +1,5 @@
 """Importing this changes the package's times, so that only a hang reaches a limit that a test has not set itself."""
 import inspect
-import math
 
 import latchd
 
@@ -14,13 +13,11 @@ def change(owner, name, value):
     setattr(owner, name, value)
 
 
-def renew_at(rules, usual=latchd._rules.LeaseRules.renew_at.fget):
-    if rules.ttl != RENEWED:
-        return usual(rules)
-    return max(rules.confirmed + 0.25, rules._beat_limit if rules._beat_sent > rules.confirmed else -math.inf)
+def renew_at(rules, width, usual=latchd._rules.LeaseRules.renew_at):
+    return usual(rules, width) if rules.ttl != RENEWED or rules.race.tries else rules.confirmed + 0.25
 
 
-change(latchd._rules.LeaseRules, "renew_at", property(renew_at))
+change(latchd._rules.LeaseRules, "renew_at", renew_at)
 for module in (latchd._lease, latchd._nodes, latchd._retry):
     change(module, "ATTEMPT", LIMIT)
 change(latchd._core, "_RELEASE_TIME", LIMIT)

@@ -1,0 +1,51 @@
+"""When a renewal is repeated. The rules have no I/O, and time is an argument.
+
+A renewal may be repeated freely. So a late one gets further tries beside it, and the first confirmation wins.
+"""
+
+import math
+
+#: Each further try costs one, and each win earns one. So a cluster that stays slow gets few of them.
+_MOST_CREDIT = 32
+_SHORTEST = 0.02
+
+
+class Race:
+    def __init__(self, ttl: float) -> None:
+        # A node may hold a renewal for a thirtieth of the TTL.
+        self._shortest, self._longest = max(min(ttl / 20, 1), _SHORTEST), max(min(ttl / 5, 2), _SHORTEST)
+        self._credit, self._last = _MOST_CREDIT, -math.inf
+        self.round_trip = 0.0
+        #: The number of tries since the last win, and the sending of each that has no answer.
+        self.tries = 0
+        self.open: dict[int, float] = {}
+
+    @property
+    def late(self) -> float:
+        """The time that the first try has for itself."""
+        return min(max(2 * self.round_trip, self._shortest), self._longest)
+
+    def due(self, width: float) -> float | None:
+        """When the next try of a running race is sent. `width` open tries cover all ways to the cluster."""
+        if not self.tries:
+            return None
+        if self.tries == 1:
+            return self._last + (self.late if self.open else 0)
+        return self._last + (self.late / 3 if self._credit and len(self.open) < width else self._longest / 2)
+
+    def sent(self, number: int, now: float) -> None:
+        if self.tries:
+            self._credit = max(self._credit - 1, 0)
+        self.tries += 1
+        self.open[number] = self._last = now
+
+    def failed(self, number: int) -> None:
+        self.open.pop(number, None)
+
+    def confirmed(self, number: int, now: float) -> bool:
+        """Returns whether the try wins. One of an earlier race changes nothing."""
+        if number not in self.open:
+            return False
+        self.round_trip = (self.round_trip + now - self.open[number]) / 2
+        self._credit, self.tries, self.open = min(self._credit + 1, _MOST_CREDIT), 0, {}
+        return True
