@@ -13,10 +13,7 @@ from pathlib import Path
 
 import grpc
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
-
-ROOT = Path(__file__).resolve().parents[3]
-sys.path.append(str(ROOT / "Tests" / "Tools" / "Python"))
-from cluster import Latchd, expect, until
+from harness import ROOT, Latchd, expect, until
 
 DAY_MS = 86_400_000
 SERVICES = {"v1": "latchd.v1.LatchService", "atomix": "atomix.leader.LeaderLatchService", "kv": "etcdserverpb.KV",

@@ -28,8 +28,8 @@ import leases
 import neighbours
 import pylibrary
 import recovery
-from clusters import HERE, Failure
-from run import SYSTEMS, Run, progress
+from harness import Failure
+from run import HERE, SYSTEMS, Run, progress
 
 PARTS: dict[str, Callable[[Run], None]] = {
     "cycles": cycles.measure, "renewal": leases.renewal, "tails": leases.tails, "idle": leases.idle,

@@ -8,9 +8,10 @@ import time
 from contextlib import ExitStack
 from itertools import pairwise
 
-from clusters import GRPC_HEADERS, Etcd, Failure, Latchd, SecureLatchd, call
-from protobuf import field, fields, framed
-from run import RELEASED, SYSTEMS, Run, figure, ratio, table
+from harness import Etcd, Failure, Latchd
+from harness.asking import GRPC_HEADERS, call
+from harness.protobuf import field, fields, framed
+from run import RELEASED, SYSTEMS, Run, figure, latchd_nodes, ratio, table
 
 ATOMIX = "/atomix.leader.LeaderLatchService/"
 
@@ -21,17 +22,17 @@ class Repeater:
     def __init__(self, cluster: Latchd | Etcd, writes: bool) -> None:
         self.cluster = cluster
         self.body, self.log = (os.path.join(cluster.folder, name) for name in ("body", "requests.log"))
-        port = cluster.client[cluster.leader()]
+        address = cluster.addresses[cluster.await_leader()]
         if isinstance(cluster, Etcd):
             message = field(1, "bench/bench/latch")
             write_path, read_path = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range"
         else:
             name = field(1, field(1, "bench") + field(2, "bench"))
-            session = fields(call(port, ATOMIX + "Create", field(1, name) + field(2, field(1, 86400)))[1])[1]
+            session = fields(call(address, ATOMIX + "Create", field(1, name) + field(2, field(1, 86400)))[1])[1]
             message = field(1, name + field(2, session))
             write_path, read_path = ATOMIX + "Latch", ATOMIX + "Get"
         write = message + field(2, "participant-1")
-        call(port, write_path, write)
+        call(address, write_path, write)
         self.path = write_path if writes else read_path
         with open(self.body, "wb") as out:
             out.write(framed(write if writes else message))
@@ -62,7 +63,7 @@ class Repeater:
 
 
 def reads(run: Run) -> None:
-    clusters: dict[str, Latchd | Etcd] = {"latchd": Latchd(run.bin), "with TLS": SecureLatchd(run.bin)}
+    clusters: dict[str, Latchd | Etcd] = {"latchd": latchd_nodes(run.bin), "with TLS": latchd_nodes(run.bin, is_secure=True)}
     for system in run.chosen("released", "etcd"):
         clusters[SYSTEMS[system]] = Etcd(run.etcd_program) if system == "etcd" else run.latchd(system)
     rows = []
@@ -74,7 +75,7 @@ def reads(run: Run) -> None:
             samples: dict[str, list[float]] = {title: [] for title in readers}
             for _ in range(run.rounds):
                 for title, reader in readers.items():
-                    node = reader.cluster.leader() if through == "leader" else reader.cluster.follower()
+                    node = reader.cluster.await_leader() if through == "leader" else reader.cluster.follower()
                     samples[title].append(reader.rate(node, connections, streams, run.seconds / run.rounds))
             rates = {title: statistics.median(found) for title, found in samples.items()}
             load = f"{connections * streams} in flight, through the {through}"
@@ -85,7 +86,7 @@ def reads(run: Run) -> None:
 
 def silence(cluster: Latchd, writer: Repeater, fault: signal.Signals) -> float:
     """Returns the milliseconds without an answered write around a fault of the leader. Writes through a follower."""
-    leader = cluster.leader()
+    leader = cluster.await_leader()
     load = writer.start(cluster.follower(), 4, 4, 3.5)
     time.sleep(1)
     at = time.time()
@@ -104,8 +105,8 @@ def silence(cluster: Latchd, writer: Repeater, fault: signal.Signals) -> float:
 
 def failover(run: Run) -> None:
     rows = []
-    for kind, suffix in ((Latchd, ""), (SecureLatchd, ", with TLS")):
-        with kind(run.bin) as cluster:
+    for is_secure, suffix in ((False, ""), (True, ", with TLS")):
+        with latchd_nodes(run.bin, is_secure) as cluster:
             writer = Repeater(cluster, writes=True)
             for fault, title in ((signal.SIGKILL, "killed"), (signal.SIGSTOP, "frozen")):
                 found = [silence(cluster, writer, fault) for _ in range(run.rounds)]

@@ -1,14 +1,30 @@
 """Whole lock cycles (acquire, release) of every system in every shape."""
 
+import json
 import os
+import shutil
 import statistics
+import subprocess
+import tempfile
 from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 from typing import Any, Self
 
-from clusters import Cluster, Failure, cpu_seconds, limit
-from run import RELEASED, SYSTEMS, Run, figure, progress, ratio, running, table, verdict
+from harness import Failure, Servers
+from harness.servers import cpu_seconds
+from run import (
+    HERE,
+    RELEASED,
+    SYSTEMS,
+    Run,
+    figure,
+    progress,
+    ratio,
+    running,
+    table,
+    verdict,
+)
 
 
 @dataclass(frozen=True)
@@ -118,9 +134,9 @@ def takes_part(system: str, shape: Shape) -> bool:
 
 
 def sample(
-    run: Run, system: str, cluster: Cluster, shape: Shape, first: int, seconds: float, rate: float = 0,
+    run: Run, system: str, cluster: Servers, shape: Shape, first: int, seconds: float, rate: float = 0,
 ) -> Sample:
-    endpoints, warm_up = cluster.endpoints(first), min(1, run.seconds / 2)
+    endpoints, warm_up = cluster.endpoints_from_leader(first), min(1, run.seconds / 2)
     if system == "swift":
         command = [
             os.path.join(run.bin, "latchbench"), endpoints, str(shape.clients), shape.names, str(warm_up), str(seconds)]
@@ -142,7 +158,15 @@ def limit_of(shape: Shape, seconds: float) -> Sample:
     return Sample(limit(1, seconds) if shape.names == "one" else limit(shape.clients, seconds) / 2)
 
 
-def measure_shape(run: Run, name: str, clusters: dict[str, Cluster], results: Results) -> None:
+def limit(in_flight: int, seconds: float) -> float:
+    """The replicated durable writes a second of processes that do nothing else. See limit.c."""
+    with tempfile.TemporaryDirectory(prefix="latchd-bench-") as folder:
+        binary = os.path.join(folder, "limit")
+        subprocess.run([shutil.which("cc") or "clang", "-O2", "-o", binary, os.path.join(HERE, "limit.c")], check=True)
+        return float(json.loads(subprocess.check_output([binary, folder, str(seconds), str(in_flight)]))["per_second"])
+
+
+def measure_shape(run: Run, name: str, clusters: dict[str, Servers], results: Results) -> None:
     shape = SHAPES[name]
     # A long queue takes seconds to fill, so it gets the time of all rounds in one.
     rounds, seconds = (1, run.rounds * run.seconds) if shape.clients >= 1000 else (run.rounds, run.seconds)
@@ -163,7 +187,7 @@ def measure_shape(run: Run, name: str, clusters: dict[str, Cluster], results: Re
         results.samples[name, "limit"] = [limit_of(shape, run.seconds)]
 
 
-def measure_paced(run: Run, name: str, clusters: dict[str, Cluster], results: Results) -> None:
+def measure_paced(run: Run, name: str, clusters: dict[str, Servers], results: Results) -> None:
     """Few cycles end at a low rate, so one round gets the time of all."""
     shape = SHAPES[name]
     for title, share in SHARES.items():

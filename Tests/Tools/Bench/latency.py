@@ -15,8 +15,8 @@ import statistics
 import struct
 import time
 
-from clusters import Latchd
-from protobuf import field, fields, framed
+from run import latchd_nodes
+from harness.protobuf import field, fields, framed
 from run import figure, table
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -213,7 +213,7 @@ def killed(cluster, count, ttl, nodes):
 
 def observers(cluster, count, rounds):
     latch = field(1, "bench") + field(2, "observed")
-    one = Connection(cluster.client[cluster.leader()])
+    one = Connection(cluster.client[cluster.await_leader()])
     session = open_session(one, latch)
     watchers, poll = {}, select.epoll()
     for number in range(count):
@@ -256,8 +256,8 @@ def drain(poll, watchers):
 
 
 def measure(run):
-    with Latchd(run.bin) as cluster:
-        leader, rounds = cluster.leader(), round(30 * run.rounds * run.seconds) + 1
+    with latchd_nodes(run.bin) as cluster:
+        leader, rounds = cluster.await_leader(), round(30 * run.rounds * run.seconds) + 1
         followers = [node for node in (1, 2, 3) if node != leader]
         figures = {
             "resign, next on the leader": resign(cluster, rounds, [leader] * 2),

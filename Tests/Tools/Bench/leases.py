@@ -7,8 +7,9 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
 
-from clusters import HERE, NODES, SESSIONS, Latchd, wait_for
-from run import RELEASED, SYSTEMS, Run, figure, ratio, running, table, verdict
+from harness import NODES, Latchd, until
+from harness.latchd import SESSIONS
+from run import HERE, RELEASED, SYSTEMS, Run, figure, ratio, running, table, verdict
 
 HOLDERS, HOLDER_TTL = 30, "2s"
 # The latches of one lease in `lockload hold`.
@@ -21,7 +22,7 @@ def tails(run: Run) -> None:
     with run.latchd("acquire") as cluster:
         for first, through in enumerate(("the leader", "a follower")):
             with running(run.lockload(
-                "tails", "acquire", cluster.endpoints(first), clients=run.sessions, ttl="1h",
+                "tails", "acquire", cluster.endpoints_from_leader(first), clients=run.sessions, ttl="1h",
             )) as load:
                 load.read()
                 result = load.read()
@@ -39,7 +40,7 @@ def renewal(run: Run) -> None:
         row = [SYSTEMS[system]]
         with run.cluster(system) as cluster:
             for first in (0, 1):
-                command = run.lockload("renew", system, cluster.endpoints(first), ttl="10s", duration=f"{run.seconds}s")
+                command = run.lockload("renew", system, cluster.endpoints_from_leader(first), ttl="10s", duration=f"{run.seconds}s")
                 with running(command) as load:
                     load.read()
                     result = load.read()
@@ -53,7 +54,7 @@ def renewal(run: Run) -> None:
 def sessions_command(cluster: Latchd, count: int, *flags: object) -> list[object]:
     """The command that opens this number of sessions. See sessions.py."""
     program = os.path.join(HERE, "sessions.py")
-    return [sys.executable, program, "--endpoints", cluster.endpoints(), "--sessions", count, *flags]
+    return [sys.executable, program, "--endpoints", cluster.endpoints_from_leader(), "--sessions", count, *flags]
 
 
 def idle_costs(run: Run, kinds: list[tuple[str, list[str]]]) -> list[tuple[float, float]]:
@@ -102,7 +103,7 @@ def idle(run: Run) -> None:
 
 def beside_holders(run: Run, cluster: Latchd, title: str, trouble: Callable[[], str]) -> list[str]:
     """Returns a row that says how holders with short leases fare during the trouble."""
-    with running(run.lockload("holders", "acquire", cluster.endpoints(), clients=HOLDERS, ttl=HOLDER_TTL)) as holders:
+    with running(run.lockload("holders", "acquire", cluster.endpoints_from_leader(), clients=HOLDERS, ttl=HOLDER_TTL)) as holders:
         holders.read()
         outcome = trouble()
         holders.end_input()
@@ -114,7 +115,7 @@ def beside_holders(run: Run, cluster: Latchd, title: str, trouble: Callable[[], 
 
 def flood(run: Run, cluster: Latchd, **flags: object) -> dict[str, float]:
     """Returns the calls a second that were sent, and that ended in each way."""
-    with running(run.lockload("flood", "acquire", cluster.endpoints(), **flags)) as load:
+    with running(run.lockload("flood", "acquire", cluster.endpoints_from_leader(), **flags)) as load:
         load.read()
         result = load.read()
     return {what: count / result["seconds"] for what, count in {"sent": result["sent"], **result["outcomes"]}.items()}
@@ -132,7 +133,7 @@ def too_many_calls(run: Run, cluster: Latchd, capacity: float) -> str:
 
 def too_many_leases(run: Run, cluster: Latchd, count: int) -> str:
     command = run.lockload(
-        "leases", "acquire", cluster.endpoints(), clients=count, connections=30, ttl=HOLDER_TTL,
+        "leases", "acquire", cluster.endpoints_from_leader(), clients=count, connections=30, ttl=HOLDER_TTL,
         duration=f"{run.rounds * run.seconds}s")
     with running(command) as load:
         load.read()
@@ -157,7 +158,7 @@ def overload(run: Run) -> None:
 
 
 def await_participants(cluster: Latchd, count: int) -> None:
-    wait_for(
+    until(
         f"{count} participants on every node", 60,
         lambda: all(cluster.status(node).get(SESSIONS, 0) == count for node in NODES))
 
@@ -167,7 +168,7 @@ def held(run: Run) -> None:
     first: tuple[float, float] | None = None
     for count in run.latches:
         with run.latchd("acquire") as cluster:
-            with running(run.lockload("hold", "acquire", cluster.endpoints(), clients=count)) as load:
+            with running(run.lockload("hold", "acquire", cluster.endpoints_from_leader(), clients=count)) as load:
                 load.read()
                 seconds = load.read()["seconds"]
                 await_participants(cluster, count)
@@ -188,7 +189,7 @@ def backup(run: Run) -> None:
     contenders, goal, rows = 1000, 2000, []
     for system in run.chosen("acquire", "join", "released"):
         with run.latchd(system) as cluster, running(run.lockload(
-            "cycles", system, cluster.endpoints(), clients=contenders, names="one", connections=run.connections,
+            "cycles", system, cluster.endpoints_from_leader(), clients=contenders, names="one", connections=run.connections,
             duration=f"{5 * run.seconds}s",
         )) as load:
             load.read()

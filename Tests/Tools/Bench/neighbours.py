@@ -8,8 +8,9 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from clusters import APPLIED, NODES, TERM, Failure, Latchd, wait_for
-from run import Load, Run, figure, progress, running, table
+from harness import NODES, Failure, Latchd, get, until
+from harness.latchd import APPLIED, TERM
+from run import Load, Run, figure, latchd_nodes, progress, running, table
 
 HOLDERS, TTL = 30, "1s"
 # The holders, the observed latch and the keys need latches too, and a cluster has at most a million.
@@ -25,10 +26,6 @@ DEEDS = {
 }
 
 
-class WithSites(Latchd):
-    has_sites = True
-
-
 def do(neighbour: Load, deed: str) -> None:
     assert neighbour.process.stdin
     print(deed, file=neighbour.process.stdin, flush=True)
@@ -36,12 +33,12 @@ def do(neighbour: Load, deed: str) -> None:
 
 
 def browse(cluster: Latchd, seconds: float) -> None:
-    node, end = cluster.leader(), time.monotonic() + seconds
+    node, end = cluster.await_leader(), time.monotonic() + seconds
 
     def repeat(path: str) -> None:
         answers = 0
         while time.monotonic() < end:
-            answers += cluster.serves(node, path)
+            answers += get(cluster.url(node, path))[0] == 200
         if not answers:
             raise Failure(f"the status site gave no answer to /{path}")
 
@@ -55,7 +52,7 @@ def replace(cluster: Latchd, node: int) -> None:
     cluster.kill(node)
     shutil.rmtree(os.path.join(cluster.folder, f"data{node}"))
     cluster.start(node, "--join")
-    wait_for("the new node", 300, lambda: cluster.is_ready(node) and cluster.status(node)[APPLIED] >= goal)
+    until("the new node", 300, lambda: cluster.is_ready(node) and cluster.status(node)[APPLIED] >= goal)
 
 
 def slowest_turn(cluster: Latchd, known: dict[int, int]) -> str:
@@ -67,7 +64,7 @@ def slowest_turn(cluster: Latchd, known: dict[int, int]) -> str:
 
 def beside_holders(run: Run, cluster: Latchd, nodes: list[int], title: str, deed: Callable[[], object]) -> list[str]:
     progress("a neighbour " + title)
-    term, known = cluster.status(cluster.leader())[TERM], {node: len(cluster.output(node)) for node in NODES}
+    term, known = cluster.status(cluster.await_leader())[TERM], {node: len(cluster.output(node)) for node in NODES}
     endpoints = ",".join(cluster.addresses[node] for node in nodes)
     with running(run.lockload("holders", "acquire", endpoints, clients=HOLDERS, ttl=TTL)) as holders:
         holders.read()
@@ -78,7 +75,7 @@ def beside_holders(run: Run, cluster: Latchd, nodes: list[int], title: str, deed
         time.sleep(1.5)
         holders.end_input()
         result = holders.read()
-    elections = cluster.status(cluster.leader())[TERM] - term
+    elections = cluster.status(cluster.await_leader())[TERM] - term
     if result["lost"] or elections:
         run.fault(f"a neighbour {title}: {result['lost']} holders have lost their latch, {elections} elections")
     return [
@@ -88,17 +85,17 @@ def beside_holders(run: Run, cluster: Latchd, nodes: list[int], title: str, deed
 
 def measure(run: Run) -> None:
     count, seconds = min(max(run.latches), 1_000_000 - SPARE_LATCHES), run.rounds * run.seconds
-    with WithSites(run.bin) as cluster, running(run.lockload(
-        "neighbours", "acquire", cluster.endpoints(), clients=count, ttl="10s", duration=f"{seconds}s",
+    with latchd_nodes(run.bin, has_sites=True) as cluster, running(run.lockload(
+        "neighbours", "acquire", cluster.endpoints_from_leader(), clients=count, ttl="10s", duration=f"{seconds}s",
     )) as neighbour:
-        leader = cluster.leader()
+        leader = cluster.await_leader()
         neighbour.read()
         deeds: dict[str, Callable[[], object]] = {title: partial(do, neighbour, deed) for deed, title in DEEDS.items()}
         deeds["makes a backup"] = cluster.backup
         deeds["searches on the page, and reads the metrics"] = partial(browse, cluster, seconds)
         rows = [beside_holders(run, cluster, list(NODES), title, deed) for title, deed in deeds.items()]
         # The connections of the holders and of the neighbour must outlast this one.
-        lost = next(node for node in NODES if node not in (leader, cluster.leader()))
+        lost = next(node for node in NODES if node not in (leader, cluster.await_leader()))
         rows.append(beside_holders(
             run, cluster, [node for node in NODES if node != lost], "replaces a node, which gets the snapshot",
             partial(replace, cluster, lost)))

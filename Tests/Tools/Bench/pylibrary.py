@@ -4,9 +4,10 @@ import os
 from collections import defaultdict
 from contextlib import ExitStack
 
-from clusters import HERE, Cluster, Failure, cpu_seconds
 from cycles import WAITS, Sample, mean, rate_cell
-from run import Run, figure, progress, python_with, ratio, running, table, verdict
+from harness import Failure, Servers
+from harness.servers import cpu_seconds
+from run import HERE, Run, figure, progress, python_with, ratio, running, table, verdict
 
 # The title, the system and the environment of each library of pyload.py.
 LIBRARIES = {
@@ -24,9 +25,9 @@ SHAPES = {
 }
 
 
-def sample(python: str, library: str, cluster: Cluster, shape: str, turn: int, seconds: float) -> Sample:
+def sample(python: str, library: str, cluster: Servers, shape: str, turn: int, seconds: float) -> Sample:
     program = os.path.join(HERE, "pyload.py")
-    with running([python, program, library, cluster.endpoints(turn), *SHAPES[shape], min(1, seconds / 2), seconds]) as load:
+    with running([python, program, library, cluster.endpoints_from_leader(turn), *SHAPES[shape], min(1, seconds / 2), seconds]) as load:
         load.read()
         servers, own = cluster.cpu_seconds(), cpu_seconds(load.process.pid)
         result = load.read()

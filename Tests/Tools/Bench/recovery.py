@@ -7,9 +7,10 @@ import time
 from collections.abc import Callable
 
 from calls import Repeater
-from clusters import APPLIED, LATCHES, NODES, READY, Latchd, SecureLatchd, wait_for
+from harness import NODES, Latchd, until
+from harness.latchd import APPLIED, LATCHES, READY
 from leases import sessions_command
-from run import Run, figure, running, table
+from run import Run, figure, latchd_nodes, running, table
 
 
 def timed(cluster: Latchd, title: str, step: Callable[[], object]) -> list[str]:
@@ -31,7 +32,7 @@ def timed(cluster: Latchd, title: str, step: Callable[[], object]) -> list[str]:
 
 def restarts(run: Run) -> None:
     count = run.latches[0]
-    with Latchd(run.bin) as cluster:
+    with latchd_nodes(run.bin) as cluster:
         with running(sessions_command(cluster, count, "--ttl", 86400, "--join", "--seconds", 0)) as load:
             load.read()
         writer = Repeater(cluster, writes=True)
@@ -39,7 +40,7 @@ def restarts(run: Run) -> None:
         def start(node: int, *flags: str) -> None:
             goal = cluster.applied()
             cluster.start(node, *flags)
-            wait_for("the started node", 120, lambda: (
+            until("the started node", 120, lambda: (
                 (status := cluster.status(node)).get(READY) and status[LATCHES] >= count and status[APPLIED] >= goal))
 
         def restart(title: str, node: int, *flags: str) -> list[str]:
@@ -51,11 +52,11 @@ def restarts(run: Run) -> None:
         def write() -> None:
             goal = cluster.applied() + 250_000
             while cluster.applied() < goal:
-                writer.rate(cluster.leader(), 4, 64, 1)
+                writer.rate(cluster.await_leader(), 4, 64, 1)
 
         rows = [
             restart("a killed follower starts", cluster.follower()),
-            restart("a killed leader starts", cluster.leader()),
+            restart("a killed leader starts", cluster.await_leader()),
             timed(cluster, "a backup", cluster.backup),
             restart("a node with an empty disk joins, and installs a snapshot", cluster.follower(), "--join"),
             timed(cluster, "250,000 writes, with their snapshots", write),
@@ -66,7 +67,7 @@ def restarts(run: Run) -> None:
 def reconnect(run: Run) -> None:
     """Clients lose their connections and come back to one node at once, while the cluster renews other sessions."""
     rows = []
-    with SecureLatchd(run.bin) as cluster, running(
+    with latchd_nodes(run.bin, is_secure=True) as cluster, running(
         sessions_command(cluster, run.sessions, "--ttl", 5, "--seconds", 15, "--stream"),
     ) as others:
         others.read()

@@ -11,8 +11,9 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from clusters import HERE, Cluster, Etcd, Failure, Latchd, ZooKeeper
+from harness import Etcd, Failure, Latchd, Servers, ZooKeeper
 
+HERE = os.path.dirname(os.path.abspath(__file__))
 RELEASED = "f88f290"
 # The titles of the systems, by their names in --systems.
 SYSTEMS = {
@@ -23,6 +24,12 @@ SYSTEMS = {
 CALLS = {"released": "join", "stock": "etcd"}
 # The run fails below this share of the released version's rate. The rest is left to noise.
 LEAST_SHARE = 0.75
+
+
+def latchd_nodes(programs: str, is_secure: bool = False, has_sites: bool = False) -> Latchd:
+    """h2load cannot show a certificate, so secure nodes serve clients without one too."""
+    settings = "limits: {client_connections: 15000}\n" + ("insecure: true\n" if is_secure else "")
+    return Latchd(programs, settings=settings, is_secure=is_secure, has_sites=has_sites)
 
 
 class Load:
@@ -76,9 +83,9 @@ class Run:
         return [system for system in systems if system in self.systems]
 
     def latchd(self, system: str) -> Latchd:
-        return Latchd(self.released if system == "released" else self.bin)
+        return latchd_nodes(self.released if system == "released" else self.bin)
 
-    def cluster(self, system: str) -> Cluster:
+    def cluster(self, system: str) -> Servers:
         if system == "etcd":
             return Etcd(self.etcd_program)
         return ZooKeeper() if system == "zookeeper" else self.latchd(system)

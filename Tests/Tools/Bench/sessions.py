@@ -19,7 +19,7 @@ import ssl
 import struct
 import time
 
-from protobuf import field, fields, framed, read_varint
+from harness.protobuf import field, fields, framed, read_varint
 
 DATA, HEADERS, RESET, SETTINGS, PING, GOAWAY, WINDOW = 0, 1, 3, 4, 6, 7, 8
 ATOMIX = "/atomix.leader.LeaderLatchService/"

@@ -4,9 +4,9 @@ import json
 import pathlib
 
 import grpc
+from harness import PATIENCE, expect
+from harness.scripted import Node, holding, refuse, wire
 from latchd.v1 import latch_pb2_grpc
-from nodes import PATIENCE, expect
-from scripted import Node, holding, refuse, wire
 
 # Neither a renewal nor an expiry comes within a scenario, so only the watch and a release can explain an event.
 TTL = 600

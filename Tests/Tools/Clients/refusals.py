@@ -3,9 +3,9 @@ import itertools
 import pathlib
 
 import grpc
+from harness import PATIENCE, expect
+from harness.scripted import Node, holding, refuse, wire
 from latchd.v1 import latch_pb2_grpc
-from nodes import PATIENCE, expect
-from scripted import Node, holding, refuse, wire
 
 # No renewal is due within a scenario.
 TTL = 600

@@ -5,9 +5,8 @@ import socket
 import threading
 import time
 
-from nodes import PATIENCE, expect, until
-from relay import Relay
-from scripted import Node, holding, wire
+from harness import PATIENCE, Relay, expect, until
+from harness.scripted import Node, holding, wire
 
 # The first renewal is due after 3 s. The rest is too short to wait for each silent connection in turn.
 TTL = 9

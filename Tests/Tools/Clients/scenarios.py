@@ -17,6 +17,16 @@ import tempfile
 import time
 from contextlib import ExitStack
 
+from harness import (
+    PATIENCE,
+    RELEASED_BACKUP,
+    calm_nodes,
+    expect,
+    free_ports,
+    get,
+    until,
+)
+from harness.team import LONG, Team
 from modes import (
     drained_hand_over,
     forced_drains,
@@ -25,7 +35,6 @@ from modes import (
     preferred_leader,
     readers,
 )
-from nodes import PATIENCE, RELEASED_BACKUP, Nodes, expect, free_ports, get, until
 from refusals import full_latch, refusals
 from renewals import (
     forgotten_after_an_outage,
@@ -34,7 +43,6 @@ from renewals import (
     late_answer_for_a_session,
     slow_node,
 )
-from team import LONG, Team
 
 # The TTL of a grant that must run out.
 SHORT = 2
@@ -316,7 +324,7 @@ def restore(stage):
 
 def two_clusters(stage):
     """Endpoints of two clusters get no latch, although both have the same name."""
-    with Nodes(stage.nodes.programs, is_secure=False) as one, Nodes(one.programs, is_secure=False) as other:
+    with calm_nodes(stage.nodes.programs, is_secure=False) as one, calm_nodes(one.programs, is_secure=False) as other:
         team = stage.team(f"{one.addresses[1]},{other.addresses[2]}", is_known=False)
         team.take("a")
         team.fails("a", "mixed", other.addresses[2])
@@ -397,7 +405,7 @@ def main():
     with ExitStack() as stack:
         for name in names:
             began = time.monotonic()
-            nodes = nodes or stack.enter_context(Nodes(options.bin))
+            nodes = nodes or stack.enter_context(calm_nodes(options.bin))
             failure = play(name, nodes, commands, is_timed=not options.main)
             print("✘" if failure else "✔", name, f"({time.monotonic() - began:.1f} s)", failure or "", flush=True)
             if failure:

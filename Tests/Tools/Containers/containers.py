@@ -6,8 +6,7 @@ after Ctrl-C; the ports and volumes of `make up` must be free.
 """
 import json, os, re, signal, sys, time
 
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "Python"))
-from cluster import expect, get, until
+from harness import expect, get, until
 from engine import Engine, docker, log, run
 import pods
 

@@ -1,7 +1,7 @@
 """Tests Config/kubernetes/latchd.yaml with plain containers: its command, names, permissions and volumes."""
 import yaml
 
-from cluster import expect, until
+from harness import expect, until
 from engine import ROOT, docker, log
 
 PODS = ("latchd-0", "latchd-1", "latchd-2")

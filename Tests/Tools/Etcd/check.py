@@ -20,16 +20,15 @@ os.environ.update(GRPC_ENABLE_FORK_SUPPORT="0", GRPC_VERBOSITY="NONE")
 
 import differential
 import faults
+from harness import IS_LONG
 from samples import judge_samples
-from servers import Etcd, Latchd
+from servers import Server
 from trial import CHECKS, Trial
 
 # The checks that run alone keep this order.
 PARTS = ("clients", "gateway", "shapes", "semantics", "services", "refusals", "rights", "failover", "latches")
 FAULTS = {"faults", *faults.SCENARIOS}
-SYSTEMS = {"etcd": Etcd, "latchd": Latchd}
-# `make verify` sets it. Without it, the short form uses etcd only as the reference of the differential test.
-IS_LONG = "LATCH_LONG" in os.environ
+SYSTEMS = {name: partial(Server, name) for name in ("etcd", "latchd")}
 SHORT_COUNT = 2 if IS_LONG else 1
 # The end of the output repeats them, because `make test` shows only the last lines.
 FAILURES = []
@@ -158,6 +157,7 @@ def main():
             # It comes first, because it reads all keys.
             if not secure and (not options.names or "differential" in options.names):
                 results += run_differential(servers[0], servers[-1], options)
+            # `make test` uses etcd only as the reference of the differential test.
             for server in servers if IS_LONG or not options.short else servers[-1:]:
                 results += run_checks(server, options)
     results += run_faults(options)

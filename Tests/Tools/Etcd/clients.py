@@ -3,7 +3,8 @@ import json
 import re
 import sys
 
-from servers import HERE, NODES
+from harness import NODES
+from servers import HERE
 from trial import BUILD, check, equal, in_time, until
 from wire import PATIENCE, rounded
 

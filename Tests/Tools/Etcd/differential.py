@@ -11,7 +11,7 @@ from contextlib import ExitStack, closing
 from dataclasses import dataclass, field
 
 import grpc
-from servers import NODES
+from harness import NODES
 from wire import put, rounded
 
 LEASES = (1, 0x1F, 77, -5, 2**62 + 3)

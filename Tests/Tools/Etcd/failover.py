@@ -1,5 +1,5 @@
 """The answers to calls in flight while nodes are killed, stopped and started. faults.py follows whole queues."""
-from servers import NODES
+from harness import NODES
 from trial import check, equal
 from wire import HAS_LEADER, PATIENCE, outcome, put, rounded
 
@@ -16,7 +16,7 @@ def busy_turns(t):
         turns.line()
 
     go_on()
-    for fault, node in [(server.kill, server.leader()), *((server.stop, node) for node in NODES)]:
+    for fault, node in [(server.kill, server.await_leader()), *((server.stop, node) for node in NODES)]:
         fault(node)
         go_on()
         server.resume(node)
@@ -26,7 +26,7 @@ def busy_turns(t):
 @check(short=True, latchd=True, alone=True, elections=1)
 def short_election(t):
     """a follower hides the death of the leader: no call fails or counts twice, and no stream ends"""
-    server, leader = t.server, t.server.leader()
+    server, leader = t.server, t.server.await_leader()
     client = t.client(server.follower(), metadata=HAS_LEADER)
     lease, watch, renewals = client.grant(), client.watch(key=t.key), client.stream("LeaseKeepAlive")
     key = client.Lock(name=t.key, lease=lease).key
@@ -50,7 +50,7 @@ def short_election(t):
 def stopping_node(t):
     """a node that stops ends its streams with an UNAVAILABLE after which clients go on elsewhere"""
     node = t.server.follower()
-    client, other = t.client(node), t.client(t.server.leader())
+    client, other = t.client(node), t.client(t.server.await_leader())
     lease = client.grant()
     streams = [client.watch(key=t.key), client.stream("LeaseKeepAlive").send(ID=lease)]
     streams[1].next()

@@ -11,8 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 import grpc
+from harness import NODES, Failure
 from scene import Scene
-from servers import NODES, SNAPSHOT_ENTRIES, Failure
+from servers import SNAPSHOT_ENTRIES
 from wire import PATIENCE, put, under
 
 
@@ -120,9 +121,9 @@ def frozen(s):
 def cut_off(s):
     """a node is cut off from its peers, but not from its clients"""
     make_history(s)
-    strike(s, s.server.links.cut)
+    strike(s, s.server.links.isolate)
     s.settle("during")
-    s.server.links.mend()
+    s.server.links.heal()
 
 
 @scenario(has_links=True)
@@ -130,7 +131,7 @@ def deaf(s):
     """a node hears no peer, but they hear it"""
     strike(s, s.server.links.deafen)
     s.settle("during")
-    s.server.links.mend()
+    s.server.links.heal()
 
 
 @scenario(has_links=True, roles=("follower",))
@@ -143,7 +144,7 @@ def delayed(s):
     time.sleep(4)
     # The node cannot answer before it hears again.
     since = time.monotonic()
-    s.server.links.mend()
+    s.server.links.heal()
     try:
         s.staller.hear(renewal.result().TTL, since)
     except grpc.RpcError as error:
@@ -182,7 +183,7 @@ def play(kind, options, one, seed):
     server = kind(options.bin, secure, one.has_links)
     if server.is_latchd:
         # The times of etcd.
-        server.settings += "raft: {heartbeat: 100ms, election_timeout: 1000ms..2000ms}\n"
+        server.nodes.settings += "raft: {heartbeat: 100ms, election_timeout: 1000ms..2000ms}\n"
     with server, Scene(server, one.run.__name__, chance) as s:
         try:
             try:

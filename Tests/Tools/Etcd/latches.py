@@ -4,7 +4,8 @@ import shutil
 import subprocess
 from urllib.parse import urlencode
 
-from servers import NAMESPACE, NODES
+from harness import NODES
+from servers import NAMESPACE
 from shapes import node_election
 from trial import check, equal, until
 from wire import PATIENCE, outcome, under
@@ -97,10 +98,10 @@ def page_and_metrics(t):
     key = client.Lock(name=t.key, lease=client.grant()).key.decode()
     rows, page = [], {"next": ""}
     while page.get("next") is not None:
-        page = json.loads(server.page(1, "api/latches?" + urlencode({"q": t.name, "after": page["next"]})))
+        page = json.loads(server.page(1, "api/latches?" + urlencode({"q": t.name, "after": page["next"]}), PATIENCE))
         rows += page["latches"]
     equal([(row["namespace"], row["name"], row["holder"]) for row in rows], [(NAMESPACE, t.name, key)])
-    detail = json.loads(server.page(1, "api/latch?" + urlencode({"namespace": NAMESPACE, "name": t.name})))
+    detail = json.loads(server.page(1, "api/latch?" + urlencode({"namespace": NAMESPACE, "name": t.name}), PATIENCE))
     equal([term["holder"] for term in detail["terms"]], [key])
     # Requests share one reading for 200 ms.
     until("the call", lambda: server.metric(1, 'latchd_grpc_calls_total{method="/v3lockpb.Lock/Lock",code="OK"}'))
@@ -117,7 +118,7 @@ def one_state(t):
     """after all these checks the nodes have one digest"""
     def digests():
         nodes = json.loads(t.server.ask("status", "--json"))["nodes"]
-        return len({node["last_applied"] for node in nodes}) == 1 and {node["state_digest"] for node in nodes}
+        return len({node.get("last_applied") for node in nodes}) == 1 and {node["state_digest"] for node in nodes}
 
     equal(len(until("three nodes at one index", digests)), 1)
 
@@ -134,7 +135,7 @@ def restore(t):
     for _ in range(2):
         for node in NODES:
             server.kill(node)
-        subprocess.run([server.latchd, "restore", backup, "--config", server.configuration(1)], check=True,
+        subprocess.run([server.latchd, "restore", backup, "--config", server.file(1)], check=True,
                        capture_output=True, timeout=PATIENCE)
         server.resume(1)
         for node in NODES[1:]:

@@ -7,8 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 from actors import CONTENDERS, OBSERVERS, Caller, short
+from harness import NODES, Failure
 from judge import TTL, Record, Story
-from servers import NODES, Failure
 from trial import Trial, until
 from wire import HAS_LEADER, under
 

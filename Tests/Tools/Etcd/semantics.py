@@ -1,7 +1,7 @@
 """Revisions, leases and watches, where a random comparison does not reach: in time, in parallel, and in the past."""
 import time
 
-from servers import NODES
+from harness import NODES
 from trial import check, equal, until
 from wire import PATIENCE, get, outcome, put, rounded, under
 

@@ -1,7 +1,7 @@
 """The calls of clients that cannot be installed here, as their sources send them. clients.py has those of Vault."""
 import re
 
-from servers import NODES
+from harness import NODES
 from trial import check, equal
 from wire import (
     HAS_LEADER,

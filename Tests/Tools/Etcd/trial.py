@@ -9,7 +9,9 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import dataclass
 
-from servers import HERE, Failure, wait_for
+import harness
+from harness import Failure
+from servers import HERE
 from wire import PATIENCE
 
 # Tests/Tools/Etcd/run installs the clients there.
@@ -45,12 +47,12 @@ def equal(found, expected):
 
 
 def until(what, condition):
-    return wait_for(what, PATIENCE, condition)
+    return harness.until(what, PATIENCE, condition)
 
 
 def holds_within(seconds, condition):
     try:
-        return wait_for("", seconds, condition)
+        return harness.until("", seconds, condition)
     except Failure:
         return False
 

@@ -12,11 +12,9 @@ import time
 from collections import Counter
 
 from checker import History
+from harness import PATIENCE, calm_nodes
 from scenes import KINDS, ONLY, OUTER_FAULTS, OWN_FAULTS, Round
 from workers import HERE
-
-sys.path.append(os.path.join(HERE, "..", "Clients"))
-from nodes import PATIENCE, Nodes
 
 ROOT = os.path.normpath(os.path.join(HERE, "..", "..", ".."))
 # A scene begins its faults from the left, and undoes them from the right.
@@ -36,7 +34,7 @@ def run_round(options, seed):
     scenes, folder = scenes_of(options, random.Random(seed)), f"{options.failures}/holders-{seed}"
     scenes = [kept for scene in scenes if (kept := [one for one in scene if options.has_modes or one != "preempt"])]
     # Handshakes and elections would overload debug nodes on a busy machine.
-    nodes = Nodes(options.bin, is_secure=seed % 2 == 1 and not options.short)
+    nodes = calm_nodes(options.bin, is_secure=seed % 2 == 1 and not options.short)
     nodes.settings = nodes.settings if options.short else ""
     print(f"holders: seed {seed}, {len(scenes)} scenes, {'TLS' if nodes.is_secure else 'plaintext'}", flush=True)
     shutil.rmtree(folder, ignore_errors=True)

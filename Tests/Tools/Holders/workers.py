@@ -17,9 +17,9 @@ import signal
 import subprocess
 import sys
 
+from harness import Relay
+
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.append(os.path.join(HERE, "..", "Clients"))
-from relay import Relay
 
 
 class Worker:

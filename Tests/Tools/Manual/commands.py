@@ -15,9 +15,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[3]
-sys.path.append(str(ROOT / "Tests" / "Tools" / "Python"))
-from cluster import NODES, Latchd, expect, get, until
+from harness import NODES, ROOT, Latchd, expect, get, until
 
 # Debug builds on a busy machine are slow. No step depends on this time.
 PATIENCE = 90

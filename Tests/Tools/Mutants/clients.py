@@ -74,7 +74,10 @@ class Copy:
         listed = subprocess.check_output(["git", "ls-files", "-zco", "--exclude-standard"], cwd=ROOT, text=True)
         for name in filter(None, listed.split("\0")):
             source, target = ROOT / name, folder / name
-            if source.is_file():
+            if source.is_symlink() and source.is_dir() and not target.is_symlink():
+                target.parent.mkdir(parents=True, exist_ok=True)
+                target.symlink_to(source.readlink())
+            elif source.is_file():
                 data = switched[name].encode() if name in switched else source.read_bytes()
                 mutants.write(target, data, set())
                 target.chmod(source.stat().st_mode)

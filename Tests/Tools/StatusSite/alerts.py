@@ -7,11 +7,10 @@ Every expression of every alert and panel must give numbers, no alert may fire o
 and the alerts on leaders, quorum and nodes must fire when nodes are killed, and end when they are back.
 Only in a copy, scrapes come every second and `for` is short.
 """
-import argparse, json, os, re, shutil, subprocess, sys, tempfile, urllib.parse
+import argparse, json, os, re, shutil, subprocess, tempfile, urllib.parse
 
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "Python"))
-from cluster import Cluster, expect, get, until
-from free_ports import free_ports
+from harness import Latchd, expect, get, until
+from harness import free_ports
 
 MONITORING = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../Config/monitoring")
 
@@ -115,7 +114,7 @@ def main():
     options = parser.parse_args()
     promtool("check", "config", "prometheus.yaml")
     promtool("test", "rules", "alerts.test.yaml")
-    cluster = Cluster(options.bin)
+    cluster = Latchd(options.bin)
     # Only a node with certificates has metrics about them.
     cluster.is_secure = True
     with cluster, Prometheus(cluster) as prometheus:

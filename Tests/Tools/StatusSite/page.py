@@ -7,12 +7,11 @@
 are never loaded again: on a desktop, on a phone, light and dark. --out keeps photographs of every step.
 Ends with 1 at the first thing that is not as it should be.
 """
-import argparse, json, os, re, subprocess, sys
+import argparse, json, os, re, subprocess
 from urllib.parse import quote
 
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "Python"))
 from browser import Browser
-from cluster import Cluster, expect, until
+from harness import Latchd, expect, until
 
 EVIL = "<img/src=x/onerror=document.title='owned'>"
 LONG = "a-name-that-is-far-too-long-for-any-column-" + "x" * 90
@@ -274,7 +273,7 @@ def main():
     options = parser.parse_args()
     if options.out:
         os.makedirs(options.out, exist_ok=True)
-    cluster = Cluster(options.bin)
+    cluster = Latchd(options.bin)
     cluster.settings = "log: {holders: true}\n"
     with cluster, Browser() as browser:
         for name, participant in [

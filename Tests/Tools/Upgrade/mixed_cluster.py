@@ -1,26 +1,22 @@
 """A cluster whose nodes run the released ("old") or this ("new") latchd."""
 import json
 import os
-import re
 import subprocess
 import sys
 
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "Python"))
-from cluster import Cluster, expect, get, until
+from harness import Latchd, expect, until
 
 KINDS = ("old", "new")
 # Debug builds on a busy machine are slow. No step depends on this time.
 PATIENCE = 90
 
 
-class MixedCluster(Cluster):
+class MixedCluster(Latchd):
     """It begins with three old nodes."""
 
-    # A node that was away for a moment then needs a snapshot.
-    settings = "snapshot: {every_entries: 100, keep_entries: 0}\n"
-
     def __init__(self, folders):
-        super().__init__(folders["old"])
+        # A node that was away for a moment then needs a snapshot.
+        super().__init__(folders["old"], settings="snapshot: {every_entries: 100, keep_entries: 0}\n")
         self.folders = {kind: os.path.abspath(folder) for kind, folder in folders.items()}
         self.kinds = dict.fromkeys(self.ids, "old")
 
@@ -47,11 +43,6 @@ class MixedCluster(Cluster):
         expect(f"{' '.join(command)} exits with {code}, not {done.returncode}:\n{done.stdout}{done.stderr}",
                done.returncode == code)
         return done.stdout if code == 0 else done.stdout + done.stderr
-
-    def metric(self, n, name):
-        """The value of a metric without labels. None if the node does not have it."""
-        found = re.search(rf"(?m)^{name} (\S+)$", get(self.url(n, "metrics"))[1])
-        return float(found[1]) if found else None
 
     def halt(self, n):
         code, _ = self.stop(n)

@@ -3,14 +3,10 @@ import contextlib
 import itertools
 import os
 import subprocess
-import sys
-from pathlib import Path
 
+from harness import ROOT
+from harness.team import Runner
 from mixed_cluster import PATIENCE, expect, until
-
-ROOT = Path(__file__).resolve().parents[3]
-sys.path.append(str(ROOT / "Tests" / "Tools" / "Clients"))
-from team import Runner
 
 # The newest release. f88f290 has no packages.
 RELEASE = "25dce99e"

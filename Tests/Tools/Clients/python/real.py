@@ -1,5 +1,4 @@
 """What the tests with real nodes share. `main` takes the folder of the programs from the command line."""
-import importlib
 import logging
 import os
 import pathlib
@@ -9,14 +8,17 @@ import tempfile
 import unittest
 
 import latchd
+from harness import (
+    IS_LONG,
+    OPENER,
+    PATIENCE,
+    ROOT,
+    free_ports,
+    get,
+    steady_nodes,
+    until,
+)
 from patient import RENEWED
-
-ROOT = pathlib.Path(__file__).resolve().parents[4]
-sys.path.append(str(ROOT / "Tests" / "Tools" / "Clients"))
-from nodes import IS_LONG, PATIENCE, SteadyNodes, free_ports, get, until
-
-# nodes.py has put its folder on the path.
-OPENER = importlib.import_module("cluster").OPENER
 
 __all__ = ["IS_LONG", "OPENER", "PATIENCE", "RENEWED", "ROOT", "Case", "free_ports", "get", "main", "until"]
 
@@ -59,7 +61,7 @@ class Case(unittest.TestCase):
 
 
 def main():
-    with SteadyNodes(sys.argv.pop(1)) as Case.nodes:
+    with steady_nodes(sys.argv.pop(1)) as Case.nodes:
         os.environ.update(LATCHCTL_ENDPOINTS=Case.nodes.endpoints, LATCHCTL_TLS=Case.nodes.tls)
         # The programs of the tests may import patient.py too.
         os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, [os.environ.get("PYTHONPATH"), sys.path[0]]))

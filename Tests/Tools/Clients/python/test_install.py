@@ -9,9 +9,7 @@ import subprocess
 import sys
 import tempfile
 
-ROOT = pathlib.Path(__file__).resolve().parents[4]
-sys.path.append(str(ROOT / "Tests" / "Tools" / "Clients"))
-from nodes import Nodes, expect
+from harness import ROOT, calm_nodes, expect
 
 program, commands = re.search(r"(?s)```python\n(.*?)```.*?```sh\n(.*?)```", (ROOT / "README.md").read_text()).groups()
 AGAIN = "venv/bin/pip uninstall -y latchd && venv/bin/pip install {} && venv/bin/python report.py"
@@ -21,7 +19,7 @@ WAYS = {
     "a git URL": AGAIN.format('"git+file://$LATCHD#subdirectory=Clients/python"'),
 }
 
-with Nodes(sys.argv[1], is_secure=False) as nodes, tempfile.TemporaryDirectory() as folder:
+with calm_nodes(sys.argv[1], is_secure=False) as nodes, tempfile.TemporaryDirectory() as folder:
     pathlib.Path(folder, "report.py").write_text(program)
     environment = dict(os.environ, LATCHD=str(ROOT), LATCHCTL_ENDPOINTS=nodes.endpoints, LATCHCTL_TLS="", PYTHONPATH="")
     for way, command in WAYS.items():

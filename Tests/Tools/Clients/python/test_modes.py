@@ -1,17 +1,13 @@
 """The modes of the Python package against a scripted node. ../modes.py has the scenarios with real nodes."""
 import asyncio
 import logging
-import pathlib
 import pickle
-import sys
 import unittest
 from unittest import mock
 
 import latchd
+from harness.scripted import PATIENCE, Node, holding, wire
 from patient import RENEWED
-
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
-from scripted import PATIENCE, Node, holding, wire
 
 
 def grant_all(request, _):

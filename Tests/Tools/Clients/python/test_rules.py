@@ -2,29 +2,23 @@
 import asyncio
 import datetime
 import logging
-import pathlib
 import pickle
 import queue
 import socket
-import sys
 import threading
 import time
 import unittest
 from unittest import mock
 
 import grpc
+import harness
 import latchd
+from harness.scripted import PATIENCE, Node, cluster_pb2, holding, refuse, wire
 from patient import RENEWED
-
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))
-from scripted import PATIENCE, Node, cluster_pb2, holding, refuse, wire
 
 
 def until(what, condition):
-    end = time.monotonic() + PATIENCE
-    while not condition():
-        assert time.monotonic() < end, f"{what} did not come"
-        time.sleep(0.01)
+    harness.until(what, PATIENCE, condition)
 
 
 class Rules(unittest.TestCase):

@@ -1,4 +1,4 @@
-"""One runner of each library. All get the same commands, so they share each fault. README.md has the protocol."""
+"""One runner of each library. All get the same commands, so they share each fault. Clients/README.md has the protocol."""
 import collections
 import os
 import queue
@@ -8,7 +8,7 @@ import sys
 import threading
 import time
 
-from nodes import PATIENCE, expect, until
+from .waiting import PATIENCE, expect, until
 
 # The TTL of a grant that must not run out.
 LONG = 30

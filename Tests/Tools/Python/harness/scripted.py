@@ -7,8 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 import grpc
 from latchd.v1 import cluster_pb2, cluster_pb2_grpc, latch_pb2, latch_pb2_grpc
 
+from .waiting import PATIENCE
+
 wire = latch_pb2
-PATIENCE = 60
 
 
 def refuse(context, code, reason, message="no"):

@@ -1,0 +1,14 @@
+"""What all tools in Python share. ../README.md describes the parts."""
+from .asking import OPENER, get
+from .etcd import Etcd
+from .free_ports import free_ports
+from .latchd import CALM_RAFT, RELEASED_BACKUP, Latchd, calm_nodes, steady_nodes
+from .relay import Relay
+from .servers import NODES, ROOT, Servers
+from .waiting import IS_LONG, PATIENCE, Failure, NoAnswer, expect, until
+from .zookeeper import ZooKeeper
+
+__all__ = [
+    "CALM_RAFT", "IS_LONG", "NODES", "OPENER", "PATIENCE", "RELEASED_BACKUP", "ROOT", "Etcd", "Failure", "Latchd",
+    "NoAnswer", "Relay", "Servers", "ZooKeeper", "calm_nodes", "expect", "free_ports", "get", "steady_nodes", "until",
+]

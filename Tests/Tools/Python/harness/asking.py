@@ -1,0 +1,41 @@
+"""Questions over HTTP and gRPC that need no package of PyPI."""
+import collections
+import http.client
+import subprocess
+import urllib.error
+import urllib.request
+from typing import Any
+
+from .protobuf import fields, framed
+from .waiting import NoAnswer
+
+GRPC_HEADERS = ["-H", "content-type: application/grpc", "-H", "te: trailers"]
+# It ignores the proxies of the environment.
+OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+
+def get(url: str, seconds: float = 3) -> tuple[int, str]:
+    """Returns the status and the text. The status is 0 without an answer."""
+    try:
+        with OPENER.open(url, timeout=seconds) as answer:
+            return answer.status, answer.read().decode()
+    except urllib.error.HTTPError as error:
+        return error.code, error.read().decode()
+    except (OSError, http.client.HTTPException):
+        return 0, ""
+
+
+def decoded(message: bytes) -> dict[int, Any]:
+    """The fields by their numbers. A missing one is 0."""
+    return collections.defaultdict(int, fields(message))
+
+
+def call(address: str, path: str, message: bytes) -> dict[int, Any]:
+    """Makes one unary gRPC call through curl, and returns the fields of the answer."""
+    done = subprocess.run(
+        ["curl", "-s", "--max-time", "10", "--http2-prior-knowledge", *GRPC_HEADERS, "--data-binary", "@-",
+         f"http://{address}{path}"],
+        input=framed(message), stdout=subprocess.PIPE, check=False)
+    if done.returncode != 0 or len(done.stdout) < 5:
+        raise NoAnswer(f"no answer from {address}{path}")
+    return decoded(done.stdout[5:])
