@@ -133,11 +133,11 @@ class World:
         self.is_calm = False
         #: The request id of each member, the grants whose drain the client has heard of, and what the history shows.
         self.ids, self.asked, self.marks = [], set(), set()
-        self.width = self.random.choice(({}, {"width": 2}, {"width": 6}))
+        self.width = self.random.choice(({}, {}, {"width": 2}, {"width": 6}))
         self.load = Load(self.ttl, self.width.get("width", math.inf), self.marks)
         #: No renewal reaches the cluster in this time.
         begin = self.random.uniform(0, 4) * self.ttl if self.chance(1.5) else math.inf
-        self.outage = (begin, begin + self.random.uniform(0, 1) * self.ttl)
+        self.outage = (begin, begin + self.random.uniform(0, 1.6) * self.ttl)
 
     def run(self):
         self.tell("lease", ttl=self.ttl, sent=0, valid=self.ttl, **self.width)
