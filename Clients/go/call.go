@@ -26,6 +26,8 @@ type gate chan struct{}
 type plan struct {
 	rules.Retry
 	lane lane
+	// isBulky keeps a call off the connection of the renewals at every endpoint.
+	isBulky bool
 	// gate is nil for the calls that keep a lease.
 	gate gate
 	// lease is the one whose id the call names, if any.
@@ -60,8 +62,8 @@ type attempt struct {
 	trailer  metadata.MD
 	// isEstablished is set if the node has begun an answer that may take any time.
 	isEstablished bool
-	// isLate marks a renewal whose answer may still come. c.mu guards it.
-	isLate bool
+	// isOvertaken is set if a renewal has won on another path, so that a failure is no news. c.mu guards it.
+	isOvertaken bool
 	// sentAt is the sending of its newest request. c.mu guards it.
 	sentAt instant
 }
@@ -143,6 +145,9 @@ func (c *Client) call(ctx context.Context, p plan, try func(*attempt) error) err
 		if p.Timeout == 0 && p.onFailure != nil {
 			p.onFailure(passing(failure.Kind, failure.Reason, "%v", failed), p.Retry)
 		}
+		if a != nil && a.isOvertaken {
+			continue
+		}
 		if err := c.sleep(ctx, pause); err != nil {
 			return interrupted(err, failed, p.Began)
 		}
@@ -217,7 +222,11 @@ func (c *Client) begin(a *attempt, p *plan) (err error) {
 		return errRestored()
 	}
 	a.node, a.era, a.sentAt = k.best(), k.era, now()
-	if a.conn, err = c.connect(a.node, p.lane); err != nil {
+	lane := p.lane
+	if !p.isBulky && a.node.takesRider() {
+		lane = ownLane
+	}
+	if a.conn, err = c.connect(a.node, lane); err != nil {
 		return err
 	}
 	patience := p.Patience
@@ -249,7 +258,7 @@ func (c *Client) finish(ctx context.Context, a *attempt, p *plan, err error) err
 
 	c.mu.lock(p.isUrgent())
 	defer c.mu.Unlock()
-	a.node.free(a.conn)
+	defer a.node.free(a.conn)
 	if p.lease != nil {
 		delete(p.lease.attempts, a)
 	}
@@ -264,8 +273,8 @@ func (c *Client) finish(ctx context.Context, a *attempt, p *plan, err error) err
 	case p.lease != nil && failure.status.EndsLease():
 		p.lease.end(failure)
 	}
-	if failure.passing || p.isStubborn {
-		c.cluster.demote(a.node)
+	if (failure.passing || p.isStubborn) && !a.isOvertaken {
+		c.blame(a.node, a.conn, a.sentAt, failure)
 	}
 	return failure
 }

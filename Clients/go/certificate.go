@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc/credentials"
@@ -19,51 +18,25 @@ import (
 // A certificate is the directory with the files of this program.
 type certificate struct {
 	directory string
-	mu        sync.Mutex
-	last      *tls.Config
-	err       error
-	// reading is closed at the end of the read that runs. It is nil without one.
-	reading chan struct{}
-	began   time.Time
+	latest[*tls.Config]
 }
 
 // newest returns the newest files that can be used. A set that is half copied changes nothing.
 // A file system may hang, so a goroutine reads them, and a read that takes longer than patience
 // serves only later calls.
 func (c *certificate) newest(patience time.Duration) (*tls.Config, error) {
-	c.mu.Lock()
-	if c.reading == nil {
-		c.reading, c.began = make(chan struct{}), time.Now()
-		go c.read(c.reading)
-	}
-	reading, left := c.reading, patience-time.Since(c.began)
-	c.mu.Unlock()
+	done, began := c.refresh(func() (*tls.Config, error) { return readCertificate(c.directory) })
 	if patience > 0 {
 		select {
-		case <-reading:
-		case <-time.After(left):
+		case <-done:
+		case <-time.After(patience - time.Since(began)):
 		}
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch {
-	case c.last != nil:
-		return c.last.Clone(), nil
-	case c.err != nil:
-		return nil, c.err
+	config, err := c.get()
+	if config == nil && err == nil {
+		err = fmt.Errorf("the files could not be read within %v", patience)
 	}
-	return nil, fmt.Errorf("the files could not be read within %v", patience)
-}
-
-func (c *certificate) read(done chan struct{}) {
-	config, err := readCertificate(c.directory)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.err = err; err == nil {
-		c.last = config
-	}
-	close(done)
-	c.reading = nil
+	return config.Clone(), err
 }
 
 func readCertificate(directory string) (*tls.Config, error) {

@@ -44,6 +44,7 @@ type Client struct {
 	timeout     time.Duration
 	certificate *certificate
 	participant string
+	network     network
 	// ctx ends with Close.
 	ctx  context.Context
 	stop context.CancelFunc
@@ -107,6 +108,7 @@ func New(config Config) (*Client, error) {
 	c := &Client{
 		timeout:     config.Timeout,
 		participant: either(host, "go") + "-" + strconv.Itoa(os.Getpid()),
+		network:     network{net.DefaultResolver.LookupHost, new(net.Dialer).DialContext},
 		asking:      make(gate, gateWidth),
 		releasing:   make(gate, gateWidth),
 		confirming:  make(gate, gateWidth),

@@ -471,28 +471,3 @@ func TestTwinsDifferAndRestartsDoNot(t *testing.T) {
 		t.Error("a twin must differ from a restart")
 	}
 }
-
-func TestTimeToConnectFollowsTheRenewals(t *testing.T) {
-	_, client, _ := start(t)
-	client.mu.lock(true)
-	defer client.mu.Unlock()
-	// Nothing can listen at this port, so each connection stays down.
-	down := &node{address: "127.0.0.1:0"}
-	defer func() { closeAll(down.disconnect()) }()
-	connect := func(lane lane, roundTrip time.Duration) *connection {
-		client.roundTrip = roundTrip
-		conn, err := client.connect(down, lane)
-		must(t, err)
-		return conn
-	}
-	usual, slow := 2*client.patience, 10*client.patience
-	if connect(programLane, 0).connectTimeout != usual || connect(ownLane, slow).connectTimeout != usual {
-		t.Error("a quick path, or a renewal, has not the usual time")
-	}
-	if conn := connect(programLane, slow); conn.connectTimeout < 4*slow || conn != connect(programLane, slow+slow/4) {
-		t.Error("a slow path has no connection that lasts")
-	}
-	if connect(programLane, 0).connectTimeout != usual {
-		t.Error("the longer time has outlasted the slow renewals")
-	}
-}

@@ -6,17 +6,16 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	pb "example.com/latchd/latchdv1"
+	"example.com/latchd/internal/rules"
 )
 
 // A cluster is what the client knows of its nodes. Two clusters would grant the same latch, so the
 // client stays with the first that answers, and takes no latch while its endpoints differ.
 type cluster struct {
 	nodes    []*node
-	failures uint64
+	failures int64
 	name     string
 	own      *history
 	// signature has the name and the disks for a request. A node of another cluster refuses them.
@@ -37,6 +36,8 @@ type survey struct {
 	done chan struct{}
 	// err says why no node has answered.
 	err *Error
+	// isAnswered is set at the first answer.
+	isAnswered bool
 }
 
 // The pauses between surveys: if an endpoint fails or differs, and if all is well.
@@ -73,6 +74,22 @@ func (k *cluster) demote(n *node) {
 	if soon := time.Now().Add(surveySoon); soon.Before(k.nextSurvey) {
 		k.nextSurvey = soon
 	}
+}
+
+// promote puts a node before all others.
+func (k *cluster) promote(n *node) {
+	k.failures++
+	n.failedAt = -k.failures
+}
+
+// width is the number of different paths to the cluster: an open and a new connection to each member.
+func (k *cluster) width() int {
+	for _, n := range k.nodes {
+		if !n.isDirect {
+			return rules.AnyWidth
+		}
+	}
+	return 2 * len(k.nodes)
 }
 
 func (k *cluster) isUnsettled() bool { return k.settled < k.doubts || k.objection != nil }
@@ -122,11 +139,11 @@ func (c *Client) awaitSurvey(ctx context.Context) error {
 }
 
 func (c *Client) runSurvey(s *survey, doubts int) {
-	answers, silent, failed := c.askAll(true)
+	answers, silent, failed := c.askAll(s, true)
 	if answers == 0 {
 		// The learned addresses count only now, because they may lead to other machines from here.
 		var more failures
-		answers, silent, more = c.askAll(false)
+		answers, silent, more = c.askAll(s, false)
 		failed = append(failed, more...)
 	}
 	c.mu.Lock()
@@ -175,7 +192,7 @@ func (k *cluster) explain(failed failures) *Error {
 
 // askAll asks the listed or the learned nodes at once. After the first answer it waits only a
 // limited time for the others, unless they are part of a mixture. Later answers still count.
-func (c *Client) askAll(listed bool) (answers, silent int, failed failures) {
+func (c *Client) askAll(s *survey, listed bool) (answers, silent int, failed failures) {
 	type result struct {
 		node     *node
 		identity *identity
@@ -188,7 +205,7 @@ func (c *Client) askAll(listed bool) (answers, silent int, failed failures) {
 		if n.isListed == listed {
 			waiting[n] = true
 			go func(n *node) {
-				identity, err := c.ask(n)
+				identity, err := c.ask(s, n)
 				results <- result{n, identity, err}
 			}(n)
 		}
@@ -238,34 +255,16 @@ func vouchesFor(i *identity, nodes map[*node]bool) bool {
 }
 
 // ask asks one node for its cluster, and records the result.
-func (c *Client) ask(n *node) (*identity, *Error) {
-	c.mu.Lock()
-	if c.isClosed {
-		c.mu.Unlock()
-		return nil, errClosed()
-	}
-	conn, err := c.connect(n, ownLane)
-	c.mu.Unlock()
-	if err != nil {
-		return nil, err.(*Error)
-	}
-	ctx, cancel := context.WithTimeout(c.ctx, least(c.patience, c.timeout))
-	defer cancel()
-	var trailer metadata.MD
+func (c *Client) ask(s *survey, n *node) (*identity, *Error) {
 	asked := now()
-	status, err := pb.NewClusterClient(conn).Status(ctx, &pb.StatusRequest{}, grpc.Trailer(&trailer))
-
+	r := c.reach(s, n)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	n.free(conn)
-	k := &c.cluster
+	k, status := &c.cluster, r.status
 	defer c.compare()
-	n.identity = nil
-	if err != nil {
-		k.demote(n)
-		return nil, conn.judge(err, trailer)
+	if n.identity = nil; r.err != nil {
+		return nil, r.err
 	}
-	c.noteAnswer(n, conn, now()-asked)
 	answer := newIdentity(status, asked, now())
 	k.name = either(k.name, status.Cluster)
 	if status.Cluster != k.name {
@@ -286,6 +285,9 @@ func (c *Client) ask(n *node) (*identity, *Error) {
 	}
 	if !k.own.differs(answer.history) {
 		c.learn(n, answer)
+		for _, other := range k.nodes {
+			other.isDirect = answer.membersAt(other.address) == 1
+		}
 	}
 	return answer, nil
 }

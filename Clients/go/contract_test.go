@@ -218,7 +218,7 @@ func TestWaitersAndObserversLeaveStreamsForRenewalsAndReleases(t *testing.T) {
 	must(t, grant.Release())
 	client.mu.Lock()
 	for a := range grant.handle.lease.attempts {
-		if a.conn.lane == ownLane && a.conn.streams > 3 {
+		if a.conn.lane == ownLane && a.conn.streams > riderLimit+2 {
 			t.Errorf("%d streams share the connection of the renewals", a.conn.streams)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -66,6 +67,8 @@ type fake struct {
 	release func(context.Context) error
 	// beat may change the answer, or return false to leave it out.
 	beat func(*pb.KeepAliveResponse) bool
+	// streams counts the KeepAlive calls. Those beyond streamLimit are refused, unless it is zero.
+	streams, streamLimit atomic.Int32
 
 	losses   chan *pb.LeaseState
 	acquired chan *pb.AcquireRequest
@@ -245,6 +248,9 @@ func (f *fake) Join(_ *pb.JoinRequest, stream pb.LatchService_JoinServer) error 
 }
 
 func (f *fake) KeepAlive(stream pb.LatchService_KeepAliveServer) error {
+	if limit := f.streamLimit.Load(); f.streams.Add(1) > limit && limit > 0 {
+		return status.Error(codes.Unavailable, "")
+	}
 	for {
 		r, err := stream.Recv()
 		if err != nil {

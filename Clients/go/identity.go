@@ -62,13 +62,15 @@ func newIdentity(status *pb.StatusResponse, asked, answered instant) *identity {
 func (i *identity) isReady() bool    { return i.GetNode().GetReady() }
 func (i *identity) standsBack() bool { return i.GetIdentity().GetStandsBack() }
 
-func (i *identity) hasAddress(address string) bool {
+func (i *identity) hasAddress(address string) bool { return i.membersAt(address) > 0 }
+
+func (i *identity) membersAt(address string) (count int) {
 	for _, member := range i.Members {
 		if parseEndpoint(member.ClientAddress) == address {
-			return true
+			count++
 		}
 	}
-	return false
+	return count
 }
 
 func (i *identity) hasMember(other *identity) bool {

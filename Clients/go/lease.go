@@ -26,10 +26,6 @@ type lease struct {
 	timer    *time.Timer
 	wakeAt   instant
 	attempts map[*attempt]struct{}
-	// suspects has the nodes that have left a renewal unconfirmed, each with the sending of the first.
-	suspects map[*node]instant
-	// The sending of the newest confirmed renewal.
-	confirmedAt instant
 }
 
 // A pool has the lease for the new participants of one TTL.
@@ -162,7 +158,7 @@ func (c *Client) startLease(a *attempt, l *lease, ttl time.Duration, validForMs 
 	case a.era != c.cluster.era:
 		return nil, passing(ErrUnavailable, "", "the cluster was restored meanwhile")
 	}
-	l.c, l.era, l.attempts, l.suspects = c, a.era, map[*attempt]struct{}{}, map[*node]instant{}
+	l.c, l.era, l.attempts = c, a.era, map[*attempt]struct{}{}
 	l.ctx, l.stop = context.WithCancel(c.ctx)
 	if l.session == nil {
 		l.core = rules.NewLease(now(), ttl, sentAt, duration(validForMs))
@@ -173,7 +169,7 @@ func (c *Client) startLease(a *attempt, l *lease, ttl time.Duration, validForMs 
 	c.leases[l] = struct{}{}
 	c.hadLease.Store(true)
 	l.timer = time.AfterFunc(0, func() { l.stepFirst(l.tick) })
-	go l.renew(l.ctx)
+	go newRace(l).run(l.ctx)
 	return l, nil
 }
 

@@ -109,6 +109,7 @@ func (c *Client) Observe(ctx context.Context, name string, see func(Latch) error
 	var era int
 	var stopped error
 	p := c.newPlan()
+	p.isBulky = true
 	isTold := false
 	p.onFailure = func(err *Error, retry rules.Retry) {
 		if retry.Failures == 1 {

@@ -4,135 +4,94 @@ import (
 	"context"
 	"time"
 
+	"google.golang.org/grpc/metadata"
+
 	"example.com/latchd/internal/rules"
 	pb "example.com/latchd/latchdv1"
 )
 
-// renew keeps the lease alive, through one node after the other.
-func (l *lease) renew(ctx context.Context) {
-	p := plan{Retry: l.core.Renewing(), lease: l, isStubborn: true}
-	_ = l.c.call(ctx, p, func(a *attempt) error {
-		err := l.sendBeats(a, p.Patience)
-		if err == nil || !l.leave(a) {
-			return nil
+// A beat is one try of a renewal. Its number is the sequence of the request.
+type beat struct {
+	request *pb.KeepAliveRequest
+	sentAt  instant
+}
+
+// newBeat needs c.mu.
+func (l *lease) newBeat(try uint64, at instant) beat {
+	request := &pb.KeepAliveRequest{Sequence: try}
+	if l.session != nil {
+		request.Sessions = []*pb.Session{l.session}
+	} else {
+		request.Leases = []*pb.LeaseRenewal{{LeaseId: l.id, KnownLosses: l.core.KnownLosses}}
+	}
+	return beat{request, at}
+}
+
+// A beatStream is a KeepAlive call. It carries one beat at a time, until beats is closed.
+type beatStream struct {
+	*attempt
+	beats chan beat
+	// Whether the call has got its connection, and whether a beat has no result yet. c.mu guards them.
+	isOpen, isBusy bool
+}
+
+// newBeatStream needs c.mu.
+func (l *lease) newBeatStream(n *node, conn *connection) *beatStream {
+	a := &attempt{node: n, conn: conn, era: l.era}
+	a.ctx, a.cancel = context.WithCancel(metadata.NewOutgoingContext(l.ctx, l.c.cluster.signature))
+	a.watchdog = time.AfterFunc(rules.Never, a.cancel)
+	return &beatStream{attempt: a, beats: make(chan beat, 1)}
+}
+
+// send needs c.mu, and does not wait.
+func (s *beatStream) send(b beat, patience time.Duration) {
+	s.isBusy, s.sentAt = true, b.sentAt
+	s.watchdog.Reset(patience)
+	s.beats <- b
+}
+
+// carry runs a stream to its end.
+func (r *race) carry(s *beatStream) {
+	_ = r.c.finish(r.ctx, s.attempt, &plan{lease: r.lease, isStubborn: true}, r.exchange(s))
+	r.stepFirst(func(at instant) {
+		r.dismiss(s)
+		for unsent := range s.beats {
+			r.conclude(at, s, unsent, rules.Failed, 0)
 		}
-		return err
 	})
 }
 
-// leave gives up the node of a renewal, and reports whether the lease goes on.
-func (l *lease) leave(a *attempt) bool {
-	// The pauses between gRPC's attempts to connect would outlast a short TTL.
-	a.conn.ResetConnectBackoff()
-	l.c.mu.lock(true)
-	defer l.c.mu.Unlock()
-	if l.over != nil {
-		return false
-	}
-	l.c.cluster.demote(a.node)
-	a.isLate = true
-	if _, isKnown := l.suspects[a.node]; !isKnown {
-		l.suspects[a.node] = a.sentAt
-	}
-	return true
-}
-
-// overtake cancels the calls that a confirmed renewal has overtaken, at the nodes that have left an
-// earlier one unconfirmed. They would notice a frozen node much later. A node that is only slow keeps
-// its calls: its late answers keep the lease alive, so a waiter must hear of its grant too.
-func (l *lease) overtake(sentAt instant) {
-	for suspect, since := range l.suspects {
-		if since > sentAt {
-			continue
+func (r *race) exchange(s *beatStream) error {
+	stream, err := s.latches().KeepAlive(s.ctx)
+	r.stepFirst(func(instant) { s.isOpen = err == nil })
+	for err == nil {
+		var b beat
+		select {
+		case b = <-s.beats:
+		case <-s.ctx.Done():
+			return s.ctx.Err()
 		}
-		delete(l.suspects, suspect)
-		var stuck []*attempt
-		for other := range l.attempts {
-			if since < sentAt && other.node == suspect && other.sentAt < sentAt && !other.isLate {
-				stuck = append(stuck, other)
-			}
-		}
-		// A cancellation calls the context of the program.
-		go func() {
-			for _, other := range stuck {
-				other.cancel()
-			}
-		}()
-	}
-}
-
-// sendBeats returns nil if another goroutine has taken over, because an answer was late.
-func (l *lease) sendBeats(a *attempt, patience time.Duration) error {
-	stream, err := a.latches().KeepAlive(a.ctx)
-	if err != nil {
-		return err
-	}
-	for sequence := uint64(1); ; sequence++ {
-		a.watchdog.Stop()
-		request, sentAt, err := l.awaitBeat(a)
-		if err != nil {
-			return err
-		}
-		request.Sequence = sequence
-		// A late answer still counts, while the next node is asked.
-		a.watchdog.Reset(least(l.core.TTL, streamPatience))
-		successor := time.AfterFunc(patience, func() {
-			if l.leave(a) {
-				l.renew(l.ctx)
-			}
-		})
-		probe := time.AfterFunc(patience/2, l.c.probeAll)
-		// If this fails, receive has the reason.
-		_ = stream.Send(request)
-		response, err := receive[pb.KeepAliveResponse](a, stream)
-		probe.Stop()
-		isLate := !successor.Stop()
-		result, validForMs := rules.Failed, uint64(0)
-		l.stepFirst(func(at instant) {
-			if err == nil && response.Sequence == sequence {
-				result, validForMs = l.applyBeat(at, response)
-			}
-			l.core.Renewed(at, sentAt, result, duration(validForMs))
-			if result == rules.Alive && sentAt > l.confirmedAt {
-				l.confirmedAt, l.c.roundTrip = sentAt, at-sentAt
-				l.overtake(sentAt)
-			}
-		})
-		switch {
-		case isLate:
+		if b.request == nil {
+			// The node ends the stream now. Proxies and older nodes limit cancellations.
+			s.watchdog.Reset(time.Second)
+			_ = stream.CloseSend()
+			_, _ = stream.Recv()
 			return nil
-		case err != nil:
-			return err
-		case result != rules.Alive:
-			return passing(ErrUnavailable, "", "the node could not renew")
 		}
-		a.isEstablished = true
-	}
-}
-
-// awaitBeat returns the next renewal when it is due.
-func (l *lease) awaitBeat(a *attempt) (request *pb.KeepAliveRequest, sentAt instant, err error) {
-	for request == nil && err == nil {
-		var pause time.Duration
-		l.stepFirst(func(at instant) {
-			if pause = l.core.RenewAt() - at; pause > 0 {
-				return
+		// If this fails, receive has the reason.
+		_ = stream.Send(b.request)
+		var response *pb.KeepAliveResponse
+		response, err = receive[pb.KeepAliveResponse](s.attempt, stream)
+		s.watchdog.Stop()
+		r.stepFirst(func(at instant) {
+			result, validForMs := rules.Failed, uint64(0)
+			if err == nil && response.Sequence == b.request.Sequence {
+				result, validForMs = r.applyBeat(at, response)
 			}
-			l.core.Beat(at)
-			l.c.refresh()
-			request, sentAt, a.sentAt = &pb.KeepAliveRequest{}, at, at
-			if l.session != nil {
-				request.Sessions = []*pb.Session{l.session}
-			} else {
-				request.Leases = []*pb.LeaseRenewal{{LeaseId: l.id, KnownLosses: l.core.KnownLosses}}
-			}
+			r.conclude(at, s, b, result, duration(validForMs))
 		})
-		if request == nil {
-			// Timers may stand still while the machine sleeps.
-			err = l.c.sleep(a.ctx, least(pause, time.Second))
-		}
 	}
-	return request, sentAt, err
+	return err
 }
 
 // applyBeat applies the losses in an answer, and returns the rest of it.

@@ -35,8 +35,7 @@ type Lease struct {
 
 	// The lease certainly lives until deadline, because of a request that was sent at confirmed.
 	deadline, confirmed Instant
-	// The sending of the newest renewal, and the end of the wait for its answer.
-	beatSent, beatLimit Instant
+	race                race
 	// Whether a node could not renew since confirmed, and whether the reason was a missing right.
 	isDoubted, isDenied bool
 	// Whether the members were told of jeopardy, and of the deadline.
@@ -63,7 +62,7 @@ func NewLease(now Instant, ttl time.Duration, sent Instant, valid time.Duration)
 
 // NewSession stands in for a lease at cluster version 1, where only the client ends a wait.
 func NewSession(now Instant, ttl time.Duration, sent Instant, valid time.Duration) *Lease {
-	l := &Lease{TTL: ttl, Period: ttl / 3, deadline: -Never, confirmed: -Never, beatSent: -Never, lastUse: now}
+	l := &Lease{TTL: ttl, Period: ttl / 3, deadline: -Never, confirmed: -Never, race: newRace(ttl), lastUse: now}
 	l.members, l.groups = map[uint64]*Member{}, map[uint64]*Member{}
 	l.confirm(sent, valid)
 	l.Advance(now)
@@ -90,18 +89,13 @@ func (l *Lease) IsSpare(now Instant, leases int) bool {
 	return !l.IsOver && len(l.members) == 0 && now-l.lastUse > idleTime
 }
 
-// Renewing returns the limits of the renewals. All of three nodes can be asked before the deadline.
-func (l *Lease) Renewing() Retry {
-	return Retry{Patience: Least(l.TTL/5, Patience), LongestPause: l.Pause()}
-}
-
 // Pause is the time before a member asks again after an answer that decided nothing.
 func (l *Lease) Pause() time.Duration { return Least(l.TTL/10, time.Second) }
 
-// RenewAt returns when the next renewal is due: every third of the TTL, so that two may be lost.
-func (l *Lease) RenewAt() Instant {
-	if l.beatSent > l.confirmed {
-		return Most(l.confirmed+l.Period, l.beatLimit)
+// RenewAt returns when the next try is due. A race begins every third of the TTL.
+func (l *Lease) RenewAt(width int) Instant {
+	if l.race.tries > 0 {
+		return l.race.due(width)
 	}
 	return l.confirmed + l.Period
 }
@@ -199,32 +193,33 @@ const (
 	Lost    Renewal = "lost"
 	// Omitted is the answer of a release without leases, which will never report the end of this one.
 	Omitted Renewal = "omitted"
-	Failed  Renewal = "failed"
+	Failed  Renewal = "broken"
 )
 
-// Beat notes that a renewal is sent.
-func (l *Lease) Beat(now Instant) {
+// Beat notes that the try with this number is sent.
+func (l *Lease) Beat(now Instant, try uint64) {
 	l.Advance(now)
-	l.beatSent, l.beatLimit = now, now+l.Renewing().Patience
+	l.race.sent(try, now)
 }
 
-// Renewed applies the result of the beat at sent. News or Shows must get its losses before.
-func (l *Lease) Renewed(now, sent Instant, result Renewal, valid time.Duration) {
+// Renewed applies the result of a try, and reports whether it wins its race. News or Shows must get
+// its losses before.
+func (l *Lease) Renewed(now Instant, try uint64, sent Instant, result Renewal, valid time.Duration) (wins bool) {
 	l.Advance(now)
 	switch {
 	case result == Lost || result == Omitted && now >= l.deadline:
 		l.Finish(now)
 	case result == Alive:
 		l.confirm(sent, valid)
+		wins = l.race.confirmed(try, now)
 	default:
 		if sent > l.confirmed && (result == Jeopardy || result == NoRight) {
 			l.isDoubted, l.isDenied = true, l.isDenied || result == NoRight
 		}
-		if sent == l.beatSent {
-			l.beatLimit = now
-		}
+		l.race.failed(try)
 	}
 	l.Advance(now)
+	return wins
 }
 
 // confirm counts from the sending of the request, because the cluster begins to count later.

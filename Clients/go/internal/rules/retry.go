@@ -56,8 +56,6 @@ type Retry struct {
 	// Timeout limits all attempts since Began, unless it is zero. Patience limits each of them.
 	Timeout, Patience time.Duration
 	Began             Instant
-	// LongestPause limits the pause after all nodes have failed. Zero: a second.
-	LongestPause time.Duration
 	// Failures counts the attempts since the last answer.
 	Failures int
 }
@@ -77,11 +75,7 @@ func (r *Retry) Establish(now Instant) { r.Timeout, r.Began, r.Failures = 0, now
 // each round over so many nodes. dice is a random number from 0 to 1.
 func (r *Retry) Fail(now Instant, nodes int, dice float64) (pause time.Duration, goesOn bool) {
 	if r.Failures++; r.Failures%nodes == 0 {
-		longest := r.LongestPause
-		if longest == 0 {
-			longest = time.Second
-		}
-		pause = Backoff(r.Failures/nodes-1, longest, dice)
+		pause = Backoff(r.Failures/nodes-1, time.Second, dice)
 	}
 	return pause, pause < r.Left(now)
 }

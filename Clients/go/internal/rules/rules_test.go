@@ -31,7 +31,7 @@ func stand(l *Lease, now, limit Instant, token uint64) *Member {
 func TestRulesImportNothingThatActs(t *testing.T) {
 	found, err := build.ImportDir(".", 0)
 	equal(t, err, nil)
-	equal(t, found.Imports, []string{"container/heap", "time"})
+	equal(t, found.Imports, []string{"container/heap", "math", "time"})
 }
 
 func TestWithAnIntervalASlowClusterStillEndsTheWait(t *testing.T) {
@@ -52,8 +52,8 @@ func TestCycleTouchesNoOtherMember(t *testing.T) {
 	}
 	l.Changed()
 	m := stand(l, s, time.Hour, 2000)
-	l.Beat(s)
-	l.Renewed(s, s, Alive, 3*s)
+	l.Beat(s, 1)
+	l.Renewed(s, 1, s, Alive, 3*s)
 	m.Release(s)
 	m.Released(s)
 	for _, changed := range l.Changed() {
@@ -67,9 +67,9 @@ func TestJeopardyAndItsEndReachTheDriver(t *testing.T) {
 	m := stand(l, 0, Never, 5)
 	l.Changed()
 	equal(t, l.WakeAt(), 1800*ms)
-	l.Beat(1800 * ms)
+	l.Beat(1800*ms, 1)
 	equal(t, l.Changed(), []*Member{m})
-	l.Renewed(2*s, 1800*ms, Alive, 3*s)
+	l.Renewed(2*s, 1, 1800*ms, Alive, 3*s)
 	equal(t, l.Changed(), []*Member{m})
 	equal(t, m.State(), Holding)
 }
@@ -117,8 +117,8 @@ func TestSessionEndsItsWaitAndNamesAMissingRight(t *testing.T) {
 	l := NewSession(0, 3*s, 0, 3*s)
 	try, holder := stand(l, 10*ms, 0, 0), stand(l, 10*ms, Never, 5)
 	equal(t, try.State(), Busy)
-	l.Beat(s)
-	l.Renewed(s, s, NoRight, 0)
+	l.Beat(s, 1)
+	l.Renewed(s, 1, s, NoRight, 0)
 	equal(t, holder.State(), InJeopardy)
 	l.Advance(2847 * ms)
 	equal(t, holder.State(), Denied)

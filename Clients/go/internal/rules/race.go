@@ -1,0 +1,68 @@
+package rules
+
+import (
+	"math"
+	"time"
+)
+
+const (
+	// AnyWidth is the width of a race if an endpoint may be a balancer.
+	AnyWidth int = math.MaxInt
+	// fullCredit is the number of quick tries that a lease can save up. Each won race earns one, so a
+	// cluster that stays slow gets few.
+	fullCredit int = 32
+	// No renewal is late before this time.
+	shortestWait time.Duration = 20 * time.Millisecond
+)
+
+// A race decides when a renewal without an answer gets a further try. The first confirmation ends it.
+type race struct {
+	ttl, roundTrip time.Duration
+	credit, tries  int
+	// last is the sending of the newest try. open has that of each try without an answer.
+	last Instant
+	open map[uint64]Instant
+}
+
+func newRace(ttl time.Duration) race {
+	return race{ttl: ttl, credit: fullCredit, open: map[uint64]Instant{}}
+}
+
+func (r *race) sent(try uint64, at Instant) {
+	if r.tries > 0 && r.credit > 0 {
+		r.credit--
+	}
+	r.tries++
+	r.open[try], r.last = at, at
+}
+
+func (r *race) failed(try uint64) { delete(r.open, try) }
+
+// confirmed reports whether the try wins. One of an earlier race does not.
+func (r *race) confirmed(try uint64, at Instant) bool {
+	sent, isOpen := r.open[try]
+	if !isOpen {
+		return false
+	}
+	if r.credit < fullCredit {
+		r.credit++
+	}
+	r.roundTrip, r.tries, r.open = (r.roundTrip+at-sent)/2, 0, map[uint64]Instant{}
+	return true
+}
+
+// due returns the time of the next try of a running race. At most width quick tries are open at once.
+func (r *race) due(width int) Instant {
+	longest := Most(Least(r.ttl/5, Patience), shortestWait)
+	// A healthy node may hold a renewal for a thirtieth of the TTL, so that several share a log entry.
+	late := Least(Most(Most(2*r.roundTrip, Least(r.ttl/20, time.Second)), shortestWait), longest)
+	switch {
+	case r.tries == 1 && len(r.open) == 0:
+		return r.last
+	case r.tries == 1:
+		return r.last + late
+	case r.credit > 0 && len(r.open) < width:
+		return r.last + late/3
+	}
+	return r.last + longest/2
+}
