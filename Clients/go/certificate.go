@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"net"
@@ -39,12 +40,30 @@ func (c *certificate) newest(patience time.Duration) (*tls.Config, error) {
 	return config.Clone(), err
 }
 
-func readCertificate(directory string) (*tls.Config, error) {
-	chain, key := filepath.Join(directory, "tls.crt"), filepath.Join(directory, "tls.key")
-	if _, err := os.Stat(key); errors.Is(err, os.ErrNotExist) {
-		key = chain
+// readKeyPair takes the certificates in any order. The program's own is the one that fits the key.
+func readKeyPair(directory string) (own tls.Certificate, err error) {
+	chain, err := os.ReadFile(filepath.Join(directory, "tls.crt"))
+	if err != nil {
+		return own, err
 	}
-	own, err := tls.LoadX509KeyPair(chain, key)
+	key, err := os.ReadFile(filepath.Join(directory, "tls.key"))
+	if errors.Is(err, os.ErrNotExist) {
+		key = chain
+	} else if err != nil {
+		return own, err
+	}
+	own, err = tls.X509KeyPair(chain, key)
+	for block, rest := pem.Decode(chain); err != nil && block != nil; block, rest = pem.Decode(rest) {
+		rotated := string(rest) + "\n" + string(chain[:len(chain)-len(rest)])
+		if other, err := tls.X509KeyPair([]byte(rotated), key); err == nil {
+			return other, nil
+		}
+	}
+	return own, err
+}
+
+func readCertificate(directory string) (*tls.Config, error) {
+	own, err := readKeyPair(directory)
 	if err != nil {
 		return nil, fmt.Errorf("tls.crt and tls.key: %w", err)
 	}

@@ -2,8 +2,12 @@ package latchd
 
 import (
 	"context"
+	"crypto"
+	"crypto/ecdsa"
 	"crypto/ed25519"
+	"crypto/elliptic"
 	"crypto/rand"
+	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
@@ -26,18 +30,22 @@ import (
 
 // issue makes a certificate with a URI name, or an authority if there is no issuer.
 func issue(t *testing.T, name string, issuer *tls.Certificate) *tls.Certificate {
-	public, key, err := ed25519.GenerateKey(rand.Reader)
+	_, key, err := ed25519.GenerateKey(rand.Reader)
 	must(t, err)
+	return issueWith(t, name, issuer, key, func(*x509.Certificate) {})
+}
+
+func issueWith(t *testing.T, name string, issuer *tls.Certificate, key crypto.Signer, change func(*x509.Certificate)) *tls.Certificate {
 	uri, err := url.Parse("spiffe://" + name)
 	must(t, err)
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, URIs: []*url.URL{uri},
 		NotAfter: time.Now().Add(time.Hour), IsCA: issuer == nil, BasicConstraintsValid: true,
 	}
-	if issuer == nil {
+	if change(template); issuer == nil {
 		issuer = &tls.Certificate{Leaf: template, PrivateKey: key}
 	}
-	bytes, err := x509.CreateCertificate(rand.Reader, template, issuer.Leaf, public, issuer.PrivateKey)
+	bytes, err := x509.CreateCertificate(rand.Reader, template, issuer.Leaf, key.Public(), issuer.PrivateKey)
 	must(t, err)
 	leaf, err := x509.ParseCertificate(bytes)
 	must(t, err)
@@ -75,7 +83,14 @@ func TestOnlyANodeOfTheOwnClusterIsTrusted(t *testing.T) {
 	t.Parallel()
 	ours, theirs, directory := issue(t, "ours", nil), issue(t, "theirs", nil), t.TempDir()
 	writeClient(t, directory, ours)
+	node := func(change func(*x509.Certificate)) string {
+		return serveTLS(t, issueWith(t, "test/node/1", ours, curveKey(t, elliptic.P256()), change), ours)
+	}
 	for want, address := range map[string]string{
+		"exactly one URI name":     node(func(c *x509.Certificate) { c.URIs, c.IPAddresses = nil, []net.IP{{127, 0, 0, 1}} }),
+		"needs exactly one":        node(func(c *x509.Certificate) { c.URIs = append(c.URIs, ours.Leaf.URIs...) }),
+		"key usage":                node(func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth} }),
+		"expired":                  node(func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Hour) }),
 		"unknown authority":        serveTLS(t, issue(t, "test/node/1", theirs), ours),
 		`a client of "test"`:       serveTLS(t, issue(t, "test/client/web", ours), ours),
 		`a node of "other"`:        serveTLS(t, issue(t, "other/node/1", ours), ours),
@@ -85,6 +100,58 @@ func TestOnlyANodeOfTheOwnClusterIsTrusted(t *testing.T) {
 		_, err := open(t, Config{Endpoints: address, TLS: directory}).Acquire(context.Background(), "a")
 		if expect(t, err, ErrDenied, "certificate"); !strings.Contains(err.Error(), want) {
 			t.Errorf("%q does not say %q", err, want)
+		}
+	}
+}
+
+func curveKey(t *testing.T, curve elliptic.Curve) *ecdsa.PrivateKey {
+	key, err := ecdsa.GenerateKey(curve, rand.Reader)
+	must(t, err)
+	return key
+}
+
+// The layouts are those of "A CA of your own" in Docs/Security.md.
+func TestEachLayoutOfCertificatesWorks(t *testing.T) {
+	t.Parallel()
+	block := func(kind string, bytes []byte) string {
+		return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: bytes}))
+	}
+	text := func(c *tls.Certificate) string { return block("CERTIFICATE", c.Leaf.Raw) }
+	root := issue(t, "root", nil)
+	middle := issueWith(t, "middle", root, curveKey(t, elliptic.P256()), func(c *x509.Certificate) { c.IsCA = true })
+	node := issue(t, "test/node/1", middle)
+	bare := serveTLS(t, node, middle)
+	node.Certificate = append(node.Certificate, middle.Leaf.Raw)
+	chained := serveTLS(t, node, root)
+	rsaKey, err := rsa.GenerateKey(rand.Reader, 2048)
+	must(t, err)
+	_, edKey, err := ed25519.GenerateKey(rand.Reader)
+	must(t, err)
+	for _, signer := range []crypto.Signer{curveKey(t, elliptic.P256()), curveKey(t, elliptic.P384()), edKey, rsaKey} {
+		own := text(issueWith(t, "test/client/app", middle, signer, func(c *x509.Certificate) {
+			c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
+		}))
+		bytes, err := x509.MarshalPKCS8PrivateKey(signer)
+		must(t, err)
+		key := block("PRIVATE KEY", bytes)
+		for name, layout := range map[string]struct{ node, trusted, chain, key string }{
+			"only the intermediate CA":  {bare, text(middle), own, key},
+			"the intermediate CA twice": {chained, text(middle), own + text(middle), key},
+			"only the root":             {chained, text(root), own + text(middle), key},
+			"both CAs":                  {bare, text(root) + text(middle), own, key},
+			"a further CA":              {bare, text(issue(t, "other", nil)) + text(middle), own, key},
+			"the own certificate last":  {chained, text(root), text(root) + text(middle) + strings.TrimSpace(own), key},
+			"the key in tls.crt":        {chained, text(root), text(middle) + key + own, ""},
+		} {
+			directory := t.TempDir()
+			for file, content := range map[string]string{"ca.crt": layout.trusted, "tls.crt": layout.chain, "tls.key": layout.key} {
+				if content != "" {
+					must(t, os.WriteFile(filepath.Join(directory, file), []byte(content), 0o600))
+				}
+			}
+			if _, err := open(t, Config{Endpoints: layout.node, TLS: directory}).Acquire(context.Background(), "a"); err != nil {
+				t.Errorf("%s, with a %T: %v", name, signer, err)
+			}
 		}
 	}
 }
