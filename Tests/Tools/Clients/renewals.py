@@ -1,15 +1,172 @@
-"""The scenarios in which a renewal gets no answer in time, although the node is well."""
+"""The scenarios in which a renewal gets no answer in time, although the cluster is well."""
 import collections
 import contextlib
+import math
 import socket
 import threading
 import time
 
 from harness import PATIENCE, Relay, expect, until
 from harness.scripted import Node, holding, wire
+from harness.team import Team
 
 # The first renewal is due after 3 s. The rest is too short to wait for each silent connection in turn.
 TTL = 9
+
+
+class Balancer(Relay):
+    """A dead connection swallows its data, and stays open until the client closes it."""
+
+    def __init__(self, ports):
+        self.lock, self.dead, self.dead_addresses, self.dials = threading.Lock(), set(), set(), 0
+        # So many of the next connections are dead, and so many addresses die at their next request.
+        self.unlucky = self.doomed_addresses = 0
+        super().__init__(ports)
+
+    def gates(self, near, port):
+        address = near.getsockname()
+        with self.lock:
+            self.dials += 1
+            if self.unlucky:
+                self.unlucky -= 1
+                self.dead.add(near)
+
+        def is_alive():
+            return near not in self.dead and address not in self.dead_addresses
+
+        def takes_request():
+            with self.lock:
+                if len(self.dead_addresses) < self.doomed_addresses:
+                    self.dead_addresses.add(address)
+            return is_alive()
+
+        return takes_request, is_alive
+
+    def copy(self, source, sink, gate):
+        with contextlib.suppress(OSError):
+            sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            while data := source.recv(65536):
+                if gate():
+                    sink.sendall(data)
+        with contextlib.suppress(OSError):
+            if sink not in self.dead:
+                sink.shutdown(socket.SHUT_RDWR)
+
+    def die(self, unlucky):
+        with self.lock:
+            self.dead |= self.sockets.copy()
+            self.unlucky, self.dials = unlucky, 0
+
+
+def port_of(address):
+    return int(address.rpartition(":")[2])
+
+
+def team_behind(stage, balancers, tls):
+    """Each library has a balancer of its own, so that each meets the same faults."""
+    team = Team({}, stage.name, "", tls)
+    stage.teams.append(team)
+    for name, balancer in balancers.items():
+        stage.stack.callback(balancer.close)
+        team.runners |= Team({name: stage.commands[name]}, stage.name, balancer.endpoints, tls).runners
+    return team
+
+
+def balanced_team(stage, unlucky=0):
+    balancers = {name: Balancer([port_of(stage.nodes.addresses[1])]) for name in stage.commands}
+    for balancer in balancers.values():
+        balancer.die(unlucky)
+    return team_behind(stage, balancers, stage.nodes.tls), balancers
+
+
+def expect_dials(stage, balancers, most):
+    """A stall of the machine makes a renewal late too, so only a quiet one shows the count."""
+    dials = {name: balancer.dials for name, balancer in balancers.items()}
+    expect(f"at most {most} new connections: {dials}", not stage.is_timed or max(dials.values()) <= most)
+
+
+def unlucky_balancer(stage, unlucky=5):
+    """The node behind one address dies, and the next connections go there too. All calls follow the one that works."""
+    owner, (team, balancers) = stage.team(), balanced_team(stage)
+    owner.take("owner", latch="@-busy")
+    tokens = owner.held("owner")
+    team.take("a", ttl=TTL)
+    team.held("a")
+    team.take("b", latch="@-busy", ttl=TTL)
+    stage.queue_is([f"{latch}-busy" for latch in team], "owner", "b")
+    for balancer in balancers.values():
+        balancer.die(unlucky)
+    owner.release("owner")
+    team.renewed("a", TTL)
+    expect_dials(stage, balancers, unlucky + 4)
+    for balancer in balancers.values():
+        balancer.unlucky = math.inf
+    if stage.is_timed:
+        team.renewed("a", TTL)
+        for runner in team.runners.values():
+            expect(f"{runner.name}: the waiter has followed before the next renewal", not runner.events("b").empty())
+    team.held("b", above=tokens)
+    team.release("a")
+    team.take("c", ttl=TTL)
+    team.held("c")
+
+
+def unlucky_new_client(stage):
+    """One connection after the other would use up the time of the call."""
+    team, balancers = balanced_team(stage, unlucky=6)
+    team.take("a", wait=0)
+    team.held("a")
+    team.release("a")
+    expect_dials(stage, balancers, 9)
+
+
+def races_leave_no_connection(stage):
+    team, balancers = balanced_team(stage)
+    team.take("a", ttl=TTL)
+    team.held("a")
+    for _ in range(3):
+        for balancer in balancers.values():
+            balancer.die(unlucky=4)
+        team.renewed("a", TTL)
+    # The losers may answer for a TTL.
+    for _ in range(4):
+        team.renewed("a", TTL)
+    for name, balancer in balancers.items():
+        left = balancer.sockets.copy()
+        expect(f"{name} keeps {len(left & balancer.dead)} dead connections", not left & balancer.dead)
+        expect(f"{name} keeps {len(left)} connections, and at most one for each lane", len(left) <= 3)
+
+
+def two_silent_of_five(stage):
+    """Healthy members get no extra renewal. Then the first two that a library asks fall silent."""
+    def deadlines():
+        asked = time.monotonic()
+        return {latch: asked + int(words[0]) / 1000 for latch, words in team.check("a", "valid").items()}
+
+    nodes = {name: Node() for name in stage.commands}
+    balancers = {name: Balancer([port_of(node.address)] * 5) for name, node in nodes.items()}
+    for name, node in nodes.items():
+        stage.stack.callback(node.server.stop, 0)
+        node.members = balancers[name].endpoints.split(",")
+    team, began = team_behind(stage, balancers, None), time.monotonic()
+    team.take("a", ttl=TTL)
+    team.held("a")
+    for _ in range(2):
+        team.renewed("a", TTL)
+    for name, node in nodes.items():
+        beats = len(node.seen["beat"])
+        expect(f"{name} has sent {beats} renewals, three in a TTL", beats <= (time.monotonic() - began) / TTL * 3)
+    before = deadlines()
+    for balancer in balancers.values():
+        balancer.doomed_addresses, balancer.dials = 2, 0
+    team.renewed("a", TTL)
+    for latch, deadline in deadlines().items():
+        expect(f"{latch}: the third node was asked within half of the TTL", deadline - before[latch] < TTL / 2)
+    team.release("a")
+    for name, node in nodes.items():
+        until(f"the release of {name}", PATIENCE, lambda node=node: node.seen["release"])
+        expect(f"{name} has met two silent nodes", len(balancers[name].dead_addresses) == 2)
+    expect_dials(stage, balancers, 4)
 
 
 def queue_waiters(node, team, ttl, then):
@@ -37,7 +194,7 @@ def slow_node(stage, ttl=15, delay=2.5):
     node = Node()
     stage.stack.callback(node.server.stop, 0)
     node.on_beat = lambda request: time.sleep(delay)
-    relay = Relay([int(node.address.split(":")[1])])
+    relay = Relay([port_of(node.address)])
     stage.stack.callback(relay.close)
     team = stage.team(relay.endpoints, is_known=False)
     team.take("a", ttl=ttl)
@@ -45,7 +202,7 @@ def slow_node(stage, ttl=15, delay=2.5):
     streams = queue_waiters(node, team, ttl, node.stay)
     team.renewed("a", ttl)
     node.on_acquire, relay.handshake = grant_slowly, 2 * delay
-    for port in [int(stream.peer().rpartition(":")[2]) for stream in streams if stream.is_active()]:
+    for port in [port_of(stream.peer()) for stream in streams if stream.is_active()]:
         with contextlib.suppress(OSError):
             relay.by_port[port].shutdown(socket.SHUT_RDWR)
     team.held("b")
@@ -93,7 +250,7 @@ def forgotten_connections(stage, outage=0, ttl=TTL):
     """The connections to all four addresses fall silent, but new ones work. That costs no latch."""
     node = Node()
     stage.stack.callback(node.server.stop, 0)
-    relay = Relay([int(node.address.split(":")[1])] * 4)
+    relay = Relay([port_of(node.address)] * 4)
     stage.stack.callback(relay.close)
     team = stage.team(relay.endpoints, is_known=False)
     if outage:

@@ -41,7 +41,11 @@ from renewals import (
     forgotten_connections,
     late_answer,
     late_answer_for_a_session,
+    races_leave_no_connection,
     slow_node,
+    two_silent_of_five,
+    unlucky_balancer,
+    unlucky_new_client,
 )
 
 # The TTL of a grant that must run out.
@@ -365,11 +369,11 @@ def level_1(stage):
     team.held("now")
 
 
-MAIN = (basics, slots_and_interval, refusals, late_answer, forgotten_connections, killed_leader, no_quorum, paused_client,
+MAIN = (basics, slots_and_interval, refusals, late_answer, unlucky_balancer, killed_leader, no_quorum, paused_client,
         eviction, withdrawn_right, blind_site, preferred_leader, modes_at_old_nodes)
 OTHERS = (late_answer_for_a_session, frozen_node, full_latch, outage, hand_over, returned_right, rotated_certificate,
           restore, two_clusters, level_1, forgotten_after_an_outage, readers, groups, drained_hand_over, forced_drains,
-          slow_node)
+          slow_node, forgotten_connections, unlucky_new_client, races_leave_no_connection, two_silent_of_five)
 SCENARIOS = {scenario.__name__.replace("_", "-"): scenario for scenario in MAIN + OTHERS}
 
 
