@@ -18,7 +18,7 @@ SEED ?=
 SEEDS ?= 20000
 MINUTES ?= 10
 RELEASED ?=
-FROM ?= $(if $(RELEASED),$(RELEASED),f88f290 25dce99e)
+FROM ?= $(if $(RELEASED),$(RELEASED),f88f290 25dce99e 8e0d2f68)
 ETCD ?=
 TEST_FLAGS ?=
 
@@ -144,4 +144,4 @@ service: package ## Install the package under a real systemd, and try every serv
 	@[ "$$(id -u)" -eq 0 ] || sudo=sudo; $$sudo Tests/Tools/Service/service.sh
 
 clean: ## Remove what was built
-	rm -rf .build .build-f88f290 .build-25dce99e .build-released .build-lint .build-go
+	rm -rf .build .build-f88f290 .build-25dce99e .build-8e0d2f68 .build-released .build-lint .build-go

@@ -227,7 +227,9 @@ let package = Package(
         // It is compiled as an application is, and never run.
         .target(
             name: "ReleasedAPI",
-            dependencies: ["LatchClient", product("ServiceLifecycle", "swift-service-lifecycle")],
+            dependencies: [
+                "LatchClient", logging, product("ServiceLifecycle", "swift-service-lifecycle"),
+            ],
             path: "Tests/Support/ReleasedAPI", packageAccess: false),
         .testTarget(
             name: "BinaryCodingTests", dependencies: ["BinaryCoding"], swiftSettings: strict),

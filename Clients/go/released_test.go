@@ -17,14 +17,14 @@ import (
 	"testing"
 )
 
-// The file has the public API of the release 25dce99e, and never changes. Each line is a fact on which a program may
+// The file has the public API of all releases, and never loses a line. Each line is a fact on which a program may
 // rely. A removal or a change takes a fact away, and an addition only adds facts.
 const releasedFacts = "testdata/released.txt"
 
 // With LATCHD_WRITE_API=file, the test first writes the facts of this package into that file.
 func TestTheReleasedAPIIsStillThere(t *testing.T) {
 	facts := map[string]bool{}
-	for _, folder := range []string{".", "latchdv1"} {
+	for _, folder := range []string{".", "latchdv1", "latchdtest"} {
 		found, err := build.ImportDir(folder, 0)
 		if err != nil {
 			t.Fatal(err)

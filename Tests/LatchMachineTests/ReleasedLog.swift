@@ -51,7 +51,8 @@ struct ReleasedLog {
 
         try #require(record.encoded() == bytes, "entry \(index): \(record.command)")
         // A real node tells its digest only between calls, and never the hash of the details.
-        for (found, word) in zip([machine.digest, Self.details(of: outcomes)], words[3...]) {
+        let hashes = [machine.digest, Self.details(of: outcomes, in: machine)]
+        for (found, word) in zip(hashes, words[3...]) {
             try compare(String(found, radix: 16), with: word)
         }
     }
@@ -63,12 +64,13 @@ struct ReleasedLog {
         throw Difference(description: "entry \(index) (\(command)) gives \(found), not \(released)")
     }
 
-    /// The hash of what clients learn and the digest leaves out: names, values and causes.
-    static func details(of outcomes: [Outcome]) -> UInt64 {
+    /// The hash of what clients learn and the digest leaves out: names, values, causes, drains.
+    static func details(of outcomes: [Outcome], in machine: LatchMachine) -> UInt64 {
         let names = outcomes.flatMap(latches(in:)).map { latch in
             ([latch.holder ?? "", latch.value] + Array(latch.participants)).joined(separator: "\0")
         }
-        let lines = names + outcomes.compactMap(details(ofLevel2:))
+        let modes = outcomes.flatMap { details(ofLevel3: $0, in: machine) }
+        let lines = names + outcomes.compactMap(details(ofLevel2:)) + modes
         return hash(Array(lines.joined(separator: "\n").utf8)) >> 40
     }
 
@@ -96,6 +98,18 @@ struct ReleasedLog {
         return nil
     }
 
+    private static func details(ofLevel3 outcome: Outcome, in machine: LatchMachine) -> [String] {
+        if case .answer(.placed(let place)) = outcome {
+            let grants = place.grants.map { "\($0.fencingToken) \($0.term) \($0.slot)" }
+            return place.waitsFor == 0 ? grants : ["waits for \(place.waitsFor)"]
+        }
+        if case .groupChanged(let key) = outcome { return ["\(key.owner) \(key.requestID)"] }
+        guard case .leaseChanged(let lease) = outcome else { return [] }
+        return machine.drains(of: lease).map {
+            "\($0.kind) \($0.requestID) \($0.fencingToken) \($0.remainingMilliseconds) \($0.successor)"
+        }
+    }
+
     private static func text(of pair: KeyValue?) -> String {
         guard let pair else { return "-" }
         return
@@ -120,13 +134,14 @@ struct ReleasedLog {
         frames.compactMap { if case .changed(let latch) = $0.content { latch } else { nil } }
     }
 
-    /// The limits in the order of a `begin` line. The lines of f88f290 have the first ten.
+    /// The limits in the order of a `begin` line. Those of older releases have fewer.
     static var fieldsOfLimits: [WritableKeyPath<Limits, Int>] {
         [
             \.sessions, \.primitives, \.participantsPerLatch, \.streamsPerSession,
             \.earlyCommandsPerSession, \.answersPerSession, \.eventsPerLatch, \.ringNamesPerLatch,
             \.termsInAllLedgers, \.sessionsPerExpiry, \.contendersPerLatch, \.acquisitions,
-            \.acquisitionsPerLease, \.keysPerLease, \.keyEvents,
+            \.acquisitionsPerLease, \.keysPerLease, \.keyEvents, \.workPerEntry,
+            \.participantsPerWork,
         ]
     }
 

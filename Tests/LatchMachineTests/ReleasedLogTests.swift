@@ -9,6 +9,7 @@ struct ReleasedLogTests {
         var logs: [(String, UInt64)] = [
             ("f88f290/logs/commands.gz", 95), ("f88f290/logs/limits.gz", 340),
             ("f88f290/logs/long-queue.gz", 1_491), (logOfNode, 202),
+            (logWithModes, 431), ("8e0d2f68/logs/crowd.gz", 340),
         ]
         for seed in 1...8 {
             logs.append(("f88f290/logs/random-\(seed).gz", seed <= 6 ? 400 : 1_000))
@@ -16,9 +17,15 @@ struct ReleasedLogTests {
         for seed in [4, 14, 19, 24, 40, 49, 54, 58, 59, 60, 68, 71] {
             logs.append(("25dce99e/logs/drill-\(seed).gz", 600))
         }
-        return logs
+        for seed in 1...4 { logs.append(("8e0d2f68/logs/contest-\(seed).gz", 800)) }
+        let drills: [(Int, UInt64)] = [
+            (3, 600), (13, 600), (17, 378), (31, 600), (50, 600), (66, 600), (71, 600), (75, 412),
+            (123, 600),
+        ]
+        return logs + drills.map { ("8e0d2f68/logs/drill-\($0).gz", $1) }
     }()
     private static let logOfNode = "25dce99e/logs/node.gz"
+    private static let logWithModes = "8e0d2f68/logs/node.gz"
 
     private func bytes(of file: String) throws -> [UInt8] {
         Array(try Data(contentsOf: ReleasedLog.folder.appendingPathComponent(file)))
@@ -71,12 +78,31 @@ struct ReleasedLogTests {
             [14, 1], [14, 2], [14, 3], [14, 4], [21, 9], [21, 14, 3], [21, 14, 4],
         ]
         #expect(forms.subtracting(unsigned).isEmpty)
+        expectLaterLevel(than: 2, outside: released)
+    }
 
-        // The list is complete: any other code that the decoder takes belongs to a later level.
+    @Test("after its snapshot at index 300, the log with the modes has every command of level 3")
+    func everyCommandWithModes() throws {
+        let lines = try ReleasedLog.lines(of: Self.logWithModes)
+        let log = try ReleasedLog(replaying: lines, restarts: false)
+        // Only the first leader of a cluster draws the prefix of the ids.
+        let commands = log.commands.filter { $0.key <= 3 || $0.key > 300 }.values
+        let added: Set<UInt8> = [22, 23, 24, 25, 26, 34]
+        #expect(added.subtracting(commands.flatMap(codes(of:))).isEmpty)
+        expectLaterLevel(than: 3, outside: added.union(1...21).union(30...33))
+
+        let released = try bytes(of: "8e0d2f68/snapshot-9")
+        #expect(released.starts(with: Array("LATCHSNP".utf8) + [0, 9]))
+        #expect(log.machine.encodeSnapshot() == released)
+        #expect(try LatchMachine(snapshot: released).encodeSnapshot() == released)
+    }
+
+    /// A list is complete if any other code that the decoder takes belongs to a later level.
+    private func expectLaterLevel(than level: UInt8, outside released: Set<UInt8>) {
         for code in Set(UInt8.min...UInt8.max).subtracting(released) {
             for length in 0..<64 {
                 let command = try? Command(decoding: [code] + [UInt8](repeating: 0, count: length))
-                if let command { #expect(command.level > 2, "no entry has the code \(code)") }
+                if let command { #expect(command.level > level, "no entry has the code \(code)") }
             }
         }
     }
@@ -168,6 +194,34 @@ struct ReleasedLogTests {
             "snapshot-8": "6de000f4f7756e74",
         ]
         try expect(pinned, in: "25dce99e")
+    }
+
+    @Test("the files are those that 8e0d2f68 wrote")
+    func checksumsWithModes() throws {
+        let pinned = [
+            "backup.latch": "5551c5869d87a8a8",
+            "data-9/latchd.lock": "44f92c34d0a0eae1",
+            "data-9/latchd.sqlite": "e448be9653fc4779",
+            "data-9/latchd.sqlite-wal": "cbf29ce484222325",
+            "data-9/latchd.watermark": "18c1de9b513f09ac",
+            "logs/contest-1.gz": "75b18dd50d8ace6b",
+            "logs/contest-2.gz": "2b333f2a3e55bffa",
+            "logs/contest-3.gz": "10fc3d0d5bd23518",
+            "logs/contest-4.gz": "b58d3003223f0d2b",
+            "logs/crowd.gz": "81bba29ac242a1cc",
+            "logs/drill-123.gz": "14c209743ea7cec2",
+            "logs/drill-13.gz": "1cedd818a661be0b",
+            "logs/drill-17.gz": "76158ebf546d70c7",
+            "logs/drill-3.gz": "345b334a38dd6903",
+            "logs/drill-31.gz": "68c97439cc533f8e",
+            "logs/drill-50.gz": "37c50ec2253b293b",
+            "logs/drill-66.gz": "fef5cdb9e32a77a0",
+            "logs/drill-71.gz": "d0fcf313890e7470",
+            "logs/drill-75.gz": "126bd7ef5e11208f",
+            "logs/node.gz": "c599397b631e227e",
+            "snapshot-9": "e65624357f0af228",
+        ]
+        try expect(pinned, in: "8e0d2f68")
     }
 
     private func expect(_ checksums: [String: String], in release: String) throws {

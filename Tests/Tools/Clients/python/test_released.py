@@ -1,10 +1,10 @@
-"""The package still has the public API of the release 25dce99e. It needs no node.
+"""The package still has the public API of each release. It needs no node.
 
     test_released.py            tests the package that this Python has
     test_released.py --print    prints its API
 
-released.txt is that output for 25dce99e, and never changes. Each line is a fact on which a program may rely. A removal
-or a change takes a fact away. A new name, a new optional parameter or a wider annotation only adds facts.
+released.txt has that output of all releases, and never loses a line. Each line is a fact on which a program may rely.
+A removal or a change takes a fact away. A new name, a new optional parameter or a wider annotation only adds facts.
 """
 import dataclasses
 import importlib
@@ -18,10 +18,11 @@ from pathlib import Path
 from unittest import mock
 
 import latchd
+import latchd.testing
 
-PROTOCOLS = ("__enter__", "__exit__", "__aenter__", "__aexit__", "__iter__", "__next__")
+PROTOCOLS = ("__enter__", "__exit__", "__aenter__", "__aexit__", "__iter__", "__next__", "__call__")
 # Only the package makes these, so their constructors are private.
-RESULTS = ("AsyncGrant", "Election", "Grant")
+RESULTS = ("AsyncGrant", "AsyncLock", "Election", "Grant", "Lock")
 PROTOS = ("latch", "cluster")
 
 
@@ -35,7 +36,7 @@ def name_of(kind):
         return str(kind)
     if kind.__module__.partition(".")[0] == "latchd":
         return kind.__name__ if getattr(latchd, kind.__name__, None) is kind else None
-    return kind.__name__
+    return None if kind is typing.Generic else kind.__name__
 
 
 def alternatives(kind):
@@ -45,6 +46,8 @@ def alternatives(kind):
 
 
 def constant(value):
+    if dataclasses.is_dataclass(value):
+        return f"a {type(value).__name__}"
     return repr(int(value) if isinstance(value, float) and value.is_integer() else value)
 
 
@@ -72,7 +75,8 @@ def member_facts(owner, name):
     member = inspect.getattr_static(owner, name)
     if isinstance(member, property):
         yield "is an attribute"
-        yield from (fact for fact in function_facts(member.fget) if fact.startswith("returns"))
+        # The name of a type variable, such as ~G, is private.
+        yield from (fact for fact in function_facts(member.fget) if fact.startswith("returns") and "~" not in fact)
     elif inspect.isfunction(member):
         yield "is a coroutine function" if inspect.iscoroutinefunction(member) else "is a method"
         if name not in PROTOCOLS:
@@ -136,6 +140,7 @@ def facts():
     for name in latchd.__all__:
         if inspect.isclass(kind := getattr(latchd, name, None)):
             found.update(class_facts(name, kind))
+    found.update(class_facts("testing.Server", latchd.testing.Server))
     for proto in PROTOS:
         for name, describe in ((f"v1.{proto}_pb2", message_facts), (f"v1.{proto}_pb2_grpc", stub_facts)):
             found.update(f"{name}.{fact}" for fact in describe(importlib.import_module(f"latchd.{name}")))
