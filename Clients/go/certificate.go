@@ -4,13 +4,13 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"net"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc/credentials"
@@ -19,59 +19,51 @@ import (
 // A certificate is the directory with the files of this program.
 type certificate struct {
 	directory string
-	mu        sync.Mutex
-	last      *tls.Config
-	err       error
-	// reading is closed at the end of the read that runs. It is nil without one.
-	reading chan struct{}
-	began   time.Time
+	latest[*tls.Config]
 }
 
 // newest returns the newest files that can be used. A set that is half copied changes nothing.
 // A file system may hang, so a goroutine reads them, and a read that takes longer than patience
 // serves only later calls.
 func (c *certificate) newest(patience time.Duration) (*tls.Config, error) {
-	c.mu.Lock()
-	if c.reading == nil {
-		c.reading, c.began = make(chan struct{}), time.Now()
-		go c.read(c.reading)
-	}
-	reading, left := c.reading, patience-time.Since(c.began)
-	c.mu.Unlock()
+	done, began := c.refresh(func() (*tls.Config, error) { return readCertificate(c.directory) })
 	if patience > 0 {
 		select {
-		case <-reading:
-		case <-time.After(left):
+		case <-done:
+		case <-time.After(patience - time.Since(began)):
 		}
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch {
-	case c.last != nil:
-		return c.last.Clone(), nil
-	case c.err != nil:
-		return nil, c.err
+	config, err := c.get()
+	if config == nil && err == nil {
+		err = fmt.Errorf("the files could not be read within %v", patience)
 	}
-	return nil, fmt.Errorf("the files could not be read within %v", patience)
+	return config.Clone(), err
 }
 
-func (c *certificate) read(done chan struct{}) {
-	config, err := readCertificate(c.directory)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.err = err; err == nil {
-		c.last = config
+// readKeyPair takes the certificates in any order. The program's own is the one that fits the key.
+func readKeyPair(directory string) (own tls.Certificate, err error) {
+	chain, err := os.ReadFile(filepath.Join(directory, "tls.crt"))
+	if err != nil {
+		return own, err
 	}
-	close(done)
-	c.reading = nil
+	key, err := os.ReadFile(filepath.Join(directory, "tls.key"))
+	if errors.Is(err, os.ErrNotExist) {
+		key = chain
+	} else if err != nil {
+		return own, err
+	}
+	own, err = tls.X509KeyPair(chain, key)
+	for block, rest := pem.Decode(chain); err != nil && block != nil; block, rest = pem.Decode(rest) {
+		rotated := string(rest) + "\n" + string(chain[:len(chain)-len(rest)])
+		if other, err := tls.X509KeyPair([]byte(rotated), key); err == nil {
+			return other, nil
+		}
+	}
+	return own, err
 }
 
 func readCertificate(directory string) (*tls.Config, error) {
-	chain, key := filepath.Join(directory, "tls.crt"), filepath.Join(directory, "tls.key")
-	if _, err := os.Stat(key); errors.Is(err, os.ErrNotExist) {
-		key = chain
-	}
-	own, err := tls.LoadX509KeyPair(chain, key)
+	own, err := readKeyPair(directory)
 	if err != nil {
 		return nil, fmt.Errorf("tls.crt and tls.key: %w", err)
 	}

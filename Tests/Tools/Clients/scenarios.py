@@ -17,6 +17,16 @@ import tempfile
 import time
 from contextlib import ExitStack
 
+from harness import (
+    PATIENCE,
+    RELEASED_BACKUP,
+    calm_nodes,
+    expect,
+    free_ports,
+    get,
+    until,
+)
+from harness.team import LONG, Team
 from modes import (
     drained_hand_over,
     forced_drains,
@@ -25,16 +35,18 @@ from modes import (
     preferred_leader,
     readers,
 )
-from nodes import PATIENCE, RELEASED_BACKUP, Nodes, expect, free_ports, get, until
 from refusals import full_latch, refusals
 from renewals import (
     forgotten_after_an_outage,
     forgotten_connections,
     late_answer,
     late_answer_for_a_session,
+    races_leave_no_connection,
     slow_node,
+    two_silent_of_five,
+    unlucky_balancer,
+    unlucky_new_client,
 )
-from team import LONG, Team
 
 # The TTL of a grant that must run out.
 SHORT = 2
@@ -316,7 +328,7 @@ def restore(stage):
 
 def two_clusters(stage):
     """Endpoints of two clusters get no latch, although both have the same name."""
-    with Nodes(stage.nodes.programs, is_secure=False) as one, Nodes(one.programs, is_secure=False) as other:
+    with calm_nodes(stage.nodes.programs, is_secure=False) as one, calm_nodes(one.programs, is_secure=False) as other:
         team = stage.team(f"{one.addresses[1]},{other.addresses[2]}", is_known=False)
         team.take("a")
         team.fails("a", "mixed", other.addresses[2])
@@ -357,11 +369,11 @@ def level_1(stage):
     team.held("now")
 
 
-MAIN = (basics, slots_and_interval, refusals, late_answer, forgotten_connections, killed_leader, no_quorum, paused_client,
+MAIN = (basics, slots_and_interval, refusals, late_answer, unlucky_balancer, killed_leader, no_quorum, paused_client,
         eviction, withdrawn_right, blind_site, preferred_leader, modes_at_old_nodes)
 OTHERS = (late_answer_for_a_session, frozen_node, full_latch, outage, hand_over, returned_right, rotated_certificate,
           restore, two_clusters, level_1, forgotten_after_an_outage, readers, groups, drained_hand_over, forced_drains,
-          slow_node)
+          slow_node, forgotten_connections, unlucky_new_client, races_leave_no_connection, two_silent_of_five)
 SCENARIOS = {scenario.__name__.replace("_", "-"): scenario for scenario in MAIN + OTHERS}
 
 
@@ -397,7 +409,7 @@ def main():
     with ExitStack() as stack:
         for name in names:
             began = time.monotonic()
-            nodes = nodes or stack.enter_context(Nodes(options.bin))
+            nodes = nodes or stack.enter_context(calm_nodes(options.bin))
             failure = play(name, nodes, commands, is_timed=not options.main)
             print("✘" if failure else "✔", name, f"({time.monotonic() - began:.1f} s)", failure or "", flush=True)
             if failure:
