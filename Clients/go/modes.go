@@ -102,14 +102,9 @@ func (r *request) addModes(to *pb.AcquireRequest) {
 	for _, name := range r.also {
 		to.Also = append(to.Also, &pb.LatchName{Namespace: r.latch.Namespace, Name: name})
 	}
-	if !r.preempts {
-		return
-	}
-	drain := milliseconds(r.drain)
-	to.PreemptDrainMs = &drain
-	if to.WaitMs != nil && *to.WaitMs == 0 {
-		// The cluster refuses a preemptor that only tries, even in a repetition.
-		*to.WaitMs = 1
+	// A participant whose wait is over only tries. It would be gone before the holder has drained.
+	if drain := milliseconds(r.drain); r.preempts && (to.WaitMs == nil || *to.WaitMs > 0) {
+		to.PreemptDrainMs = &drain
 	}
 }
 

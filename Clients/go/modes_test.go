@@ -153,12 +153,35 @@ func TestFailedWorkHasAnExitStatusOnlyWithAPriority(t *testing.T) {
 	}
 }
 
-func TestALateRepetitionOfAPreemptorIsNoTry(t *testing.T) {
-	var r request
-	Preempt(DefaultDrain)(&r)
-	sent := &pb.AcquireRequest{WaitMs: new(uint64)}
-	if r.addModes(sent); sent.GetWaitMs() != 1 || sent.GetPreemptDrainMs() != 30_000 {
-		t.Error(sent)
+func TestAPreemptorWhoseWaitIsOverDisturbsNobody(t *testing.T) {
+	f, client, ctx := start(t)
+	f.set(func() { f.inMode = grantAll })
+	for wait, want := range map[time.Duration]uint64{time.Nanosecond: 0, time.Hour: 30_000} {
+		take(ctx, t, client, "a", Preempt(DefaultDrain), Wait(wait))
+		if sent := next(t, f.acquired); sent.GetPreemptDrainMs() != want || (sent.PreemptDrainMs == nil) != (want == 0) {
+			t.Error(wait, sent)
+		}
+	}
+}
+
+func TestAPreemptorThatIsLeavingAsksNoMore(t *testing.T) {
+	f, client, ctx := start(t)
+	f.set(func() { f.inMode = grantAll })
+	grant := take(ctx, t, client, "a", Preempt(DefaultDrain))
+	f.losses <- loss(1, 1, pb.Cause_CAUSE_HANDED_OVER)
+	expectLoss(t, grant, LostHandedOver)
+	next(t, f.released)
+
+	leaving, leave := context.WithCancel(ctx)
+	defer leave()
+	err := client.Elect(leaving, "a", func(work context.Context, _ *Grant) error {
+		f.losses <- loss(2, 2, pb.Cause_CAUSE_HANDED_OVER)
+		next(t, work.Done())
+		leave()
+		return nil
+	}, Preempt(DefaultDrain))
+	if next(t, f.released); err != context.Canceled || len(f.acquired) != 2 {
+		t.Errorf("%v after %d requests", err, len(f.acquired))
 	}
 }
 
