@@ -125,7 +125,7 @@ func (c *Client) acquire(ctx context.Context, w *wait) (*Grant, error) {
 
 // Elect takes part in a latch for a long time, and runs work under each grant. The context of work
 // ends with the grant, with ctx, and at a drain, and work must then return soon. Elect releases the
-// grant after work has returned.
+// grant after work has returned, so work must wait for the goroutines that it starts.
 //
 // Elect joins again after a loss or a drain, outlasts outages and limits, and waits for the end of a
 // [MinInterval]. It returns the result of a work that ends by itself, the error of ctx, or a final
@@ -137,6 +137,7 @@ func (c *Client) Elect(
 	if err != nil {
 		return err
 	}
+	r.isElection = true
 	w := c.startWait(ctx, r, false)
 	defer w.timer.Stop()
 	for round := 1; ; round++ {

@@ -131,7 +131,7 @@ func ExampleMinInterval() {
 	defer client.Close()
 
 	for machine := 1; machine <= 2; machine++ {
-		grant, err := client.Acquire(context.Background(), "nightly", latchd.MinInterval(20*time.Hour))
+		grant, err := client.Acquire(context.Background(), "nightly", latchd.MinInterval(20*time.Hour), latchd.NoPreempt())
 		if errors.Is(err, latchd.ErrSkipped) {
 			fmt.Println("machine", machine, "skips the job")
 			continue

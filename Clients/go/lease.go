@@ -176,6 +176,7 @@ func (c *Client) startLease(a *attempt, l *lease, ttl time.Duration, validForMs 
 func (l *lease) add(p *place) {
 	p.lease, p.member = l, l.core.JoinGroup(now(), p.until, 1+len(p.also), p)
 	p.member.HasInterval = p.minInterval > 0
+	p.member.KeepsGrant, p.member.IsElection = p.keepsGrant(), p.isElection
 	l.settle()
 }
 

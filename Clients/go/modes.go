@@ -17,11 +17,14 @@ func Priority(priority int) Option { return func(r *request) { r.priority = prio
 // DefaultDrain is the usual time for [Preempt].
 const DefaultDrain = 30 * time.Second
 
-// Preempt asks a holder of lower [Priority] to drain. The holder loses its grant if it has not
-// released it after drain: 1 ms to 24 h.
+// Preempt asks a holder of lower [Priority] to drain, within 1 ms to 24 h. A holder that has a priority
+// or preempts loses its grant after that time. Any other keeps the latch until it releases it.
 func Preempt(drain time.Duration) Option {
 	return func(r *request) { r.preempts, r.drain = true, drain }
 }
+
+// NoPreempt lets no preemptor ask this holder to drain. An operator still can.
+func NoPreempt() Option { return func(r *request) { r.refusesPreemption = true } }
 
 // Also adds latches of the same namespace, up to 64 in all. The call gets all or none, and the loss
 // of one ends all. Such calls never deadlock, in whatever order they name their latches.
@@ -39,8 +42,14 @@ type modes struct {
 	also     []string
 }
 
+// isRanked is true if the program has asked for priorities, and so expects to lose to a higher one.
+func (m *modes) isRanked() bool { return m.priority != 0 || m.preempts }
+
+// keepsGrant is true if a preemptor may only ask, because the client cannot end a goroutine.
+func (r *request) keepsGrant() bool { return !r.isRanked() && !r.refusesPreemption }
+
 func (m *modes) hasMode() bool {
-	return m.isShared || m.priority != 0 || m.preempts || len(m.also) > 0
+	return m.isShared || m.isRanked() || len(m.also) > 0
 }
 
 // name returns the latch at an index of the request.

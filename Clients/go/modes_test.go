@@ -83,9 +83,53 @@ func TestAGroupEndsWithAnyLatchAndIsReleasedAfterTheWork(t *testing.T) {
 	}
 }
 
-func TestAPlainGrantOnlyShowsADrain(t *testing.T) {
+func TestOnlyAHolderWithAPriorityCanLoseToAPreemptor(t *testing.T) {
 	f, client, ctx := start(t)
-	grant := take(ctx, t, client, "a")
+	f.set(func() { f.inMode = grantAll })
+	for _, c := range []struct {
+		options        []Option
+		loses, isAsked bool
+	}{
+		{nil, false, true}, {[]Option{Shared(), Also("b")}, false, true}, {[]Option{Slots(2)}, false, true},
+		{[]Option{Priority(-1)}, true, false}, {[]Option{Preempt(DefaultDrain)}, true, false},
+		{[]Option{NoPreempt()}, false, false}, {[]Option{NoPreempt(), Priority(1)}, false, false},
+	} {
+		take(ctx, t, client, "a", c.options...)
+		if sent := next(t, f.acquired); sent.HearsDrain != c.loses || sent.KeepsGrant != c.isAsked {
+			t.Error(sent)
+		}
+	}
+}
+
+func TestOverdueDrainEndsTheGrantOfAnElectionButFreesNoLatch(t *testing.T) {
+	f, client, ctx := start(t)
+	plain := take(ctx, t, client, "a")
+	must(t, client.Elect(ctx, "b", func(work context.Context, grant *Grant) error {
+		if grant.Token > 2 {
+			return nil
+		}
+		running := drain(2, pb.DrainKind_DRAIN_KIND_PREEMPTION)
+		running.Drains[0].RemainingMs = 1
+		f.losses <- running
+		next(t, work.Done())
+		must(t, grant.Err())
+		f.losses <- drain(1, pb.DrainKind_DRAIN_KIND_PREEMPTION)
+		f.losses <- drain(2, pb.DrainKind_DRAIN_KIND_PREEMPTION)
+		expectLoss(t, grant, LostPreempted)
+		if f.awaitBeat(t, client); len(f.released) > 0 {
+			t.Error("the latch was released under the work")
+		}
+		return nil
+	}))
+	until(t, client, func() bool { return len(f.released) == 2 })
+	next(t, plain.Draining())
+	must(t, plain.Err())
+}
+
+func TestAGrantWithAPriorityShowsADrainBeforeItsLoss(t *testing.T) {
+	f, client, ctx := start(t)
+	f.set(func() { f.inMode = grantAll })
+	grant := take(ctx, t, client, "a", Priority(-1))
 	early := grant.Draining()
 	f.losses <- drain(1, pb.DrainKind_DRAIN_KIND_PREEMPTION)
 	next(t, early)

@@ -16,8 +16,8 @@ type Latch struct {
 	Waiting []string
 	// WaitingModes has the mode of each of Waiting. It is nil if all are ordinary.
 	WaitingModes []Mode
-	// PrioritiesPaused is true while the cluster ignores priorities, because preferred holders failed
-	// again and again.
+	// PrioritiesPaused is true while the cluster suspends preemption, because preemptors failed again
+	// and again. At cluster version 3 it ignores priorities too.
 	PrioritiesPaused bool
 }
 

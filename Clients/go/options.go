@@ -49,13 +49,14 @@ func Value(value string) Option { return func(r *request) { r.value = value } }
 func OnRetry(report func(error)) Option { return func(r *request) { r.onRetry = report } }
 
 type request struct {
-	latch              *pb.LatchName
-	participant, value string
-	ttl, minInterval   time.Duration
-	slots              int
-	hasLimit           bool
-	limit              time.Duration
-	onRetry            func(error)
+	latch                         *pb.LatchName
+	participant, value            string
+	ttl, minInterval              time.Duration
+	slots                         int
+	hasLimit                      bool
+	limit                         time.Duration
+	onRetry                       func(error)
+	refusesPreemption, isElection bool
 	modes
 	// caller is the place of the call in the program.
 	caller [1]uintptr

@@ -124,7 +124,7 @@ func (p *place) beginDrain() {
 
 // noteFailure lets the cluster see the crash loop of a preferred participant.
 func (p *place) noteFailure(*rules.Member) {
-	if status := uint32(1); (p.priority != 0 || p.preempts) && p.over == nil && !p.isDraining {
+	if status := uint32(1); p.isRanked() && p.over == nil && !p.isDraining {
 		p.exitStatus.Store(&status)
 	}
 }

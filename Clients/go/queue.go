@@ -221,7 +221,8 @@ func (p *place) open(a *attempt) (placeStream, error) {
 	}
 	request := &pb.AcquireRequest{
 		LeaseId: l.id, RequestId: id, Latch: p.latch, Participant: p.participant, Value: p.value,
-		MinIntervalMs: milliseconds(p.minInterval), HearsDrain: true,
+		MinIntervalMs: milliseconds(p.minInterval),
+		HearsDrain:    p.isRanked() && !p.refusesPreemption, KeepsGrant: p.keepsGrant(),
 	}
 	if p.slots > 1 {
 		request.Slots = uint32(p.slots)

@@ -144,6 +144,9 @@ func drainKind(kind pb.DrainKind) rules.DrainKind {
 func (l *lease) applyLosses(at instant, news *pb.LeaseState) {
 	for _, drain := range news.Drains {
 		l.core.Drain(at, drain.RequestId, drain.FencingToken, drainKind(drain.Kind))
+		if drain.RemainingMs == 0 {
+			l.core.Overdue(drain.RequestId, drain.FencingToken)
+		}
 	}
 	losses := make([]rules.Loss, len(news.Losses))
 	for i, loss := range news.Losses {

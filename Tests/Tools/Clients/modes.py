@@ -113,9 +113,9 @@ def drained_hand_over(stage):
 
 
 def forced_drains(stage):
-    """A holder that does not leave in time loses its grant, and learns why."""
+    """A holder with a priority that does not leave in time loses its grant, and learns why."""
     team = stage.team()
-    team.take("a", ttl=TTL)
+    team.take("a", ttl=TTL, options="priority=-1")
     tokens = team.held("a")
     team.take("high", ttl=TTL, options="priority=1 preempt=200")
     team.expect("a", "draining")
@@ -127,6 +127,44 @@ def forced_drains(stage):
         team.expect("high", "draining")
         drain(tokens, 1)
     team.lost("high", "evicted")
+
+
+def asked_holder(stage, ttl=6):
+    """A preemptor asks a plain holder, and waits for its release, long after the time to drain."""
+    team = stage.team()
+    team.take("a", ttl=ttl)
+    tokens = team.held("a")
+    team.take("high", options="priority=1 preempt=1")
+    team.expect("a", "draining")
+    for _ in range(4):
+        team.renewed("a", ttl)
+    team.quiet("high")
+    team.release("a")
+    team.held("high", above=tokens)
+    team.release("high")
+    team.send(f"elect b @ {TTL * 1000}")
+    tokens = team.held("b")
+    team.take("higher", options=f"priority=1 preempt={TTL * 1000}")
+    team.expect("b", "draining")
+    team.held("higher", above=tokens)
+
+
+def refused_preemption(stage, ttl=6):
+    """No preemptor asks a holder that refuses, with or without a priority. An operator still does."""
+    team = stage.team()
+    for tag, options in (("plain", "no-preempt"), ("low", "no-preempt priority=-1")):
+        team.take(tag, ttl=ttl, options=options)
+        tokens, high = team.held(tag), f"above-{tag}"
+        team.take(high, options="priority=1 preempt=1")
+        stage.queue_is(team, tag, high)
+        team.renewed(tag, ttl)
+        team.quiet(high)
+        with operator(stage) as drain:
+            drain(tokens, TTL * 1000, to=high)
+        team.expect(tag, "draining")
+        team.release(tag)
+        team.held(high, above=tokens)
+        team.release(high)
 
 
 def modes_at_old_nodes(stage):
@@ -156,4 +194,6 @@ def modes_at_old_nodes(stage):
     expect("no library fell back to Acquire", not node.seen["acquire"])
     team.take("plain", latch="@-plain", ttl=TTL)
     team.held("plain")
-    expect("all requests hear drains", all(one.hears_drain for one in node.seen["acquire"] + node.seen["mode"]))
+    for one in node.seen["acquire"] + node.seen["mode"]:
+        is_ranked = bool(one.priority or one.preempt_drain_ms)
+        expect(f"an old node may preempt only a holder that names a priority: {one}", one.hears_drain == is_ranked)

@@ -28,12 +28,14 @@ from harness import (
 )
 from harness.team import LONG, Team
 from modes import (
+    asked_holder,
     drained_hand_over,
     forced_drains,
     groups,
     modes_at_old_nodes,
     preferred_leader,
     readers,
+    refused_preemption,
 )
 from refusals import full_latch, refusals
 from renewals import (
@@ -373,7 +375,8 @@ MAIN = (basics, slots_and_interval, refusals, late_answer, unlucky_balancer, kil
         eviction, withdrawn_right, blind_site, preferred_leader, modes_at_old_nodes)
 OTHERS = (late_answer_for_a_session, frozen_node, full_latch, outage, hand_over, returned_right, rotated_certificate,
           restore, two_clusters, level_1, forgotten_after_an_outage, readers, groups, drained_hand_over, forced_drains,
-          slow_node, forgotten_connections, unlucky_new_client, races_leave_no_connection, two_silent_of_five)
+          slow_node, forgotten_connections, unlucky_new_client, races_leave_no_connection, two_silent_of_five,
+          asked_holder, refused_preemption)
 SCENARIOS = {scenario.__name__.replace("_", "-"): scenario for scenario in MAIN + OTHERS}
 
 

@@ -262,6 +262,16 @@ func (l *Lease) Drain(now Instant, id, token uint64, kind DrainKind) {
 	}
 }
 
+// Overdue follows a Drain whose time is over. The work of an election may watch only its grant, so
+// that ends now. The latch stays held until the Release.
+func (l *Lease) Overdue(id, token uint64) {
+	m := l.living(id)
+	if m != nil && m.KeepsGrant && m.IsElection && m.Drain() == Preemption && m.drainKey(token) == m.drainKey(m.Token) {
+		m.end(Preempted)
+		m.setAlarm(Never)
+	}
+}
+
 var drainEnds = map[DrainKind]State{HandOver: HandedOver, Eviction: Evicted, Preemption: Preempted}
 
 // living returns the member with a request id, unless it is over.

@@ -55,7 +55,9 @@ type Member struct {
 	Limit Instant
 	// HasInterval gives the cluster more time to end the wait, because only it knows whether a term began.
 	HasInterval bool
-	HasBegun    bool
+	// KeepsGrant says that no preemptor causes a loss. IsElection says that a drain ends the work.
+	KeepsGrant, IsElection bool
+	HasBegun               bool
 	// End says why the participation is over, since EndedAt.
 	End     State
 	EndedAt Instant
@@ -265,7 +267,7 @@ func (m *Member) begin() {
 
 func (m *Member) lose(loss Loss) {
 	switch {
-	case loss.Cause == Expired && m.drains[m.drainKey(loss.Token)] == Preemption:
+	case loss.Cause == Expired && !m.KeepsGrant && m.drains[m.drainKey(loss.Token)] == Preemption:
 		m.withdraw(Preempted)
 	case loss.Cause == Expired && m.isGroup():
 		m.withdraw(Denied)

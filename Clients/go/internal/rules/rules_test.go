@@ -89,6 +89,21 @@ func TestCloseFreesOnlyWhatNoWorkCanUse(t *testing.T) {
 	}
 }
 
+func TestHolderThatKeepsItsGrantIsNeverReleasedForAPreemptor(t *testing.T) {
+	l := NewLease(0, 3*s, 0, 3*s)
+	plain, election := stand(l, 0, Never, 5), stand(l, 0, Never, 6)
+	plain.KeepsGrant, election.KeepsGrant, election.IsElection = true, true, true
+	for _, m := range []*Member{plain, election} {
+		l.Drain(0, m.ID, m.Token, Preemption)
+		l.Overdue(m.ID, m.Token)
+	}
+	// Only a withdrawn right can cause this loss.
+	l.News(s, 1, 9, []Loss{{plain.ID, plain.Token, Expired}})
+	equal(t, []State{plain.State(), election.State()}, []State{Doubted, Preempted})
+	l.Advance(time.Hour)
+	equal(t, election.MustRelease, false)
+}
+
 func TestIdleLeaseIsSpare(t *testing.T) {
 	l := NewLease(0, 3*s, 0, 3*s)
 	m := stand(l, 0, Never, 5)
