@@ -137,6 +137,7 @@ func (c *Client) Elect(
 	if err != nil {
 		return err
 	}
+	r.isElection = true
 	w := c.startWait(ctx, r, false)
 	defer w.timer.Stop()
 	for round := 1; ; round++ {

@@ -83,6 +83,13 @@ func TestAGroupEndsWithAnyLatchAndIsReleasedAfterTheWork(t *testing.T) {
 	}
 }
 
+func TestAPlainGrantCannotLoseToAPreemptor(t *testing.T) {
+	f, client, ctx := start(t)
+	if take(ctx, t, client, "a"); next(t, f.acquired).HearsDrain {
+		t.Error("the request allows it")
+	}
+}
+
 func TestAPlainGrantOnlyShowsADrain(t *testing.T) {
 	f, client, ctx := start(t)
 	grant := take(ctx, t, client, "a")

@@ -56,6 +56,7 @@ type request struct {
 	hasLimit           bool
 	limit              time.Duration
 	onRetry            func(error)
+	isElection         bool
 	modes
 	// caller is the place of the call in the program.
 	caller [1]uintptr

@@ -221,7 +221,9 @@ func (p *place) open(a *attempt) (placeStream, error) {
 	}
 	request := &pb.AcquireRequest{
 		LeaseId: l.id, RequestId: id, Latch: p.latch, Participant: p.participant, Value: p.value,
-		MinIntervalMs: milliseconds(p.minInterval), HearsDrain: true,
+		MinIntervalMs: milliseconds(p.minInterval),
+		// The client cannot end the work under a plain grant, so a preemptor must wait for it.
+		HearsDrain: p.isElection || p.priority != 0 || p.preempts,
 	}
 	if p.slots > 1 {
 		request.Slots = uint32(p.slots)

@@ -113,9 +113,9 @@ def drained_hand_over(stage):
 
 
 def forced_drains(stage):
-    """A holder that does not leave in time loses its grant, and learns why."""
+    """A holder with a priority that does not leave in time loses its grant, and learns why."""
     team = stage.team()
-    team.take("a", ttl=TTL)
+    team.take("a", ttl=TTL, options="priority=-1")
     tokens = team.held("a")
     team.take("high", ttl=TTL, options="priority=1 preempt=200")
     team.expect("a", "draining")
@@ -156,4 +156,4 @@ def modes_at_old_nodes(stage):
     expect("no library fell back to Acquire", not node.seen["acquire"])
     team.take("plain", latch="@-plain", ttl=TTL)
     team.held("plain")
-    expect("all requests hear drains", all(one.hears_drain for one in node.seen["acquire"] + node.seen["mode"]))
+    expect("a request with a priority hears drains", all(one.hears_drain for one in node.seen["mode"] if one.priority))
