@@ -127,6 +127,7 @@ class BaseGrant:
     @property
     def valid(self) -> bool:
         """Whether the latch is held now, by the clock and without the network. Once false, it stays false."""
+        self._core.runtime.loop.way.give()
         return self._one.fault() is None
 
     @property
@@ -136,6 +137,7 @@ class BaseGrant:
 
     def check(self) -> None:
         """Raises `GrantLost` unless the grant is valid."""
+        self._core.runtime.loop.way.give()
         self._one.check()
 
     def __repr__(self) -> str:
@@ -145,7 +147,7 @@ class BaseGrant:
         raise TypeError("a grant cannot be copied, or sent to another process; pass its token")
 
     def __del__(self) -> None:
-        if not self._core.runtime.is_finalizing() and self.valid:
+        if not self._core.runtime.is_finalizing() and not self._one.fault():
             text = "nothing refers to the grant of the latch %r, taken at %s. It stays held until the client is closed"
             self._core.runtime.log.warning(text, self._one.wish.latch.name, self._one.wish.site)
 

@@ -1,6 +1,5 @@
 """The calls that the package makes, and the connections that carry them."""
 
-import _socket
 import asyncio
 import collections
 import functools
@@ -8,9 +7,8 @@ import math
 from collections.abc import Callable
 from typing import Any
 
-from google.protobuf.message import Message
-
-from ._connection import Call, Connection, Headers, Method, Response
+from ._addresses import Addresses
+from ._connection import Connection, Method
 from ._errors import INTERRUPTED, Closed, Failure
 from ._runtime import Runtime, has_result, now
 from ._settings import Certificate, certificate_in
@@ -31,11 +29,13 @@ PUBLISH = Method(_LATCHES + b"Publish", wire.PublishResponse.FromString)
 EVICT = Method(_LATCHES + b"Evict", wire.EvictResponse.FromString)
 HAND_OVER = Method(_LATCHES + b"HandOver", wire.HandOverResponse.FromString)
 DRAIN = Method(_LATCHES + b"Drain", wire.DrainResponse.FromString)
-OBSERVE = Method(_LATCHES + b"Observe", wire.ObserveResponse.FromString, is_stream=True)
+OBSERVE = Method(_LATCHES + b"Observe", wire.ObserveResponse.FromString, is_stream=True, is_bulky=True)
 STATUS = Method(b"/latchd.v1.Cluster/Status", cluster_pb2.StatusResponse.FromString, is_vital=True)
-GET_LATCH = Method(b"/latchd.v1.Cluster/GetLatch", cluster_pb2.GetLatchResponse.FromString)
-# A stream with one request and one response is a unary call on the wire.
-BEAT = Method(_LATCHES + b"KeepAlive", wire.KeepAliveResponse.FromString, is_vital=True)
+GET_LATCH = Method(b"/latchd.v1.Cluster/GetLatch", cluster_pb2.GetLatchResponse.FromString, is_bulky=True)
+KEEP_ALIVE = Method(_LATCHES + b"KeepAlive", wire.KeepAliveResponse.FromString, is_stream=True, is_vital=True)
+
+# Behind a balancer, the renewals' connection takes the program's calls while it has fewer than this.
+_MOST_RIDERS = 8
 
 # The words of the rules for the values on the wire.
 CAUSES = {
@@ -111,62 +111,59 @@ class Pool:
 
     def __init__(self, runtime: Runtime, certificate: Certificate | None) -> None:
         self._runtime, self._certificate = runtime, certificate
-        #: By endpoint, with the retired ones that still have calls.
+        #: By endpoint, with the retired ones that still have calls. Calls prefer the first.
         self._connections: dict[str, list[Connection]] = {}
-        self._addresses: dict[str, list[Any]] = {}
-        self._dials: collections.Counter[tuple[str, bool]] = collections.Counter()
-        self._lookups: dict[str, asyncio.Future[list[Any]]] = {}
+        self._addresses: dict[str, Addresses] = {}
         self._reading: asyncio.Future[Certificate] | None = None
         self.is_closed = False
         #: The time that the last confirmed renewal took. The end of a lease resets it.
         self.round_trip = 0.0
 
-    def call(
-        self,
-        endpoint: str,
-        method: Method[Response],
-        request: Message,
-        metadata: Headers,
-        leave_gate: Callable[[bool], None] | None = None,
-    ) -> Call[Response]:
+    def usual(self, endpoint: str, method: Method[Any], is_direct: bool) -> Connection:
+        """Where a balancer may choose the node, only the renewals' connection is known to work."""
+        ready = [one for one in self._connections.get(endpoint, ()) if one.has_room and not one.is_retired]
+        is_vital = method.is_vital
+        if not is_direct and not is_vital and not method.is_bulky:
+            is_vital = next((len(one.calls) for one in ready if one.is_vital), 0) < _MOST_RIDERS
+        return next((one for one in ready if one.is_vital == is_vital), None) or self._dial(endpoint, is_vital, False)
+
+    def racing(self, endpoint: str, newer_than: float) -> Connection:
+        """Races that run at the same time share their new connections."""
+        new = (one for one in self._connections.get(endpoint, ()) if one.made > newer_than)
+        return next((one for one in new if one.is_vital and one.has_room), None) or self._dial(endpoint, True, True)
+
+    def _dial(self, endpoint: str, is_vital: bool, is_racing: bool) -> Connection:
         if self.is_closed:
             raise Closed("the client is closed")
-        known = self._connections.get(endpoint, [])
-        connection = next((one for one in known if one.is_vital == method.is_vital and one.has_room), None)
-        if not connection:
-            self.read_certificate()
-            tls = self._certificate.context if self._certificate else None
-            resolve = functools.partial(self._resolve, endpoint, self._dials[endpoint, method.is_vital])
-            self._dials[endpoint, method.is_vital] += 1
-            connection = Connection(self._runtime, endpoint, resolve, tls, method.is_vital, lambda: self.round_trip)
-            self._connections[endpoint] = [one for one in known if not one.is_closed] + [connection]
-        return Call(connection, method, request.SerializeToString(), metadata, leave_gate)
+        self.read_certificate()
+        tls = self._certificate.context if self._certificate else None
+        addresses = self._addresses.setdefault(endpoint, Addresses(self._runtime, endpoint))
+        new = Connection(self._runtime, endpoint, addresses, tls, is_vital, is_racing, lambda: self.round_trip)
+        self._connections[endpoint] = [one for one in self._connections.get(endpoint, ()) if not one.is_closed] + [new]
+        return new
 
-    def interrupt(self, endpoint: str, before: float) -> None:
-        """Moves the streams away from a node, if they began before that moment."""
-        for connection in self._connections.get(endpoint, ()):
-            for call in connection.calls.values():
-                if call.method.is_stream and call.began < before:
-                    call.fail(Failure(INTERRUPTED, "no answer yet"))
+    def prefer(self, winner: Connection) -> None:
+        winner.trust()
+        self._connections[winner.endpoint].sort(key=lambda one: one is not winner)
 
-    def retire(self, endpoint: str, silent_since: float) -> None:
-        """Silence may be the fault of the connections, so they get no new calls.
-
-        A connection that is younger than the silence stays, because its handshake may have taken the time.
-        """
-        # A firewall that has forgotten one connection has often forgotten all.
-        for other, connections in self._connections.items():
-            for connection in connections:
-                is_suspect = connection.is_vital or (other == endpoint and not connection.is_young)
-                if is_suspect and connection.made < silent_since:
-                    connection.retire()
+    def leave(self, endpoint: str, winner: Connection) -> None:
+        """Has the calls at an endpoint repeated. A renewal stays, because its late answer counts."""
+        for connection in self._connections[endpoint]:
+            if connection is not winner:
+                for call in connection.calls.values():
+                    if call.method is not KEEP_ALIVE or not call.is_awaited:
+                        call.fail(Failure(INTERRUPTED, "no answer yet"))
+                connection.retire()
 
     def tidy(self, wanted: list[str]) -> None:
-        """Closes the connections to other endpoints, and those that a past burst has left idle."""
+        """Closes the connections to other endpoints, and those that a past burst or race has left idle."""
         for endpoint, connections in self._connections.items():
-            for number, connection in enumerate(connections):
-                if endpoint not in wanted or (number > 1 and not connection.is_vital and not connection.calls):
+            lanes = set()
+            for connection in connections:
+                if endpoint not in wanted or (connection.is_vital in lanes and not connection.calls):
                     connection.retire()
+                elif not connection.is_retired:
+                    lanes.add(connection.is_vital)
 
     def close(self) -> None:
         self.is_closed = True
@@ -176,26 +173,6 @@ class Pool:
         for connections in self._connections.values():
             for connection in connections:
                 connection.close()
-
-    async def _resolve(self, endpoint: str, turn: int) -> list[Any]:
-        """A slow name server delays only the first connection. Each later one begins with the next known address."""
-        host, _, port = endpoint.rpartition(":")
-        look_up = functools.partial(_socket.getaddrinfo, host.strip("[]").encode(), port, 0, _socket.SOCK_STREAM, 0)
-        try:
-            return list(look_up(_socket.AI_NUMERICHOST))
-        except _socket.gaierror:
-            pass
-
-        def note(lookup: asyncio.Future[list[Any]]) -> None:
-            del self._lookups[endpoint]
-            if has_result(lookup):
-                self._addresses[endpoint] = lookup.result()
-
-        if endpoint not in self._lookups:
-            self._lookups[endpoint] = self._runtime.aside(look_up)
-            self._lookups[endpoint].add_done_callback(note)
-        addresses = self._addresses.get(endpoint) or await asyncio.shield(self._lookups[endpoint])
-        return addresses[turn % len(addresses) :] + addresses[: turn % len(addresses)]
 
     def read_certificate(self) -> asyncio.Future[Certificate] | None:
         """Takes new files into use, but nothing waits for them. A set that is half copied changes nothing."""

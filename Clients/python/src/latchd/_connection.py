@@ -6,7 +6,7 @@ import collections
 import contextlib
 import encodings.idna  # noqa: F401 (TLS would import it in the package's thread)
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from typing import Any, Generic, NamedTuple, Self, TypeVar, cast
 from urllib.parse import unquote
 
@@ -17,6 +17,7 @@ from h2.errors import ErrorCodes
 from h2.settings import SettingCodes
 from hyperframe.frame import GoAwayFrame
 
+from ._addresses import Address, Addresses
 from ._errors import BROKEN, INTERRUPTED, SILENT, Failure, failure_of
 from ._http2 import Http2
 from ._runtime import Runtime, fulfil, now
@@ -30,6 +31,8 @@ _LONGEST_MESSAGE = 32 << 20
 _MOST_STREAMS, _FIRST_STREAMS = 250, 100
 # The time for one of a name's addresses, unless it is the last.
 _ADDRESS_TIME = 0.5
+# A refusal retires no connection that is younger. So a crowd of calls that fail together makes few new ones.
+_SHORTEST_USE = 0.25
 # The gRPC status for an HTTP status from a proxy.
 _HTTP_STATUSES = {b"401": 16, b"403": 7, b"404": 12}
 
@@ -40,24 +43,33 @@ class Method(NamedTuple, Generic[Response]):
     is_stream: bool = False
     #: Whether the call keeps or frees latches. Such calls have connections of their own.
     is_vital: bool = False
+    #: Whether an answer may be so long that it would hold up a renewal.
+    is_bulky: bool = False
 
 
 class Connection(asyncio.Protocol):
-    """Takes calls at once, and connects meanwhile. It is never used again after a failure."""
+    """Takes calls at once, and connects meanwhile. It is never used again after a failure.
+
+    One that is made for a race begins as retired, so it takes other calls only after a win.
+    """
 
     def __init__(
         self,
         runtime: Runtime,
         endpoint: str,
-        resolve: Callable[[], Awaitable[list[Any]]],
+        addresses: Addresses,
         tls: ssl.SSLContext | None,
         is_vital: bool,
+        is_racing: bool,
         round_trip: Callable[[], float],
     ) -> None:
         self.runtime, self.endpoint, self.is_vital = runtime, endpoint, is_vital
         #: By stream id.
         self.calls: dict[int, Call[Any]] = {}
-        self.is_retired = self.is_closed = False
+        #: `trust` ends a retirement, but a spent connection can never begin another stream.
+        self.is_retired, self._is_spent, self.is_closed = is_racing, False, False
+        self._addresses = addresses
+        self._address: Address | None = None
         self.made, self._round_trip = now(), round_trip
         self._most_streams = _FIRST_STREAMS
         self._head = (
@@ -69,30 +81,31 @@ class Connection(asyncio.Protocol):
         self._unsent: dict[int, bytes] = {}
         self._socket: Any = None
         self._transport: asyncio.Transport | None = None
-        self._is_flush_due = self._has_heard = False
+        self._is_flush_due = self.has_heard = False
         self._h2 = Http2()
         self._h2.initiate_connection()
         self._h2.update_settings({SettingCodes.ENABLE_PUSH: 0, SettingCodes.INITIAL_WINDOW_SIZE: 1 << 20})
         self._h2.increment_flow_control_window(1 << 20)
-        self._dialing = runtime.spawn(self._dial(resolve, tls))
+        self._dialing = runtime.spawn(self._dial(is_racing, tls))
 
-    async def _dial(self, resolve: Callable[[], Awaitable[list[Any]]], tls: ssl.SSLContext | None) -> None:
+    async def _dial(self, is_racing: bool, tls: ssl.SSLContext | None) -> None:
         loop, host = self.runtime.loop, self.endpoint.rpartition(":")[0].strip("[].") if tls else None
         try:
-            addresses = await resolve()
-            for left, (family, kind, _, _, address) in enumerate(addresses, 1 - len(addresses)):
+            for (family, address), is_last in await self._addresses.in_order(is_racing):
+                self._address = family, address
                 try:
                     # The class of the module `socket` may be gevent's.
-                    self._socket = _socket.socket(family, kind)
+                    self._socket = _socket.socket(family, _socket.SOCK_STREAM)
                     self._socket.setblocking(False)
-                    async with asyncio.timeout(_ADDRESS_TIME if left else None):
+                    async with asyncio.timeout(None if is_last else _ADDRESS_TIME):
                         await loop.sock_connect(self._socket, address)
                     break
                 except BaseException as error:
                     if self._socket:
                         self._socket.close()
-                    if not left or not isinstance(error, OSError):
+                    if is_last or not isinstance(error, OSError):
                         raise
+                    self._addresses.doubt(self._address)
             self._socket.setsockopt(_socket.IPPROTO_TCP, _socket.TCP_NODELAY, 1)
             await loop.create_connection(lambda: self, sock=self._socket, ssl=tls, server_hostname=host)
         except (OSError, ValueError, RuntimeError) as error:
@@ -106,6 +119,7 @@ class Connection(asyncio.Protocol):
         self.in_turn(self.close, f"the connection has ended: {error}" if error else "the node closed the connection")
 
     def data_received(self, data: bytes) -> None:
+        self.runtime.loop.way.claim()
         self.in_turn(self._digest, data)
 
     def in_turn(self, callback: Callable[..., object], *arguments: object) -> None:
@@ -118,11 +132,11 @@ class Connection(asyncio.Protocol):
         if self.is_closed:
             return
         # The first frame must be SETTINGS. h2 would take other bytes for the head of a long frame, and wait.
-        is_new, self._has_heard = not self._has_heard, True
+        is_new, self.has_heard = not self.has_heard, True
         if is_new and data[3:4] not in (b"", b"\x04"):
             return self.close(f"the answer is not HTTP/2: {data[:24]!r}")
         try:
-            for event in self._h2.receive_data(data):
+            for event in self._h2.events_of(data):
                 self._handle(event)
             self._send_bodies()
             self._flush()
@@ -147,30 +161,35 @@ class Connection(asyncio.Protocol):
         elif kind is GoAwayFrame and (event.error_code or not event.last_stream_id):
             self.close(f"the node closes the connection with code {event.error_code}")
         elif kind is GoAwayFrame:
+            self._is_spent = True
             for call in [call for stream, call in self.calls.items() if stream > event.last_stream_id]:
                 self.cancel(call)
             self.retire()
 
     @property
     def has_room(self) -> bool:
-        return not self.is_retired and len(self.calls) < self._most_streams
+        return not self._is_spent and len(self.calls) < self._most_streams
 
     @property
-    def is_young(self) -> bool:
-        """Whether its handshake may have taken the time of a call, on a path as slow as the last renewal."""
-        return now() - self.made < 6 * self._round_trip()
+    def is_connected(self) -> bool:
+        return self._transport is not None
 
-    def begin(self, call: "Call[Any]", request: bytes, metadata: Headers) -> int:
+    def begin(self, call: "Call[Any]", metadata: Headers) -> int:
         """Returns the id of the call's stream."""
         stream = self._h2.get_next_available_stream_id()
-        self.is_retired |= stream > 1 << 30
+        if stream > 1 << 30:
+            self.is_retired = self._is_spent = True
         self.calls[stream] = call
         tail = (b":path", call.method.path), (b"content-type", b"application/grpc"), (b"te", b"trailers")
         self._h2.begin_request(stream, self._head + tail + metadata)
-        self._unsent[stream] = len(request).to_bytes(5, "big") + request
-        self._send_bodies()
         self._flush_soon()
         return stream
+
+    def send(self, stream: int, data: bytes) -> None:
+        if stream in self.calls:
+            self._unsent[stream] = self._unsent.get(stream, b"") + data
+            self._send_bodies()
+            self._flush_soon()
 
     def _send_bodies(self) -> None:
         while self._unsent and not self.is_closed:
@@ -178,7 +197,7 @@ class Connection(asyncio.Protocol):
             size = min(self._h2.local_flow_control_window(stream), self._h2.max_outbound_frame_size)
             if size <= 0:
                 break
-            self._h2.send_data(stream, body[:size], end_stream=size >= len(body))
+            self._h2.send_data(stream, body[:size], end_stream=size >= len(body) and not self.calls[stream].may_send)
             self._unsent[stream] = body[size:]
             if size >= len(body):
                 del self._unsent[stream]
@@ -193,6 +212,7 @@ class Connection(asyncio.Protocol):
     def _flush(self) -> None:
         self._is_flush_due = False
         if self._transport and not self._transport.is_closing() and (data := self._h2.data_to_send()):
+            self.runtime.loop.way.claim()
             self._transport.write(data)
 
     def cancel(self, call: "Call[Any]") -> None:
@@ -204,11 +224,23 @@ class Connection(asyncio.Protocol):
 
     def _end(self, call: "Call[Any]", failure: Failure) -> None:
         del self.calls[call.stream]
-        if self._unsent.pop(call.stream, None) is not None:
+        if self._unsent.pop(call.stream, None) is not None or call.may_send:
             with contextlib.suppress(h2.exceptions.ProtocolError):
                 self._h2.reset_stream(call.stream, ErrorCodes.CANCEL)
         call.fail(failure)
         if self.is_retired:
+            self.retire()
+
+    def trust(self) -> None:
+        """A working node has answered."""
+        self.is_retired = self._is_spent
+        self._addresses.trust(self._address)
+
+    def doubt(self, failure: Failure) -> None:
+        """Gives the repetition of a failed call another connection, and another address."""
+        # On a path as slow as the last renewal, the handshake may have taken the time of a silent call.
+        if now() - self.made >= (6 * self._round_trip() if failure.reason == SILENT else _SHORTEST_USE):
+            self._addresses.doubt(self._address)
             self.retire()
 
     def retire(self) -> None:
@@ -221,7 +253,9 @@ class Connection(asyncio.Protocol):
         """Without a reason, the calls are repeated at the same node."""
         if self.is_closed or self.runtime.is_inherited:
             return
-        self.is_closed = self.is_retired = True
+        self.is_closed = self.is_retired = self._is_spent = True
+        if why:
+            self._addresses.doubt(self._address)
         calls, self.calls = self.calls, {}
         for call in calls.values():
             call.fail(Failure(BROKEN, why) if why else Failure(INTERRUPTED, "no answer yet"))
@@ -234,13 +268,16 @@ class Connection(asyncio.Protocol):
 
 
 class Call(Generic[Response]):
-    """One attempt, for a `with` block. `leave_gate` hears once whether it was answered."""
+    """One attempt, for a `with` block. `leave_gate` hears once whether it was answered.
+
+    Without a request, the call stays open for `send`.
+    """
 
     def __init__(
         self,
         connection: Connection,
         method: Method[Response],
-        request: bytes,
+        request: bytes | None,
         metadata: Headers,
         leave_gate: Callable[[bool], None] | None = None,
     ) -> None:
@@ -254,12 +291,38 @@ class Call(Generic[Response]):
         self._messages: collections.deque[bytes] = collections.deque()
         self._failure: Failure | None = None
         self._arrival: asyncio.Future[None] | None = None
-        self.stream = connection.begin(self, request, metadata)
+        self.may_send = request is None
+        self.stream = connection.begin(self, metadata)
+        if request is not None:
+            connection.send(self.stream, _framed(request))
+
+    @property
+    def has_failed(self) -> bool:
+        return self._failure is not None
+
+    @property
+    def is_awaited(self) -> bool:
+        return self._arrival is not None and not self._arrival.done()
+
+    def send(self, request: bytes | None) -> None:
+        """None says that no request follows."""
+        if self.may_send:
+            self.may_send = request is not None
+            self.connection.send(self.stream, b"" if request is None else _framed(request))
+
+    def finish(self) -> None:
+        """Ends a call whose requests are all answered."""
+        self.send(None)
+        self.is_done = True
+        self.close()
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
         self._pass_on(False)
         if not self.is_done:
             self.connection.cancel(self)
@@ -325,6 +388,10 @@ class Call(Generic[Response]):
             except DecodeError as error:
                 self._failure = Failure(BROKEN, f"the answer cannot be decoded: {error}")
         assert self._failure
-        if self._failure.reason == BROKEN or (self._failure.reason == SILENT and not self.connection.is_young):
-            self.connection.retire()
+        if self._failure.reason in (BROKEN, SILENT):
+            self.connection.doubt(self._failure)
         raise self._failure
+
+
+def _framed(message: bytes) -> bytes:
+    return len(message).to_bytes(5, "big") + message

@@ -262,7 +262,7 @@ class Core:
                         self._level_1_until = now() + _LEVEL_1_TIME
                         message = f"slots and min_interval need level 2 (latchctl upgrade --finish): {failure}"
                         raise Refused(message, "upgrade-needed") from None
-                    retry.note(call.endpoint, failure)
+                    retry.note(call, failure)
 
     def _forget(self, lease: Lease) -> None:
         self._leases.discard(lease)
@@ -308,7 +308,7 @@ class Core:
                         show(state_of(response.state))
                         response = await call.read(3)
                 except Failure as failure:
-                    retry.note(call.endpoint, failure)
+                    retry.note(call, failure)
             failures += retry.is_failing
             if retry.is_failing and failures == len(self.nodes.order) + 1:
                 text = "the observed state of %r may be out of date: %s"

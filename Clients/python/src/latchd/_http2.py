@@ -1,11 +1,12 @@
 """`h2`, adapted to many calls with the same headers."""
 
+import struct
 from typing import Any
 
 import h2.config
 import h2.connection
 import hpack
-from hyperframe.frame import DataFrame, HeadersFrame
+from hyperframe.frame import GoAwayFrame
 
 _CONFIGURATION = h2.config.H2Configuration(
     validate_outbound_headers=False,
@@ -15,6 +16,7 @@ _CONFIGURATION = h2.config.H2Configuration(
 )
 # A peer could send ever new blocks.
 _MOST_BLOCKS = 64
+_FRAME_HEAD = 9
 
 
 def _is_indexed(block: bytes) -> bool:
@@ -68,6 +70,8 @@ class Http2(h2.connection.H2Connection):
         self.encoder: _Encoder = _Encoder()
         self.decoder = _Decoder(self.DEFAULT_MAX_HEADER_LIST_SIZE)
         self._sweep_at = 0
+        #: The beginning of a frame.
+        self._unread = b""
 
     def begin_request(self, stream: int, headers: tuple[tuple[bytes, bytes], ...]) -> None:
         """h2 would go through all headers four times. It needs only the first, which is the method."""
@@ -84,15 +88,20 @@ class Http2(h2.connection.H2Connection):
             self._sweep_at = 2 * super().open_outbound_streams + 16
         return 0
 
-    def _receive_frame(self, frame: Any) -> list[Any]:
-        """h2 formats each frame for a log that is off. The rest of its method deals with closed streams."""
-        kind, stream = type(frame), self.streams.get(frame.stream_id)
-        if kind not in (HeadersFrame, DataFrame) or not stream or stream.closed:
-            return super()._receive_frame(frame)
-        frames, events = self._frame_dispatch_table[kind](frame)
-        self._prepare_for_sending(frames)
-        return list(events)
-
-    def _receive_goaway_frame(self, frame: Any) -> tuple[list[Any], list[Any]]:
-        """h2 would take no frame after a GOAWAY, but a proxy still finishes the calls that it has begun."""
-        return [], [frame]
+    def events_of(self, data: bytes) -> list[Any]:
+        """Keeps each GOAWAY from h2, which would take no frame after it. A proxy still finishes its open calls."""
+        data, begin, at = self._unread + data, 0, 0
+        events: list[Any] = []
+        while (body := at + _FRAME_HEAD) <= len(data):
+            size = int.from_bytes(data[at : at + 3])
+            if size > self.max_inbound_frame_size:
+                raise ValueError(f"a frame has {size} bytes")
+            if body + size > len(data):
+                break
+            if data[at + 3] == GoAwayFrame.type and size >= 8:
+                last, code = struct.unpack_from("!LL", data, body)
+                events += [*self.receive_data(data[begin:at]), GoAwayFrame(0, last & 0x7FFF_FFFF, code)]
+                begin = body + size
+            at = body + size
+        self._unread = data[at:]
+        return events + self.receive_data(data[begin:at])

@@ -15,13 +15,13 @@ from google.protobuf.message import Message
 from . import _calls
 from ._calls import CAUSES, DRAINS, LIVES, PLACES, Gate
 from ._connection import Call, Method
-from ._errors import INTERRUPTED, NO_MODES, UNIMPLEMENTED, Failure, GrantLost, LatchError, Refused, Skipped, Unavailable
-from ._hosts import chance
+from ._errors import NO_MODES, UNIMPLEMENTED, Failure, GrantLost, LatchError, Refused, Skipped, Unavailable
 from ._member import Drain, Loss, Place
 from ._nodes import Nodes
 from ._participant import LOSS, Participant, busy, loss
+from ._renewer import Renewer
 from ._retry import PATIENCE, Retry
-from ._rules import ATTEMPT, LeaseRules, backoff
+from ._rules import ATTEMPT, LeaseRules
 from ._runtime import Lane, fulfil, now
 from ._settings import Wish
 from .v1 import latch_pb2 as wire
@@ -46,13 +46,16 @@ class Lease:
         self._is_stopped = False
         self._tasks: set[asyncio.Task[Any]] = set()
         self._timer: asyncio.TimerHandle | None = None
-        self._spawn(self._keep_alive())
+        self._renewer = Renewer(self)
+        self.spawn(self._keep_alive(), self.runtime.loop.renewals)
         self._start()
 
     def _start(self) -> None:
-        self._spawn(self._watch())
+        # Waiters may have filled a proxy by the first renewal.
+        self._renewer.long_stream()
+        self.spawn(self._watch())
 
-    def _spawn(self, work: Coroutine[Any, Any, Any], lane: Lane | None = None) -> asyncio.Task[Any]:
+    def spawn(self, work: Coroutine[Any, Any, Any], lane: Lane | None = None) -> asyncio.Task[Any]:
         """Starts a task that ends with the lease."""
         return self.runtime.spawn(work, lane, self._tasks)
 
@@ -97,9 +100,9 @@ class Lease:
             if one.asking and one.asking is not asyncio.current_task():
                 one.asking.cancel()
         if member.has_begun and member.must_ask and not one.asking:
-            one.asking = self._spawn(self._confirm(one), loop.releases)
+            one.asking = self.spawn(self._confirm(one), loop.releases)
         if member.must_release and not one.releasing:
-            one.releasing = self._spawn(self._release(one), loop.releases)
+            one.releasing = self.spawn(self._release(one), loop.releases)
         if member.number not in self.rules.members:
             self._drop(one)
 
@@ -210,7 +213,7 @@ class Lease:
             one.error = failure.final(str(failure), failure.reason)
         self._obey()
         if not one.member.end:
-            retry.note(call.endpoint, failure, may_end=False)
+            retry.note(call, failure, may_end=False)
 
     def _request(self, one: Participant) -> tuple[Method[Any], Message]:
         method = _calls.ACQUIRE_IN_MODE if one.wish.has_mode else _calls.ACQUIRE
@@ -277,53 +280,31 @@ class Lease:
     # Renewals and losses
 
     async def _keep_alive(self) -> None:
-        """A late answer still counts while the next node is asked."""
-        rules, failures = self.rules, 0
         while self.participants or now() - self.last_use < min(max(3 * self.ttl, 1), 30):
-            if (left := rules.renew_at(math.inf) - now()) > 0:
-                await asyncio.sleep(min(left, 1))
-                continue
-            endpoint, sent = self.nodes.order[0], now()
-            rules.beat(sent, hash(sent))
-            self._obey()
-            beat = self._spawn(self._beat(endpoint, sent))
-            await asyncio.wait([beat], timeout=min(self.ttl / 5, ATTEMPT))
-            if rules.confirmed >= sent or (beat.done() and not beat.result()):
-                failures = 0
-                continue
-            self.nodes.suspect(endpoint, sent, is_silent=not beat.done())
-            failures += 1
-            rounds, rest = divmod(failures, len(self.nodes.order))
-            if not rest:
-                first, longest = min(self.ttl / 100, 0.1), min(max(self.ttl / 10, 0.05), 1)
-                await asyncio.sleep(backoff(rounds - 1, first, longest, chance()))
+            await self._renewer.step()
         await self.revoke(ATTEMPT)
 
-    async def _beat(self, endpoint: str, sent: float) -> bool:
-        """Returns whether the node has had its chance."""
-        has_had_chance = True
-        try:
-            with self.nodes.call(endpoint, _calls.BEAT, self._renewal()) as call:
-                self._receive(await call.read(min(max(self.ttl, 1), PATIENCE)), sent)
-            if self.rules.confirmed == sent:
-                self.nodes.overtake(sent)
-        except Failure as failure:
-            if failure.reason == "other-cluster":
-                self.nodes.demote(endpoint, failure)
-            self.rules.renewed(now(), hash(sent), sent, "broken")
-            has_had_chance = failure.reason != INTERRUPTED
+    def beat(self, number: int, sent: float) -> wire.KeepAliveRequest:
+        """Makes a try of a renewal. The timer follows what the passing of time changes here."""
+        self.rules.beat(sent, number)
+        return self._renewal(number)
+
+    def renewed(self, number: int, sent: float, answer: wire.KeepAliveResponse | None) -> None:
+        state, valid_ms = ("broken", 0) if answer is None else self._receive(answer)
+        self.rules.renewed(now(), number, sent, state, valid_ms / 1000)
         self._obey()
-        return has_had_chance
 
-    def _renewal(self) -> wire.KeepAliveRequest:
-        return wire.KeepAliveRequest(leases=[wire.LeaseRenewal(lease_id=self.id, known_losses=self.rules.known_losses)])
+    def _renewal(self, number: int) -> wire.KeepAliveRequest:
+        renewal = wire.LeaseRenewal(lease_id=self.id, known_losses=self.rules.known_losses)
+        return wire.KeepAliveRequest(sequence=number, leases=[renewal])
 
-    def _receive(self, answer: wire.KeepAliveResponse, sent: float) -> None:
+    def _receive(self, answer: wire.KeepAliveResponse) -> tuple[str, int]:
+        """Applies the news in an answer. Returns the state of the lease, and the milliseconds that it is valid for."""
         if not answer.leases:
-            return self.rules.renewed(now(), hash(sent), sent, "omitted")
+            return "omitted", 0
         news = answer.leases[0]
         self._apply(news)
-        self.rules.renewed(now(), hash(sent), sent, LIVES.get(news.state, "jeopardy"), news.valid_for_ms / 1000)
+        return LIVES.get(news.state, "jeopardy"), news.valid_for_ms
 
     async def _watch(self) -> None:
         """Hears of a loss before the next renewal."""
@@ -342,7 +323,7 @@ class Lease:
                     self._apply(news)
                 except Failure as failure:
                     if failure.reason != "unknown-session":
-                        retry.note(call.endpoint, failure, may_end=False)
+                        retry.note(call, failure, may_end=False)
                         continue
             self.finish(loss("ended"))
 
@@ -367,6 +348,7 @@ class Lease:
         for work in (self._timer, *self._tasks):
             if work and work is not asyncio.current_task():
                 work.cancel()
+        self._renewer.close()
         self._forget(self)
 
     async def revoke(self, timeout: float) -> None:

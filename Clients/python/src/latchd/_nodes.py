@@ -6,22 +6,36 @@ import itertools
 import math
 import re
 from collections.abc import Callable
+from typing import Any
 
 from google.protobuf.message import Message
 
 from . import _calls
 from ._calls import Gate, Pool
-from ._connection import Call, Headers, Method, Response
-from ._errors import INTERRUPTED, Closed, Denied, Failure, GrantLost, Invalid, LatchError, MixedClusters, printable
+from ._connection import Call, Connection, Headers, Method, Response
+from ._errors import (
+    INTERRUPTED,
+    SILENT,
+    Closed,
+    Denied,
+    Failure,
+    GrantLost,
+    Invalid,
+    LatchError,
+    MixedClusters,
+    printable,
+)
 from ._hosts import chance
 from ._identity import Answer, Log
 from ._rules import ATTEMPT
-from ._runtime import Runtime, now
+from ._runtime import Runtime, has_result, now
 from ._settings import Settings, endpoints_of
 from .v1 import cluster_pb2
 
 # The time between two looks at the endpoints: while one fails, and otherwise.
 _SOON, _SELDOM = 5.0, 30.0
+# The time after which a silent balancer is asked again, on a new connection.
+_ASK_AGAIN = 0.5
 _TLS_MISFIT = re.compile("CERTIFICATE_VERIFY_FAILED|WRONG_VERSION_NUMBER|RECORD_LAYER_FAILURE|_ALERT_")
 
 
@@ -39,8 +53,10 @@ class Nodes:
         self.pool = Pool(runtime, settings.certificate)
         #: The program's calls and its releases take turns, each among themselves.
         self.calls, self.releases = Gate(200), Gate(80)
-        #: The endpoints that have left a renewal unconfirmed, each with the sending of the first.
-        self._suspects: dict[str, float] = {}
+        #: The client addresses that exactly one member has. Any other endpoint may be a balancer.
+        self.direct: set[str] = set()
+        #: When the calls last had to leave each endpoint.
+        self._left: dict[str, float] = {}
         self._name = settings.cluster
         self._log: Log | None = None
         self._metadata: Headers = ()
@@ -57,11 +73,36 @@ class Nodes:
 
     # Calls
 
+    @property
+    def width(self) -> float:
+        """So many open tries of a renewal cover an old and a new connection to each node."""
+        return 2 * len(self.order) if self.direct.issuperset(self.order) else math.inf
+
     def call(
-        self, endpoint: str, method: Method[Response], request: Message, gate: Gate | None = None
+        self,
+        endpoint: str,
+        method: Method[Response],
+        request: Message | None,
+        gate: Gate | None = None,
+        newer_than: float | None = None,
     ) -> Call[Response]:
+        """A call that races wants a connection that is newer than its last try."""
+        if newer_than is None:
+            connection = self.pool.usual(endpoint, method, endpoint in self.direct)
+        else:
+            connection = self.pool.racing(endpoint, newer_than)
+        body = None if request is None else request.SerializeToString()
         metadata = () if method is _calls.STATUS else self._metadata
-        return self.pool.call(endpoint, method, request, metadata, gate.leave if gate else None)
+        return Call(connection, method, body, metadata, gate.leave if gate else None)
+
+    def avoid(self, call: Call[Any], failure: Failure) -> None:
+        """Leads the repetition of a call to another node. Behind a balancer, that takes another connection."""
+        self.demote(call.endpoint, failure)
+        if call.endpoint not in self.direct and failure.reason in (SILENT, "no-leader", "outcome-unknown"):
+            call.connection.doubt(failure)
+            # Without renewals, no other race would find a connection that works.
+            if failure.reason == SILENT and not self.pool.round_trip:
+                self._look()
 
     def demote(self, endpoint: str, failure: Failure | None = None) -> None:
         if endpoint in self.order:
@@ -74,23 +115,20 @@ class Nodes:
         elif self._next_look > now() + _SOON:
             self._look_in(_SOON)
 
-    def suspect(self, endpoint: str, sent: float, is_silent: bool) -> None:
-        """Notes that a node has not confirmed a renewal in its time."""
-        self.demote(endpoint)
-        self._suspects.setdefault(endpoint, sent)
-        if is_silent:
-            self.pool.retire(endpoint, silent_since=sent)
+    def follow(self, winner: Connection, round_trip: float, overtaken: dict[str, float]) -> None:
+        """Leads all calls the way of a confirmed renewal. `overtaken` has the sending of earlier tries, by endpoint.
 
-    def overtake(self, sent: float) -> None:
-        """A confirmed renewal moves the streams that it has overtaken away from the suspects.
-
-        A node that is only slow keeps them: its late answers keep the lease alive, so a waiter must hear of its grant.
+        A node that is only slow keeps its calls: its answers keep the lease alive, so a waiter must hear of its grant.
         """
-        self.pool.round_trip = now() - sent
-        for endpoint, since in self._suspects.items():
-            if since < sent:
-                self.pool.interrupt(endpoint, before=sent)
-        self._suspects = {endpoint: since for endpoint, since in self._suspects.items() if since > sent}
+        self.pool.round_trip = round_trip
+        self.pool.prefer(winner)
+        for endpoint, sent in overtaken.items():
+            # The race of another lease may have moved the calls already.
+            if self._left.get(endpoint, -math.inf) < sent:
+                self._left[endpoint] = now()
+                self.demote(endpoint)
+                self.pool.leave(endpoint, winner)
+        self.order.sort(key=lambda endpoint: endpoint != winner.endpoint)
 
     def close(self) -> None:
         for work in (self._timer, self._round):
@@ -169,20 +207,46 @@ class Nodes:
 
     async def _ask_one(self, endpoint: str) -> None:
         while True:
-            sent = now()
             try:
-                with self.call(endpoint, _calls.STATUS, cluster_pb2.StatusRequest()) as call:
-                    status = await call.read(min(ATTEMPT, self.settings.timeout))
+                answer = await self._race_for_status(endpoint)
                 # A learned address may lead to another machine from here.
-                if endpoint not in self.settings.endpoints and status.cluster != self._name:
+                if endpoint not in self.settings.endpoints and answer.status.cluster != self._name:
                     raise Failure("", "the address belongs to another cluster")
-                return self._record(endpoint, Answer(status, sent, now()))
+                return self._record(endpoint, answer)
             except Closed:
                 return
             except Failure as failure:
                 if failure.reason != INTERRUPTED:
                     self._failures[endpoint] = failure.with_traceback(None)
                     return self.demote(endpoint)
+
+    async def _race_for_status(self, endpoint: str) -> Answer:
+        """While no endpoint answers, one that may be a balancer gets further questions beside the first."""
+        questions: dict[asyncio.Task[cluster_pb2.StatusResponse], Call[cluster_pb2.StatusResponse]] = {}
+        newest: float | None = None
+        try:
+            while not (answered := next((one for one in questions if one.done() and has_result(one)), None)):
+                if questions and (first := next(iter(questions))).done():
+                    first.result()
+                pace = max(_ASK_AGAIN, 2 * self.pool.round_trip)
+                if newest is None or (now() >= newest + pace and not self._answers and endpoint not in self.direct):
+                    call = self.call(endpoint, _calls.STATUS, cluster_pb2.StatusRequest(), newer_than=newest)
+                    question = self.runtime.spawn(call.read(min(ATTEMPT, self.settings.timeout)))
+                    question.add_done_callback(has_result)
+                    questions[question], newest = call, call.began
+                waiting = [one for one in questions if not one.done()]
+                await asyncio.wait(waiting, timeout=pace, return_when=asyncio.FIRST_COMPLETED)
+            answer = Answer(answered.result(), questions[answered].began, now())
+            if answer.is_ready:
+                self.pool.prefer(questions[answered].connection)
+                for call in questions.values():
+                    if not call.connection.has_heard:
+                        call.connection.close()
+            return answer
+        finally:
+            for question, call in questions.items():
+                question.cancel()
+                call.close()
 
     def _record(self, endpoint: str, answer: Answer) -> None:
         self._answers[endpoint] = answer
@@ -209,6 +273,7 @@ class Nodes:
         for member in answer.status.members:
             with contextlib.suppress(Invalid):
                 addresses += endpoints_of(member.client_address)
+        self.direct = {address for address in addresses if addresses.count(address) == 1}
         # Behind a tunnel or a port mapping, the members' own addresses may lead to another cluster.
         if not answer.is_ready or asked not in addresses:
             return

@@ -3,6 +3,7 @@
 import asyncio
 import math
 from collections.abc import Callable
+from typing import Any
 
 from google.protobuf.message import Message
 
@@ -56,7 +57,7 @@ class Retry:
                 try:
                     return await call.read(self.patience)
                 except Failure as failure:
-                    self.note(call.endpoint, failure)
+                    self.note(call, failure)
 
     async def attempt(self, make: Callable[[], tuple[Method[Response], Message]]) -> Call[Response]:
         """Sends the call to the next node. `make` runs at that moment."""
@@ -112,17 +113,17 @@ class Retry:
             self._objection = objection
         return self._nodes.is_settled
 
-    def note(self, endpoint: str, failure: Failure, may_end: bool = True) -> None:
+    def note(self, call: Call[Any], failure: Failure, may_end: bool = True) -> None:
         """Raises the caller's error if the failure is final."""
         if failure.final and may_end:
             raise failure.final(str(failure), failure.reason) from None
-        failure = failure.with_traceback(None)
+        endpoint, failure = call.endpoint, failure.with_traceback(None)
         if failure.reason == INTERRUPTED:
             self._failures.setdefault(endpoint, failure)
         else:
             self._failures[endpoint] = failure
             self._tried.add(endpoint)
-            self._nodes.demote(endpoint, failure)
+            self._nodes.avoid(call, failure)
 
     def note_answer(self) -> None:
         """A stream that was answered once is repeated without a time limit."""

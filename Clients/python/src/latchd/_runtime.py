@@ -21,6 +21,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any, Protocol, TypeVar
 
 from ._hosts import Bell, Log, check_host, native, start_thread
+from ._way import Way
 
 T = TypeVar("T")
 
@@ -45,18 +46,34 @@ class Lane:
         self.backlog: collections.deque[tuple[Callable[..., object], tuple[object, ...]]] = collections.deque()
 
 
+def _selector(way: Way) -> selectors.BaseSelector:
+    # A forked child would share an epoll descriptor, but poll has none.
+    base: Any = selectors.PollSelector if hasattr(select, "poll") else selectors.SelectSelector
+
+    class Selector(base):  # type: ignore[misc]
+        if hasattr(select, "poll"):
+            _selector_cls = native("select", "poll")
+
+        def select(self, timeout: float | None = None) -> Any:
+            way.rest(timeout)
+            events = super().select(timeout)
+            # An answer that has come during a stop is read before a timer calls it late.
+            if way.claim() and way.races and not events:
+                events = super().select(0)
+            return events
+
+    return Selector()
+
+
 class Loop(asyncio.SelectorEventLoop):
-    """Runs the lanes in slices. Renewals and deadlines stand behind no backlog, so they wait for one turn at most."""
+    """Runs the lanes in slices. Renewals and deadlines stand behind no other work, so they wait one turn at most."""
 
     def __init__(self) -> None:
-        self.answers, self.releases, self.calls, self.writes = lanes = Lane(), Lane(), Lane(), Lane()
+        self.renewals, self.answers, self.releases, self.calls, self.writes = lanes = [Lane() for _ in range(5)]
         self._lanes = {id(lane.context): lane for lane in lanes}
         self._woken: dict[asyncio.AbstractEventLoop, list[asyncio.Future[None]]] = {}
-        # A forked child would share an epoll descriptor, but poll has none.
-        selector: Any = selectors.SelectSelector
-        if hasattr(select, "poll"):
-            selector = type("Selector", (selectors.PollSelector,), {"_selector_cls": native("select", "poll")})
-        super().__init__(selector())
+        self.way = Way(now)
+        super().__init__(_selector(self.way))
         self.set_debug(False)
         self._dummy = asyncio.Handle(print, (), self)
 

@@ -39,7 +39,7 @@ class Session(Lease):
 
     async def take(self, wish: Wish, limit: float, on_wait: Callable[[], None]) -> Participant:
         one = await super().take(wish, limit, on_wait)
-        one.asking = self._spawn(self._watch_place(one), self.runtime.loop.answers)
+        one.asking = self.spawn(self._watch_place(one), self.runtime.loop.answers)
         try:
             if wish.value:
                 await self.publish(one, wish.value)
@@ -82,10 +82,10 @@ class Session(Lease):
     def _owner(self, one: Participant) -> wire.PublishRequest:
         return wire.PublishRequest(session=self._session)
 
-    def _renewal(self) -> wire.KeepAliveRequest:
-        return wire.KeepAliveRequest(sessions=[self._session])
+    def _renewal(self, number: int) -> wire.KeepAliveRequest:
+        return wire.KeepAliveRequest(sequence=number, sessions=[self._session])
 
-    def _receive(self, answer: wire.KeepAliveResponse, sent: float) -> None:
+    def _receive(self, answer: wire.KeepAliveResponse) -> tuple[str, int]:
         life, rules = answer.sessions[0] if answer.sessions else wire.SessionLife(), self.rules
         state, cause = LIVES.get(life.state, "jeopardy"), CAUSES.get(life.cause, "ended").replace("expired", "ended")
         if life.denied or state == "alive":
@@ -93,7 +93,7 @@ class Session(Lease):
         if state == "alive":
             for member in list(rules.members.values()):
                 rules.shows(now(), member, life.fencing_token, life.index, cause)
-        rules.renewed(now(), hash(sent), sent, state, life.valid_for_ms / 1000)
+        return state, life.valid_for_ms
 
     def _drop(self, one: Participant) -> None:
         super()._drop(one)

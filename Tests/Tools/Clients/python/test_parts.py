@@ -8,6 +8,7 @@ import unittest
 
 import hpack
 import latchd
+from hyperframe.frame import GoAwayFrame, PingFrame, SettingsFrame
 
 PATIENCE = 20
 
@@ -41,10 +42,9 @@ class Parts(unittest.TestCase):
         async def connections(round_trips):
             pool, used = calls.Pool(runtime, None), []
             for pool.round_trip in round_trips:
-                call = pool.call(endpoint, calls.ACQUIRE, calls.wire.AcquireRequest(), ())
+                call = latchd._connection.Call(pool.usual(endpoint, calls.ACQUIRE, True), calls.ACQUIRE, b"", ())
                 with call, self.assertRaisesRegex(latchd._errors.Failure, "no answer in time"):
                     await call.read(0.01)
-                pool.retire(endpoint, latchd._runtime.now())
                 used.append(call.connection)
             pool.close()
             return [used.index(connection) for connection in used]
@@ -61,6 +61,16 @@ class Parts(unittest.TestCase):
                 near.encoder.header_table_size = plain.header_table_size = chance.choice((100, 4096))
             block = near.encoder.encode(headers)
             self.assertEqual((block, far.decoder.decode(block, raw=True)), (plain.encode(headers), headers))
+
+    def test_frames_count_after_a_goaway_wherever_the_bytes_are_cut(self):
+        frames = SettingsFrame(), GoAwayFrame(0, 7, 0, b"bye"), PingFrame(0, b"\7" * 8)
+        data = b"".join(frame.serialize() for frame in frames)
+        for cut in range(len(data)):
+            near = latchd._http2.Http2()
+            near.initiate_connection()
+            _, goaway, ping = near.events_of(data[:cut]) + near.events_of(data[cut:])
+            self.assertEqual((goaway.last_stream_id, ping.ping_data), (7, b"\7" * 8))
+        self.assertRaisesRegex(ValueError, "bytes", near.events_of, b"\xff" * 9)
 
     def test_the_pauses_before_joining_again_grow_and_start_anew(self):
         rejoin, at, pauses = latchd._rules.Rejoin(), 0, []
