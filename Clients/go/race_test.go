@@ -3,7 +3,6 @@ package latchd
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"reflect"
 	"sync"
@@ -13,6 +12,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"example.com/latchd/internal/rules"
 	pb "example.com/latchd/latchdv1"
 )
 
@@ -127,7 +127,12 @@ func TestRenewalsTryEachAddressOfANameAndTheCallsFollow(t *testing.T) {
 	s.name("first", "second", "::3")
 	s.freeze("first")
 	s.freeze("second")
-	awaitRenewal(t, client, grant)
+	// The pings of gRPC would free the waiters too, but only after 300 of these renewals.
+	for renewals := 0; len(results) < waiters; renewals++ {
+		if awaitRenewal(t, client, grant); renewals == 50 {
+			t.Fatal("the waiters have not followed")
+		}
+	}
 	for i := 0; i < waiters; i++ {
 		must(t, next(t, results))
 	}
@@ -218,14 +223,23 @@ func TestCrowdWithoutALeaderSharesItsNewConnections(t *testing.T) {
 	f.onAcquire(func(_ *pb.AcquireRequest, stream acquireStream) error {
 		return refuse(stream.Context(), codes.Unavailable, "no-leader", "")
 	})
-	before, began := len(s.dialed()), now()
-	for i := 0; i < 80; i++ {
-		go client.Acquire(ctx, fmt.Sprint(i))
+	before := len(s.dialed())
+	go client.Acquire(ctx, "b")
+	until(t, client, func() bool { return len(s.dialed()) > before })
+
+	// In the worst order, each call fails before the next one begins.
+	client.mu.Lock()
+	defer client.mu.Unlock()
+	n, used, began := client.cluster.nodes[0], map[*connection]bool{}, now()
+	for i := 0; i < 600; i++ {
+		conn, err := client.connect(n, programLane)
+		must(t, err)
+		used[conn] = true
+		client.blame(n, conn, now(), &Error{status: rules.Failure{Reason: "no-leader"}})
+		n.free(conn)
 	}
-	until(t, client, func() bool { return len(s.dialed()) >= before+8 })
-	// Each of the two lanes may dial ten times a second.
-	if dials, most := len(s.dialed())-before, 2*int(1+(now()-began)/(100*time.Millisecond)); dials > most {
-		t.Errorf("%d dials, not at most %d", dials, most)
+	if most := 1 + int((now()-began)/(100*time.Millisecond)); len(used) > most {
+		t.Errorf("%d connections, not at most %d", len(used), most)
 	}
 }
 
