@@ -18,7 +18,8 @@ SEED ?=
 SEEDS ?= 20000
 MINUTES ?= 10
 RELEASED ?=
-FROM ?= $(if $(RELEASED),$(RELEASED),f88f290 25dce99e 8e0d2f68)
+RELEASES := f88f290 25dce99e 8e0d2f68
+FROM ?= $(if $(RELEASED),$(lastword $(RELEASES)),$(RELEASES))
 ETCD ?=
 TEST_FLAGS ?=
 
@@ -86,13 +87,14 @@ chaos: release ## Real nodes and clients, real faults, checked histories, for MI
 	.build/release/latchchaos --latchd .build/release/latchd --minutes $$(awk 'BEGIN { print $(MINUTES) * 0.7 }') --whole
 	Tests/Tools/Holders/run --bin .build/release --minutes $$(awk 'BEGIN { print $(MINUTES) * 0.3 }')
 
-upgrade: release ## From each release to this tree and back, under load; FROM=25dce99e selects
+upgrade: release ## From each release to this tree and back, and its programs on today's libraries; FROM=25dce99e selects
 	@.ci/setup upgrade
 	@set -e; for commit in $(FROM); do \
 		echo "== from $$commit"; \
 		$(if $(RELEASED),,.ci/build-released $$commit release;) \
-		Tests/Tools/Upgrade/upgrade.py --old $(or $(RELEASED),.build-$$commit/release) --new .build/release; \
+		Tests/Tools/Upgrade/upgrade.py --old $(or $(RELEASED),.build-$$commit/release) --new .build/release $$commit; \
 	done
+	Tests/Tools/Upgrade/old_programs.py --bin .build/release $(FROM)
 
 clients: build ## The libraries for Swift, Go and Python in every scenario, with real nodes
 	Tests/Tools/Clients/run .build/debug
@@ -144,4 +146,4 @@ service: package ## Install the package under a real systemd, and try every serv
 	@[ "$$(id -u)" -eq 0 ] || sudo=sudo; $$sudo Tests/Tools/Service/service.sh
 
 clean: ## Remove what was built
-	rm -rf .build .build-f88f290 .build-25dce99e .build-8e0d2f68 .build-released .build-lint .build-go
+	rm -rf .build $(RELEASES:%=.build-%) .build-released .build-lint .build-go

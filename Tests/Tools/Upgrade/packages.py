@@ -8,24 +8,25 @@ from harness import ROOT
 from harness.team import Runner
 from mixed_cluster import PATIENCE, expect, until
 
-# The newest release. f88f290 has no packages.
-RELEASE = "25dce99e"
+# 0.1 has no packages, so those of 0.2 meet its nodes.
+PACKAGES_OF = {"f88f290": "25dce99e"}
 TTL_MS = 10_000
 
 
-def released_tree():
+def released_tree(commit):
     """Unpacks the packages and their runners from the history."""
-    tree = ROOT / f".build-{RELEASE}" / "packages"
+    commit = PACKAGES_OF.get(commit[:7], commit)
+    tree = ROOT / f".build-{commit}" / "packages"
     tree.mkdir(parents=True, exist_ok=True)
-    archive = subprocess.check_output(["git", "archive", RELEASE, "Clients", "Tests/Tools"], cwd=ROOT)
+    archive = subprocess.check_output(["git", "archive", commit, "Clients", "Tests/Tools"], cwd=ROOT)
     subprocess.run(["tar", "-x", "-C", tree], input=archive, check=True)
     return tree
 
 
-def build_runners():
+def build_runners(commit):
     """Installs and compiles the packages. Returns the command of each runner, by its kind and language."""
     commands = {}
-    for kind, tree in (("old", released_tree()), ("new", ROOT)):
+    for kind, tree in (("old", released_tree(commit)), ("new", ROOT)):
         tools, go = tree / "Tests" / "Tools", tree / ".build" / "upgrade-go-runner"
         python = subprocess.check_output([tools / "Python" / "environment", "upgrade", "latchd"], text=True).strip()
         subprocess.run([tools / "Clients" / "go" / "build", go], check=True)

@@ -213,11 +213,12 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     for kind in KINDS:
         parser.add_argument(f"--{kind}", required=True, help=f"the folder of the {kind} latchd and latchctl")
+    parser.add_argument("commit", help="the release whose packages are the old ones")
     folders = vars(parser.parse_args())
     os.environ["SWIFT_BACKTRACE"] = "enable=no"
     # It is for another cluster.
     os.environ.pop("LATCHCTL_TLS", None)
-    runners = build_runners()
+    runners = build_runners(folders.pop("commit"))
     with MixedCluster(folders) as cluster:
         try:
             Story(cluster, runners).play()
