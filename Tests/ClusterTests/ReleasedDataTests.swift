@@ -238,4 +238,67 @@ struct ReleasedDataTests {
             try await expectReleasedRules(in: cluster)
         }
     }
+
+    // MARK: 8e0d2f68
+
+    private func expectPastDrains(_ client: LatchCluster, _ part: String) async throws {
+        for (name, isPreempted) in [("service", false), ("leader", true)] {
+            let terms = try await client.history("\(part)-\(name)").terms.prefix(2)
+            #expect(terms.map(\.drainEnd) == [.inTime, .forced])
+            #expect(terms.map(\.isPreempted) == [isPreempted, isPreempted])
+        }
+        let readers = try await client.history("\(part)-catalog").terms
+        #expect(readers.map(\.isShared) == [true, true, true])
+    }
+
+    @Test(
+        "readers, groups, drains and pauses go on from a snapshot of layout 9 and its log",
+        arguments: [false, true])
+    func dataWithModes(finishesUpgrade: Bool) async throws {
+        try await TestCluster.withCluster(of: 1) { cluster in
+            let client = try await start(
+                cluster, from: "8e0d2f68/data-9", index: 431, digest: "41b0d17e")
+            #expect(try await client.nodeStatus().level == 3)
+            for part in ["early", "late"] {
+                let crashing = try await client.latch("\(part)-crashing")
+                #expect(crashing.participants == ["humble", "urgent"])
+                #expect(crashing.priorityPause > .zero && crashing.drains.isEmpty)
+            }
+            if finishesUpgrade {
+                let finished = try await Tool(cluster).run(["upgrade", "--finish"])
+                #expect(finished.code == 0, "\(finished.text)")
+            }
+            for part in ["early", "late"] {
+                try await expectPastDrains(client, part)
+                let catalog = try await client.latch("\(part)-catalog")
+                #expect(catalog.participants == ["reader-1", "reader-2", "writer", "reader-3"])
+                #expect(catalog.isShared && catalog.holders.map(\.slot) == [1, 2])
+                let invoices = try await client.latch("\(part)-invoices")
+                #expect(invoices.participants == ["both", "blocked"])
+                #expect(invoices.mode(at: 1).groupSize == 2)
+                let service = try await client.latch("\(part)-service").drains
+                #expect(service.map(\.kind) == [.handOver] && service.first?.successor == "four")
+                let leader = try await client.latch("\(part)-leader")
+                #expect(leader.drains.map(\.kind) == [.preemption])
+                let token = try #require(leader.fencingToken)
+                let next = try await client.evict("high", from: leader.name, fencingToken: token)
+                #expect(next.holder == "highest" && next.drains.isEmpty)
+            }
+        }
+    }
+
+    @Test("a backup of layout 9 is restored without holders, and with the drains in its history")
+    func backupWithModes() async throws {
+        try await TestCluster.withCluster(of: 1) { cluster in
+            let client = try await start(
+                cluster, from: "8e0d2f68/backup.latch", index: 431, digest: "41b0d17e")
+            #expect(try await client.nodeStatus().level == 3)
+            let latches = try await client.allLatches()
+            #expect(latches.count == 39)
+            #expect(latches.allSatisfy { $0.participants.isEmpty && $0.drains.isEmpty })
+            try await expectPastDrains(client, "late")
+            let grant = try await client.withLatch("late-leader") { $0 }
+            #expect(grant.term == 4 && grant.fencingToken > 431)
+        }
+    }
 }
