@@ -350,6 +350,7 @@ let package = Package(
             dependencies: [
                 "ConsoleOutput", "LatchAPI", "LatchClient", "latchctl", "CommandGuard",
                 "SeededRandom", "GRPCEdge", "LocalMachine", "ClusterHarness",
+                "CertificateAuthority", "Sockets",
                 arguments, grpcCore, logging, nioCore, nioPosix, protobuf,
             ],
             swiftSettings: strict),

@@ -3,6 +3,7 @@ import LatchAPI
 import LocalMachine
 import NIOCore
 import NIOPosix
+import Sockets
 import SwiftProtobuf
 import Synchronization
 
@@ -56,9 +57,11 @@ final class ScriptedNode: Sendable {
 
     /// Begins to listen as a node of a cluster. It always has the same port.
     func start(
-        as cluster: String = "test", on group: MultiThreadedEventLoopGroup = .singleton
+        as cluster: String = "test", on group: MultiThreadedEventLoopGroup = .singleton,
+        showing credentials: LiveCredentials? = nil
     ) async throws {
         var settings = EdgeSettings(endpoint: .loopback(port: seen.port))
+        settings.credentials = credentials
         settings.addressee = Addressee(
             field: "latchd-cluster", name: cluster,
             refusal: GRPCStatus(.failedPrecondition, "another cluster"),
