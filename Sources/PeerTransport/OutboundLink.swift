@@ -59,6 +59,13 @@ final class OutboundLink {
 
     var isUp: Bool { connection != nil }
 
+    var isConnecting: Bool {
+        switch state {
+        case .dialling, .handshaking: true
+        case .idle, .waiting, .up, .stopped: false
+        }
+    }
+
     /// The newest level that the peer knows. Nil if the link is not up.
     var level: UInt8? { connection?.level }
 

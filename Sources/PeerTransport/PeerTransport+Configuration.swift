@@ -1,4 +1,4 @@
-import NIOCore
+package import NIOCore
 package import RaftCore
 package import Sockets
 
@@ -63,7 +63,10 @@ extension PeerTransport {
         /// lower.
         package var maximumQueuedBytesPerPeer = 16 << 20
         /// The time limit for the handshake after a connection is accepted (N10).
-        package var handshakeTimeoutMilliseconds: UInt64 = 2_000
+        package var handshakeTimeoutMilliseconds: UInt64
+        /// The time for which a silent rival counts. One that runs connects about once a second,
+        /// or as often as a slow link allows.
+        var rivalMemoryMilliseconds: UInt64
         /// The delay before the second attempt, and the longest delay. It doubles, with jitter.
         package var reconnectDelayMilliseconds: ClosedRange<UInt64> = 10...1_000
         /// The time after which the transport reports a continuing problem with a peer.
@@ -79,7 +82,7 @@ extension PeerTransport {
         package var maximumUnauthenticatedConnectionsPerAddress = 16
         /// Tests raise these two, so that a busy machine reaches no time limit.
         var ticksPerLinkTimeout: UInt64 = 4
-        var longestAttemptMilliseconds: UInt64 = 1_000
+        var longestAttemptMilliseconds: UInt64 = PeerTransport.longestAttemptMilliseconds
 
         package init(
             clusterID: UInt64, clusterName: String, serverID: ServerID, peers: [Peer],
@@ -92,8 +95,16 @@ extension PeerTransport {
             self.endpoint = endpoint
             self.memberDigest = memberDigest
             self.linkTimeoutMilliseconds = linkTimeoutMilliseconds
+            let attempt: UInt64 = min(
+                linkTimeoutMilliseconds, PeerTransport.longestAttemptMilliseconds)
+            handshakeTimeoutMilliseconds = max(2_000, attempt)
+            rivalMemoryMilliseconds = max(3_000, attempt)
         }
     }
+
+    /// The limits of a handshake grow with the link timeout, which is many round trips. This bound
+    /// keeps a stranger from staying for long, and allows for a round trip of several seconds.
+    static let longestAttemptMilliseconds: UInt64 = 10_000
 }
 
 extension PeerTransport.Configuration {
@@ -107,7 +118,7 @@ extension PeerTransport.Configuration {
     /// The time limit for a peer to accept a connection, and again to answer the Hello. A slower
     /// peer could not keep the link up. After a lost packet, a new attempt beats the system's
     /// retry.
-    var attemptTimeout: TimeAmount {
+    package var attemptTimeout: TimeAmount {
         .bounded(milliseconds: min(max(linkTimeoutMilliseconds, 500), longestAttemptMilliseconds))
     }
 

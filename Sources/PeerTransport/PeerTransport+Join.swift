@@ -78,10 +78,12 @@ extension PeerTransport {
     /// - Throws: The reason why there is no answer.
     package static func ask(
         _ node: UInt16, at endpoint: Endpoint, _ request: JoinRequest,
-        credentials: Credentials?, on loop: any EventLoop
+        credentials: Credentials?, linkTimeoutMilliseconds: UInt64, on loop: any EventLoop
     ) async throws -> JoinAnswer {
-        try await ClientBootstrap.ask(
-            endpoint, on: loop, within: .seconds(5),
+        // This node connects, the member connects back, and the cluster decides.
+        let steps: UInt64 = 3 * min(linkTimeoutMilliseconds, longestAttemptMilliseconds)
+        return try await ClientBootstrap.ask(
+            endpoint, on: loop, within: .bounded(milliseconds: max(5_000, steps)),
             tls: { credentials.map { TLSHandler(diallingWith: $0, to: node, at: endpoint) } },
             { try $0.addHandler(JoinHandler(request, $1)) })
     }

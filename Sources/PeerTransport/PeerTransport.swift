@@ -122,6 +122,12 @@ package final class PeerTransport: @unchecked Sendable {
         return mainLinks[server]?.level
     }
 
+    /// Whether an attempt to connect to some peer has not ended yet.
+    package var isConnecting: Bool {
+        loop.assertInEventLoop()
+        return mainLinks.values.contains { $0.isConnecting }
+    }
+
     /// Closes all connections with `server`. Both sides then reconnect.
     package func disconnect(_ server: ServerID) {
         loop.assertInEventLoop()

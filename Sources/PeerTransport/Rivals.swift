@@ -30,8 +30,6 @@ struct RivalTable {
         var metAt: NIODeadline
     }
 
-    /// A rival that runs connects about once a second.
-    private static let memory: TimeAmount = .seconds(3)
     /// An outlived or dismissed node ends at its first refusal, so it has fewer contacts.
     private static let contactsOfLasting: Int = 3
 
@@ -61,8 +59,8 @@ struct RivalTable {
         return entry.contacts < Self.contactsOfLasting
     }
 
-    mutating func forgetSilent(at now: NIODeadline) {
-        entries = entries.filter { now - $0.value.metAt < Self.memory }
+    mutating func forgetSilent(for time: TimeAmount, at now: NIODeadline) {
+        entries = entries.filter { now - $0.value.metAt < time }
     }
 }
 
@@ -119,7 +117,8 @@ extension PeerTransport {
     }
 
     func reportRivals() {
-        rivalTable.forgetSilent(at: .now())
+        rivalTable.forgetSilent(
+            for: .bounded(milliseconds: configuration.rivalMemoryMilliseconds), at: .now())
         let rivals = rivalTable.rivals
         guard rivals != reportedRivals else { return }
         reportedRivals = rivals

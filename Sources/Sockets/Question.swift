@@ -22,7 +22,7 @@ extension ClientBootstrap {
             promise.fail(ConnectFailure(ChannelError.connectTimeout(limit)))
         }
         let connecting = ClientBootstrap(group: loop)
-            .connectTimeout(min(limit, .seconds(2)))
+            .connectTimeout(min(limit, max(.seconds(2), .nanoseconds(limit.nanoseconds / 3))))
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     let pipeline = channel.pipeline.syncOperations

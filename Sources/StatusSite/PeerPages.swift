@@ -8,7 +8,6 @@ import Sockets
 /// The status of the other members, read from their sites. The site asks them at most once a
 /// second, and only while the page is open somewhere.
 enum PeerPages {
-    private static let patience = TimeAmount.milliseconds(700)
     /// The largest accepted answer. The status of a node is much smaller.
     private static let maximumBytes = 64 << 10
 
@@ -16,7 +15,10 @@ enum PeerPages {
     static func read(
         _ members: [Member], _ group: any EventLoopGroup, _ settings: SiteSettings
     ) async -> [UInt16: NodePicture] {
-        await withTaskGroup(of: NodePicture?.self) { tasks in
+        // With a longer wait, the page would call its own node's figures stale.
+        let patience: TimeAmount = .milliseconds(
+            Int64(min(max(settings.linkTimeoutMilliseconds, 700), 2_200)))
+        return await withTaskGroup(of: NodePicture?.self) { tasks in
             for member in members {
                 guard let page = Endpoint(member.status) else { continue }
                 let id = member.id

@@ -15,6 +15,8 @@ package struct SiteSettings: Sendable {
     package var servesStrangers = false
     /// The number of connections that may be open at once.
     package var maximumConnections: Int = 256
+    /// That of the links between the nodes. Over slow ones, the other sites get more time.
+    package var linkTimeoutMilliseconds: UInt64 = 0
     /// The time in which the node's loop must answer. Tests raise it.
     var patience: TimeAmount = Health.patience
 

@@ -74,7 +74,7 @@ struct Joiner {
             do {
                 let answer = try await PeerTransport.ask(
                     asked.node, at: asked.endpoint, request, credentials: credentials?.current,
-                    on: loop)
+                    linkTimeoutMilliseconds: configuration.linkTimeoutMilliseconds, on: loop)
                 switch answer {
                 case .admitted(let id, let founders, let text):
                     logger.notice(
@@ -118,6 +118,11 @@ struct Joiner {
 }
 
 extension NodeConfiguration {
+    /// Detects a dead link within two election timeouts, without waiting for TCP (N8).
+    var linkTimeoutMilliseconds: UInt64 {
+        UInt64(2 * tuning.raft.electionTimeoutMilliseconds.lowerBound)
+    }
+
     /// The addresses of the members in this file, by number.
     var addresses: [UInt16: RaftCore.Member] {
         Dictionary(

@@ -33,6 +33,7 @@ extension Server {
         guard let address = configuration.statusListen else { return nil }
         var settings = SiteSettings(
             endpoint: address, cluster: configuration.cluster, version: latchdVersion)
+        settings.linkTimeoutMilliseconds = configuration.linkTimeoutMilliseconds
         let clients = configuration.tuning.limits.clientConnections
         settings.maximumConnections = DescriptorLimit.shares(wanted: clients).site
         settings.credentials = credentials

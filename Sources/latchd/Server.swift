@@ -313,9 +313,7 @@ struct Server: Service {
             serverID: identity.serverID, peers: peers,
             endpoint: configuration.peerListen,
             memberDigest: identity.life,
-            // Detects a dead link within two election timeouts, without waiting for TCP (N8).
-            linkTimeoutMilliseconds: UInt64(
-                2 * configuration.tuning.raft.electionTimeoutMilliseconds.lowerBound))
+            linkTimeoutMilliseconds: configuration.linkTimeoutMilliseconds)
         transport.formerLives = identity.formerLives
         transport.disk = identity.disk
         transport.introduction = introduction(of: identity)

@@ -130,6 +130,7 @@ func configuration(
     configuration.handshakeTimeoutMilliseconds = hour
     configuration.snapshotLinkTimeoutMilliseconds = 24 * hour
     configuration.snapshotIdleMilliseconds = hour
+    configuration.rivalMemoryMilliseconds = 3_000
     configuration.troubleMilliseconds = hour
     change(&configuration)
     return configuration

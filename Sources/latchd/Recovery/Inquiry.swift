@@ -60,10 +60,10 @@ final class Inquiry: @unchecked Sendable {
         }
         let inquiry = Inquiry(identity.serverID, position)
         let loop = MultiThreadedEventLoopGroup.singleton.next()
+        let links: PeerTransport.Configuration = server.transportConfiguration(
+            of: identity, peers: peers)
         let transport = PeerTransport(
-            configuration: server.transportConfiguration(of: identity, peers: peers),
-            loop: loop,
-            onEvent: { inquiry.handle($0) })
+            configuration: links, loop: loop, onEvent: { inquiry.handle($0) })
         inquiry.transport = transport
         do {
             try await transport.start()
@@ -72,11 +72,15 @@ final class Inquiry: @unchecked Sendable {
                 .addressUnavailable, "peer port: \(error). If this node runs, stop it first")
         }
         let end = ContinuousClock.now + patience
-        while ContinuousClock.now < end {
+        // A member behind a slow link must not count as dead. Each side connects and says hello.
+        let slowEnd: ContinuousClock.Instant =
+            .now + .nanoseconds(4 * links.attemptTimeout.nanoseconds)
+        while ContinuousClock.now < max(end, slowEnd) {
             try? await Task.sleep(for: pause)
             let isDone = try? await loop.submit {
                 inquiry.askAgain()
                 return inquiry.result.answered.count == peers.count
+                    || ContinuousClock.now >= end && !inquiry.expectsMore
             }.get()
             if isDone == true { break }
         }
@@ -115,6 +119,14 @@ final class Inquiry: @unchecked Sendable {
         default:
             break
         }
+    }
+
+    /// Whether a connection or an answer is on its way.
+    private var expectsMore: Bool {
+        transport?.isConnecting == true
+            || result.alive.subtracting(result.answered).contains {
+                transport?.isConnected($0) == true
+            }
     }
 
     /// Asks those that live and have not answered. Their own links may come up later.
