@@ -83,7 +83,7 @@ mutants: setup ## Prove the tests: every deliberate bug must be noticed
 chaos: release ## Real nodes and clients, real faults, checked histories, for MINUTES=10
 	@.ci/setup chaos
 	@.ci/build -c release --product latchchaos
-	@.ci/build -c release --product latchbench
+	@.ci/build -c release --product latchworker
 	.build/release/latchchaos --latchd .build/release/latchd --minutes $$(awk 'BEGIN { print $(MINUTES) * 0.7 }') --whole
 	Tests/Tools/Holders/run --bin .build/release --minutes $$(awk 'BEGIN { print $(MINUTES) * 0.3 }')
 

@@ -199,6 +199,9 @@ let package = Package(
         .executableTarget(
             name: "latchbench", dependencies: ["LatchClient"], path: "Tests/Tools/Bench/latchbench",
             swiftSettings: strict),
+        .executableTarget(
+            name: "latchworker", dependencies: ["LatchClient"],
+            path: "Tests/Tools/Workers/latchworker", swiftSettings: strict),
         .target(
             name: "FaultyDisk",
             dependencies: ["RaftCore", "RaftStorage", "CSQLite"],

@@ -96,7 +96,7 @@ def basics(stage):
     team.take("short", wait=0.3)
     team.fails("short", "busy")
     expect("the wait took its time", time.monotonic() - began >= 0.29)
-    team.take("quitter")
+    team.take("quitter", options="again")
     stage.queue_is(team, "a", "quitter")
     team.release("quitter")
     team.take("b")

@@ -1,17 +1,6 @@
 """Judges the records of one round.
 
-A record is a line `TIME JOB WORD ARGUMENT…`. TIME is CLOCK_BOOTTIME in nanoseconds, and JOB is `KIND-TEAM.NUMBER`.
-
-    of a worker                 meaning
-    begin LATCH SLOT TOKEN…     the work has got a grant; a group has these three words for each latch
-    work                        after TIME, the work saw no signal of a loss
-    step PROMISE                the same, and the grant said that it is valid, at least until PROMISE
-    lost                        the work has seen the signal of a loss, or its cancellation
-    draining                    the work has seen the request to drain
-    end                         the work has ended; the release comes next
-    released                    the call that took the latch has returned
-    done [COUNT]                the job is over; COUNT calls or children have succeeded
-    error TEXT, crash TEXT      an error that the job outlasts; something that must never happen
+../Workers/README.md has the records of a worker. JOB is `KIND-TEAM.NUMBER`.
 
     of the driver               meaning
     take WORD…, cancel          comes before the command, and has its words

@@ -12,11 +12,10 @@ import time
 from collections import Counter
 
 from checker import History
-from harness import PATIENCE, calm_nodes
+from harness import PATIENCE, ROOT, calm_nodes
+from harness.team import WORKERS
 from scenes import KINDS, ONLY, OUTER_FAULTS, OWN_FAULTS, Round
-from workers import HERE
 
-ROOT = os.path.normpath(os.path.join(HERE, "..", "..", ".."))
 # A scene begins its faults from the left, and undoes them from the right.
 SHORT = "pipe+handler+fork+burst,pause+close+node_kill,kill+node_stop,cancel+cut,stop+node_restart,pipe+silence,preempt+quorum"
 
@@ -32,7 +31,6 @@ def scenes_of(options, dice):
 def run_round(options, seed):
     """Returns whether the round has passed."""
     scenes, folder = scenes_of(options, random.Random(seed)), f"{options.failures}/holders-{seed}"
-    scenes = [kept for scene in scenes if (kept := [one for one in scene if options.has_modes or one != "preempt"])]
     # Handshakes and elections would overload debug nodes on a busy machine.
     nodes = calm_nodes(options.bin, is_secure=seed % 2 == 1 and not options.short)
     nodes.settings = nodes.settings if options.short else ""
@@ -70,7 +68,7 @@ def run_round(options, seed):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--bin", required=True, help="the folder of latchd, latchctl and latchbench")
+    parser.add_argument("--bin", required=True, help="the folder of latchd, latchctl and latchworker")
     parser.add_argument("--minutes", type=float, default=0, help="begin new rounds for so long; default: one round")
     parser.add_argument("--short", action="store_true", help="few scenes, with all faults but black_hole")
     parser.add_argument("--seed", type=int, default=random.randrange(10**9))
@@ -79,19 +77,17 @@ def main():
     parser.add_argument("--ttl", type=float, help="in seconds; default: 3, and 5 in the short round")
     parser.add_argument("--burst", type=int, default=2000, help="the calls of one worker's burst")
     parser.add_argument("--patience", type=float, default=2 * PATIENCE, help="the seconds to wait for an event")
-    parser.add_argument("--clients", default=f"{ROOT}/Clients", help="the folder of the packages for Python and Go")
+    parser.add_argument("--clients", default=f"{ROOT}/Clients", help="the folder of the packages for Python and Go, from 0.3 on")
     parser.add_argument("--failures", default=f"{ROOT}/.build", help="the folder for the records of a failed round")
     options = parser.parse_args()
     # On starved nodes a call takes a second, and no grant of 3 s would begin.
     options.ttl = options.ttl or (5 if options.short else 3)
-    # Other packages are released ones, which have no modes.
-    options.has_modes = options.clients == parser.get_default("clients")
-    if options.has_modes:
-        options.go = f"{ROOT}/.build-go/runner-holder"
-        subprocess.run([f"{ROOT}/Tests/Tools/Clients/go/build", f"{ROOT}/.build-go/runner"], check=True)
+    if options.clients == parser.get_default("clients"):
+        options.go = f"{ROOT}/.build-go/runner"
+        subprocess.run([f"{ROOT}/Tests/Tools/Clients/go/build", options.go], check=True)
     else:
         options.go = f"{ROOT}/.build-go/holder"
-        subprocess.run([f"{options.clients}/go/debian-go", "build", "-o", options.go, f"{HERE}/worker.go"], check=True)
+        subprocess.run([f"{options.clients}/go/debian-go", "build", "-o", options.go, f"{WORKERS}/worker.go"], check=True)
     # Both end the workers and nodes. A handler also keeps latchctl from inheriting an ignored SIGINT.
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.default_int_handler)

@@ -5,13 +5,13 @@ import json
 import os
 import random
 import signal
-import sys
 import time
 from collections import Counter, defaultdict
 from pathlib import Path
 
 from checker import BAIT, HARMLESS, RANKED, WITNESS, Event, longest_release
-from workers import HERE, Runs, Worker
+from harness.team import commands
+from workers import Runs, Worker
 
 PYTHON = ("threads", "asyncio")
 LIBRARIES = (*PYTHON, "go", "swift")
@@ -39,15 +39,13 @@ class Round:
         self.records, self.reader = stack.enter_context(path.open("ab", buffering=0)), stack.enter_context(path.open())
         self.unread, self.events, self.seen, self.has_crash = "", [], defaultdict(set), False
         self.numbers, self.jobs, self.traffic = itertools.count(1), {}, {}
-        python = [sys.executable, f"{HERE}/worker.py"]
-        commands = {"threads": [*python, "threads"], "asyncio": [*python, "asyncio"], "go": [options.go],
-                    "swift": [f"{nodes.programs}/latchbench", "holder"], "run": [f"{nodes.programs}/latchctl", "run"]}
+        lines = commands(nodes.programs, options.go)
         environment = dict(os.environ, PYTHONPATH=f"{options.clients}/python/src", SWIFT_BACKTRACE="enable=no")
         self.workers = []
         for kind, team in itertools.product(options.kinds, "ab"):
             make = Runs if kind == "run" else Worker
-            self.workers.append(make(f"{kind}-{team}", commands[kind], nodes, environment, folder, self.records))
-        self.witness = Worker("go-witness", commands["go"], nodes, environment, folder, self.records)
+            self.workers.append(make(f"{kind}-{team}", lines[kind], nodes, environment, folder, self.records))
+        self.witness = Worker("go-witness", lines["go"], nodes, environment, folder, self.records)
         for worker in [*self.workers, self.witness]:
             stack.callback(worker.close)
 
@@ -72,8 +70,6 @@ class Round:
     def errands(self, worker):
         """The latches of the traffic, each with its slots and options."""
         plain = [("one", 1, []), ("three", 3, [])]
-        if not self.options.has_modes:
-            return plain
         reading_group = [("book", 1, ["shared", "also=one"])] * (worker.kind != "run")
         return plain * 3 + reading_group + [
             ("book", 1, []), ("book", 1, ["shared"]), ("book", 1, ["shared"]), ("book", 1, ["also=one"]),
@@ -282,6 +278,9 @@ class Round:
         self.expect("begin or done", preemptors)
 
     def provoke_log(self, victims, fault):
+        for victim in (one for one in victims if one.kind in PYTHON):
+            # An observer logs each outage.
+            victim.send("observe", f"{victim.name}.{next(self.numbers)}", BAIT)
         baits = [self.take(victim, f"{BAIT}-{fault}", ENDLESS, len(KINDS), how="latch") for victim in victims]
         self.expect("begin", baits)
         self.nodes.latchctl("delete", f"{BAIT}-{fault}", "--force", "--yes")
@@ -303,12 +302,12 @@ class Round:
 
     def fork_fault(self, victims):
         forks = [self.start(victim, "fork", self.ttl_ms) for victim in victims if victim.kind != "run"]
-        commands = self.held_by([victim for victim in victims if victim.kind == "run"])
-        for job in commands:
+        runs = self.held_by([victim for victim in victims if victim.kind == "run"])
+        for job in runs:
             self.jobs[job].send("fork", job)
         yield
         self.expect("success", forks)
-        self.expect("child or lost or done", commands)
+        self.expect("child or lost or done", runs)
 
     def burst_fault(self, victims):
         calls = self.options.burst

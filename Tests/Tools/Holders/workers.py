@@ -1,15 +1,6 @@
 """The workers as the driver sees them. Each has its own way to the nodes, and its own pipe for standard error.
 
-A worker reads commands on standard input, and appends records to standard output, which all workers share.
-
-    take JOB LATCH SLOTS TTL_MS latch|elect|lock STEPS checks|listens [OPTION…]
-        Takes the latch until one term has had all its steps. Work that only listens asks its grant just once.
-        Work ends when it is asked to drain. The options are those of a runner in ../Clients/README.md.
-    cancel JOB                          cancels a `take`
-    close JOB                           closes the client under its work, and makes a new one
-    burst JOB CALLS LATCHES TTL_MS      takes other latches, all at once
-    fork JOB TTL_MS                     starts child processes
-    handler JOB blocks|works            Python: changes the handler of its log
+All workers append their records to one file. ../Workers/README.md has the commands and the records.
 """
 import contextlib
 import os
@@ -18,8 +9,13 @@ import subprocess
 import sys
 
 from harness import Relay
+from harness.team import WORKERS
 
-HERE = os.path.dirname(os.path.abspath(__file__))
+
+def errand(job, latch, slots, ttl, how, steps, manner, *options):
+    """The command for work that is repeated until it is whole. `how` is latch, lock or elect, `manner` checks or listens."""
+    return ["take" if how == "latch" else how, job, latch, ttl, f"slots={slots}", f"steps={steps}", "again", "yields",
+            "linger=200", *["listens"] * (manner == "listens"), *options]
 
 
 class Worker:
@@ -40,11 +36,15 @@ class Worker:
             self.command + words, stdin=subprocess.PIPE, stdout=self.records, stderr=self.stderr, bufsize=0,
             env=self.environment)
 
-    def send(self, *words):
+    def send(self, verb, *words):
+        """`take` has the arguments of `errand`."""
+        self.tell(*map(str, errand(*words) if verb == "take" else (verb, *words)))
+
+    def tell(self, *words):
         if not self.processes:
             self.spawn(self.name, [])
         with contextlib.suppress(BrokenPipeError):
-            self.processes[self.name].stdin.write(f"{' '.join(map(str, words))}\n".encode())
+            self.processes[self.name].stdin.write(f"{' '.join(words)}\n".encode())
 
     def signal(self, number):
         for process in self.processes.values():
@@ -93,22 +93,22 @@ class Runs(Worker):
         super().__init__(*arguments)
         self.cancelled, self.repetitions = set(), 0
 
-    def send(self, verb, job, *words):
+    def tell(self, verb, job, *words):
         if verb == "cancel":
             self.cancelled.add(job)
-        if verb == "take":
-            latch, slots, ttl, how, steps, manner, *options = map(str, words)
+        if verb in ("take", "lock", "elect"):
+            latch, ttl, *options = words
             flags = [word for option in options for word in self.flags(*option.split("="))]
-            others = [option.removeprefix("also=") for option in options if option.startswith("also=")]
-            self.spawn(job, [latch, "--slots", slots, "--ttl", f"{ttl}ms", "--participant", job, "--wait", "10m",
-                             *["--retry"] * (how == "elect"), *flags, "--",
-                             sys.executable, "-IS", f"{HERE}/command.py", job, steps, manner, *others])
+            self.spawn(job, [latch, "--ttl", f"{ttl}ms", "--participant", job, "--wait=10m", *["--retry"] * (verb == "elect"),
+                             *flags, "--", sys.executable, "-IS", f"{WORKERS}/command.py", job, *options])
         elif job in self.processes:
             self.processes[job].send_signal({"cancel": signal.SIGINT, "fork": signal.SIGUSR1}[verb])
 
     @staticmethod
     def flags(key, value=None):
-        return ["--preempt", f"--drain={value}ms"] if key == "preempt" else [f"--{key}={value}" if value else f"--{key}"]
+        same = dict.fromkeys(("slots", "priority", "also", "shared"), f"--{key}={value}" if value else f"--{key}")
+        return (same | {"preempt": f"--preempt --drain={value}ms", "interval": f"--min-interval={value}ms",
+                        "wait": "--if-free" if value == "0" else f"--wait={value}ms"}).get(key, "").split()
 
     def has_given_up(self):
         """Whether the log has one more latchctl whose grants all came too late for its command."""

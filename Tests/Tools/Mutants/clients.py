@@ -33,7 +33,7 @@ CHECKS = {
         **{name: f'"$python" {TOOLS}/python/{name}.py "$bin" -f' for name in ("test_contract", "test_process")},
         "test_hosts": f'"$python" {TOOLS}/python/test_hosts.py "$bin" -f',
         "scenarios": SCENARIOS + "".join(
-            f' --runner "{way}=$python {TOOLS}/python/runner.py {way}"' for way in ("threads", "asyncio")),
+            f' --runner "{way}=$python Tests/Tools/Workers/worker.py {way}"' for way in ("threads", "asyncio")),
     },
     "Clients/go": {
         "histories": f"{HISTORIES} --player go=.build-go/runner-player",
@@ -43,7 +43,7 @@ CHECKS = {
     "Sources/LatchClient": {
         "histories": f'{HISTORIES} --player "swift=$bin/latchbench play"',
         "LatchClientTests": f"{SWIFT} '^LatchClientTests'",
-        "scenarios": f'{SCENARIOS} --runner "swift=$bin/latchbench scenario"',
+        "scenarios": f'{SCENARIOS} --runner "swift=$bin/latchworker"',
         "the library's ClusterTests": f"{SWIFT} '^ClusterTests.*Library'",
     },
     ("Sources/EtcdService", "Sources/LatchNode", "Sources/LatchMachine"): {

@@ -31,20 +31,26 @@ def build_runners(commit):
         python = subprocess.check_output([tools / "Python" / "environment", "upgrade", "latchd"], text=True).strip()
         subprocess.run([tools / "Clients" / "go" / "build", go], check=True)
         commands[kind, "go"] = [go]
+        script = "Workers/worker.py" if tree == ROOT else "Clients/python/runner.py"
         for way in ("threads", "asyncio"):
-            commands[kind, way] = [python, tools / "Clients" / "python" / "runner.py", way]
+            commands[kind, way] = [python, tools / script, way]
     return commands
 
 
 class Package(Runner):
-    """One process with one client, from the first step to the last. Tests/Tools/Clients/README.md has its commands."""
+    """One process with one client, from the first step to the last. Tests/Tools/Workers/README.md has its commands."""
 
     def __init__(self, cluster, name, command):
         # PYTHONPATH could put one package in the place of the other.
         environment = {key: value for key, value in os.environ.items() if key != "PYTHONPATH"}
+        # The runners of 0.2 and 0.3 have other words for `take` and `cancel`, and write events.
+        self.is_released = not name.startswith("new")
         super().__init__(name, command, environment | {"LATCHCTL_ENDPOINTS": cluster.endpoints})
         cluster.clients[name] = self.process
         self.numbers = itertools.count(1)
+
+    def event(self, line):
+        return line.split() if self.is_released else super().event(line)
 
     def begin(self, verb, *words):
         """Sends a command, and returns its id. That is also the name of its participant."""
@@ -53,7 +59,10 @@ class Package(Runner):
         return tag
 
     def take(self, latch, wait_ms=-1, slots=1, interval_ms=0):
-        return self.begin("take", latch, TTL_MS, wait_ms, slots, interval_ms)
+        if self.is_released:
+            return self.begin("take", latch, TTL_MS, wait_ms, slots, interval_ms)
+        limit = f"wait={wait_ms}" if wait_ms >= 0 else ""
+        return self.begin("take", latch, TTL_MS, limit, f"slots={slots}", f"interval={interval_ms}")
 
     def says(self, tag, *start, is_answer=False):
         """Requires that the next event begins with these words, and returns the others."""
@@ -69,7 +78,7 @@ class Package(Runner):
         self.says(tag, answer, is_answer=True)
 
     def release(self, tag):
-        self.ask("release", tag, answer="released")
+        self.ask("release" if self.is_released else "cancel", tag, answer="released")
 
     def is_quiet(self, tag):
         return self.events(tag).empty()

@@ -5,7 +5,7 @@ import Synchronization
 /// Counts how often the tasks of one program pass through `withLatch`.
 ///
 /// It takes the shapes of `lockload cycles`, makes the same checks and prints the same two lines.
-/// It uses only the public API of the library. `latchbench scenario` is a ``ScenarioRunner``.
+/// It uses only the public API of the library.
 @main
 final class LatchBench: Sendable {
     private enum Names: String {
@@ -57,8 +57,6 @@ final class LatchBench: Sendable {
     static func main() async throws {
         let words: [String] = CommandLine.arguments
         if words.dropFirst() == ["play"] { return try HistoryPlayer.run() }
-        if words.dropFirst() == ["scenario"] { return try await ScenarioRunner().run() }
-        if words.dropFirst() == ["holder"] { return try await HolderWorker().run() }
         guard words.count == 6, let tasks = Int(words[2]), let names = Names(rawValue: words[3]),
             let warmUp = Double(words[4]), let seconds = Double(words[5])
         else {

@@ -1,4 +1,4 @@
-"""One runner of each library. All get the same commands, so they share each fault. Clients/README.md has the protocol."""
+"""One worker of each library. All get the same commands, so they share each fault. Clients/README.md has the events."""
 import collections
 import os
 import queue
@@ -8,10 +8,18 @@ import sys
 import threading
 import time
 
+from .servers import ROOT
 from .waiting import PATIENCE, expect, until
 
 # The TTL of a grant that must not run out.
 LONG = 30
+WORKERS = f"{ROOT}/Tests/Tools/Workers"
+
+
+def commands(programs, go):
+    """The command line of each kind of worker. `programs` is the folder of latchctl, and `go` the built worker."""
+    python = {way: [sys.executable, f"{WORKERS}/worker.py", way] for way in ("threads", "asyncio")}
+    return python | {"go": [go], "swift": [f"{programs}/latchworker"], "run": [f"{programs}/latchctl", "run"]}
 
 
 class Runner:
@@ -25,9 +33,17 @@ class Runner:
         self.heard_at = {}
         threading.Thread(target=self.read, daemon=True).start()
 
+    def event(self, line):
+        """Returns the id and the words for a record. Nothing if it is no event."""
+        _, tag, word, *rest = line.split()
+        if word == "begin":
+            return [tag, "held", *(number for pair in zip(rest[2::3], rest[1::3]) for number in pair)]
+        if word in ("lost", "end", "released", "done"):
+            return []
+        return [tag, {"cause": "lost", "cancelled": "released"}.get(word, word), *rest]
+
     def read(self):
-        for line in self.process.stdout:
-            tag, *words = line.split()
+        for tag, *words in filter(None, map(self.event, self.process.stdout)):
             self.heard_at[tag] = time.monotonic()
             # A loss may come between a question and its answer.
             is_answer = words[0] in ("valid", "invalid", "released", "published")
@@ -65,8 +81,8 @@ class Team:
             runner.send(line.replace("@", latch))
 
     def take(self, tag, latch="@", ttl=LONG, wait=None, slots=1, interval=0, options=""):
-        milliseconds = -1 if wait is None else round(wait * 1000)
-        self.send(f"take {tag} {latch} {ttl * 1000} {milliseconds} {slots} {interval * 1000} {options}".rstrip())
+        limit = "" if wait is None else f"wait={round(wait * 1000)}"
+        self.send(f"take {tag} {latch} {ttl * 1000} slots={slots} interval={interval * 1000} {limit} {options}")
 
     def expect(self, tag, *start, is_answer=False):
         """Requires that the next event begins with these words, and returns the others. `a|b` allows both."""
@@ -118,7 +134,7 @@ class Team:
         return self.expect(tag, answer, is_answer=True)
 
     def release(self, tag):
-        self.send(f"release {tag}")
+        self.send(f"cancel {tag}")
         self.expect(tag, "released", is_answer=True)
 
     def publish(self, tag, value):

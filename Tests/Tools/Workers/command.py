@@ -1,4 +1,4 @@
-"""The command under `latchctl run`: `command.py JOB STEPS checks|listens [ALSO…]`. It may never run without its latches.
+"""The command under `latchctl run`: `command.py JOB OPTION…`. It may never run without its latches.
 
 SIGINT is a cancellation, and SIGTERM a loss or a drain. A command that only listens outlasts a loss, so it needs SIGKILL.
 SIGUSR1 starts a child that leaves the process group and goes on with the work.
@@ -8,7 +8,9 @@ import signal
 import sys
 import time
 
-job, steps, manner = sys.argv[1], int(sys.argv[2]), sys.argv[3]
+job, pairs = sys.argv[1], [word.partition("=")[::2] for word in sys.argv[2:]]
+options, others = dict(pairs), [value for key, value in pairs if key == "also"]
+steps = int(options["steps"])
 SIGNALS = {signal.SIGINT, signal.SIGTERM, signal.SIGUSR1}
 signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
 
@@ -18,8 +20,8 @@ def record(text):
 
 
 # The groups of `run` only write, so all their slots are 0.
-tokens = os.environ["LATCHD_FENCING_TOKENS" if sys.argv[4:] else "LATCHD_FENCING_TOKEN"].split()
-grants = zip([os.environ["LATCHD_LATCH"], *sys.argv[4:]], tokens, strict=True)
+tokens = os.environ["LATCHD_FENCING_TOKENS" if others else "LATCHD_FENCING_TOKEN"].split()
+grants = zip([os.environ["LATCHD_LATCH"], *others], tokens, strict=True)
 record("begin " + " ".join(f"{latch} {os.environ['LATCHD_SLOT']} {token}" for latch, token in grants))
 while steps > 0:
     record("step 0")
@@ -31,6 +33,7 @@ while steps > 0:
             record("child")
     elif got:
         record("lost")
-        if got.si_signo == signal.SIGINT or manner == "checks":
-            steps = min(steps, 4)
+        if got.si_signo == signal.SIGINT or "listens" not in options:
+            steps = min(steps, int(options.get("linger", 0)) // 50)
 record("end")
+sys.exit("fails" in options)

@@ -1,0 +1,1 @@
+../../Workers/latchworker/Words.swift
