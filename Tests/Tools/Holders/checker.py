@@ -22,6 +22,7 @@ BAIT = "bait"
 WITNESS = "witness"
 # The traffic preempts the holders of this latch in every scene.
 RANKED = "ranked"
+OF_A_TERM = {"work", "step", "late", "lost", "cause", "draining", "end", "released"}
 
 
 def longest_release(ttl):
@@ -93,7 +94,7 @@ class History:
                     begin = event._replace(rest=event.rest[at:at + 3])
                     self.terms.append(Term(begin, asked.get(event.job), newest[event.job], event.job in readers))
                     self.latches[begin.rest[0]].append(self.terms[-1])
-            elif event.job in newest and event.word in ("work", "step", "lost", "draining", "end", "released"):
+            elif event.job in newest and event.word in OF_A_TERM:
                 newest[event.job].append(event)
             if event.word in ("take", "end"):
                 asked[event.job] = event
@@ -105,6 +106,11 @@ class History:
         times = (event.time for event in self.words[word] if event.time > after.time and job in (None, event.job))
         return next(times, math.inf)
 
+    def about(self, term, *words):
+        """The driver's records that name the latch and the token of a term."""
+        return [event for word in words for event in self.words[word]
+                if event.job == term.begin.job and event.rest[:2] == term.begin.rest[::2]]
+
     def awake(self, stop):
         """The moment by which a stopped process has certainly run: it has asked for a latch, worked and released it."""
         continued = self.next("continue", stop, stop.job)
@@ -112,12 +118,16 @@ class History:
         return min((event.time for term in later for event in term.only("released")), default=math.inf)
 
     def successions(self):
-        """Each term, with the earliest beginning of a term that excludes it and has a larger token."""
+        """Each term, with the earliest beginning of a term that excludes it and has a larger token.
+
+        No promise holds for a term that an operator may have ended by force before that.
+        """
         for terms in self.latches.values():
             earliest = {}
             for term in sorted(terms, key=lambda term: -term.token):
-                if successors := [other.begin for other in earliest.values() if term.excludes(other)]:
-                    yield term, min(successors)
+                successor = min((other.begin for other in earliest.values() if term.excludes(other)), default=None)
+                if successor and not any(force.time < successor.time for force in self.about(term, "force")):
+                    yield term, successor
                 kind = term.slot, term.is_shared
                 earliest[kind] = min(term, earliest.get(kind, term), key=lambda one: one.begin.time)
 
@@ -169,12 +179,13 @@ class History:
                 yield scene, begin, lost
 
     def needless_drains(self):
-        """a holder was asked to drain, although nobody had asked to preempt it"""
+        """a holder was asked to drain, although no preemptor and no operator had come"""
         takes = [take for take in self.words["take"] if any(word.startswith("preempt=") for word in take.rest)]
         for term in self.terms:
             latches = {one.begin.rest[0] for one in self.terms if one.events is term.events} if term.only("draining") else ()
             for drain in term.only("draining"):
-                if not any(take.rest[0] in latches and take.time < drain.time for take in takes):
+                askers = takes + [one for one in self.words["ask"] + self.words["force"] if one.job == drain.job]
+                if not any(one.rest[0] in latches and one.time < drain.time for one in askers):
                     yield term.begin, drain
 
     def harmless_losses(self):
@@ -206,8 +217,10 @@ class History:
                 wanted |= {("a cancelled wait", kind), ("a cancelled holder", kind)}
         return [f"the round proves too little: {kind} never met {what}" for what, kind in sorted(wanted - shown)]
 
+    def rules(self):
+        return (self.late_steps, self.overlaps, self.early_releases, self.tokens, self.stuck_latches,
+                self.needless_losses, self.needless_drains, self.failures)
+
     def violations(self):
         """Returns pairs of a rule and the events that break it."""
-        rules = (self.late_steps, self.overlaps, self.early_releases, self.tokens, self.stuck_latches,
-                 self.needless_losses, self.needless_drains, self.failures)
-        return [(rule, sorted({event[:3]: event for event in events}.values())) for rule in rules for events in rule()]
+        return [(rule, sorted({event[:3]: event for event in events}.values())) for rule in self.rules() for events in rule()]

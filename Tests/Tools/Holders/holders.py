@@ -11,19 +11,20 @@ import sys
 import time
 from collections import Counter
 
-from checker import History
 from harness import PATIENCE, ROOT, calm_nodes
 from harness.team import WORKERS
+from questions import Questions
 from scenes import KINDS, ONLY, OUTER_FAULTS, OWN_FAULTS, Round
+from stories import ACTS
 
 # A scene begins its faults from the left, and undoes them from the right.
-SHORT = "pipe+handler+fork+burst,pause+close+node_kill,kill+node_stop,cancel+cut,stop+node_restart,pipe+silence,preempt+quorum"
+SHORT = "pipe+handler+fork+burst,pause+close+node_kill,kill+node_stop,cancel+cut,stop+node_restart,pipe+silence,preempt+quorum,mix"
 
 
 def scenes_of(options, dice):
     if options.scenes or options.short:
         return [scene.split("+") for scene in (options.scenes or SHORT).split(",")]
-    scenes = [[fault] for fault in OWN_FAULTS + OUTER_FAULTS]
+    scenes = [[fault] for fault in (*OWN_FAULTS, *OUTER_FAULTS, "mix")]
     scenes += [[fault, dice.choice(OUTER_FAULTS)] for fault in OWN_FAULTS]
     return dice.sample(scenes, len(scenes))
 
@@ -47,16 +48,19 @@ def run_round(options, seed):
         round.read()
         for node in nodes.ids:
             shutil.copy(nodes.log(node), folder)
-    history = History(round.events, options.ttl)
+    history = Questions(round.events, options.ttl)
     violations, shown = history.violations(), Counter()
     for rule, events in violations:
         shown[key := (rule, events[0].kind)] += 1
         if shown[key] == 1:
             scene = [scene for scene in history.words["scene"] if scene.time <= events[-1].time][-1]
             print(f"VIOLATION in the scene {'+'.join(scene.rest)}: {rule.__doc__}", *events, sep="\n    ")
-    wanted = [(fault, kind) for faults in scenes for fault in faults for kind in ONLY.get(fault, KINDS)]
+    wanted = [(fault, kind) for faults in scenes if faults != ["mix"] for fault in faults for kind in ONLY.get(fault, KINDS)]
+    wanted += round.wanted
     gaps = [] if violations else history.gaps(pair for pair in wanted if pair[1] in options.kinds)
     print(*gaps, f"terms: {dict(Counter(term.begin.kind for term in history.terms))}", sep="\n")
+    for (rule, kind), count in shown.items():
+        print(f"{count} times, {kind}: {rule.__doc__}")
     if violations or gaps:
         print(f"FAILED: seed {seed}, {len(violations)} violations; the records and logs are in {folder}")
         return False
@@ -74,15 +78,24 @@ def main():
     parser.add_argument("--seed", type=int, default=random.randrange(10**9))
     parser.add_argument("--scenes", help=f"only these, as in {SHORT}")
     parser.add_argument("--kinds", type=lambda text: text.split(","), default=KINDS, help=",".join(KINDS))
+    parser.add_argument("--acts", type=lambda text: text.split(","), default=ACTS,
+                        help=f"the first acts of the scene mix: {','.join(ACTS)}")
+    parser.add_argument("--stories", type=int, help="the most stories in that scene; default: all, and 4 in the short round")
     parser.add_argument("--ttl", type=float, help="in seconds; default: 3, and 5 in the short round")
     parser.add_argument("--burst", type=int, default=2000, help="the calls of one worker's burst")
     parser.add_argument("--patience", type=float, default=2 * PATIENCE, help="the seconds to wait for an event")
-    parser.add_argument("--clients", default=f"{ROOT}/Clients", help="the folder of the packages for Python and Go, from 0.3 on")
+    parser.add_argument("--clients", default=f"{ROOT}/Clients", help="the folder of the packages of 0.3 for Python and Go")
     parser.add_argument("--failures", default=f"{ROOT}/.build", help="the folder for the records of a failed round")
     options = parser.parse_args()
     # On starved nodes a call takes a second, and no grant of 3 s would begin.
     options.ttl = options.ttl or (5 if options.short else 3)
-    if options.clients == parser.get_default("clients"):
+    options.stories = options.stories or (4 if options.short else sys.maxsize)
+    faults = [fault for scene in (options.scenes or SHORT).split(",") if scene != "mix" for fault in scene.split("+")]
+    for given, known in ((options.acts, ACTS), (options.kinds, KINDS), (faults, OWN_FAULTS + OUTER_FAULTS)):
+        if unknown := set(given) - set(known):
+            parser.error(f"{', '.join(sorted(unknown))}: not one of {', '.join(known)}")
+    options.is_released = options.clients != parser.get_default("clients")
+    if not options.is_released:
         options.go = f"{ROOT}/.build-go/runner"
         subprocess.run([f"{ROOT}/Tests/Tools/Clients/go/build", options.go], check=True)
     else:

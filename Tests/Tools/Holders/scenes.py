@@ -9,8 +9,10 @@ import time
 from collections import Counter, defaultdict
 from pathlib import Path
 
+import latchd
 from checker import BAIT, HARMLESS, RANKED, WITNESS, Event, longest_release
 from harness.team import commands
+from stories import ENDLESS, Mix
 from workers import Runs, Worker
 
 PYTHON = ("threads", "asyncio")
@@ -19,7 +21,8 @@ KINDS = (*LIBRARIES, "run")
 OWN_FAULTS = ("pause", "stop", "kill", "cancel", "close", "pipe", "handler", "fork", "burst", "preempt")
 OUTER_FAULTS = ("node_kill", "node_restart", "node_stop", "quorum", "cut", "silence", "black_hole")
 ONLY = {"handler": PYTHON, "close": LIBRARIES, "burst": LIBRARIES}
-ENDLESS = 10**9
+# These faults cost no latch with a long TTL.
+MIXED_FAULTS = ("pause", "cut", "node_kill", "node_restart")
 
 
 def now():
@@ -39,26 +42,43 @@ class Round:
         self.records, self.reader = stack.enter_context(path.open("ab", buffering=0)), stack.enter_context(path.open())
         self.unread, self.events, self.seen, self.has_crash = "", [], defaultdict(set), False
         self.numbers, self.jobs, self.traffic = itertools.count(1), {}, {}
-        lines = commands(nodes.programs, options.go)
-        environment = dict(os.environ, PYTHONPATH=f"{options.clients}/python/src", SWIFT_BACKTRACE="enable=no")
-        self.workers = []
-        for kind, team in itertools.product(options.kinds, "ab"):
-            make = Runs if kind == "run" else Worker
-            self.workers.append(make(f"{kind}-{team}", lines[kind], nodes, environment, folder, self.records))
-        self.witness = Worker("go-witness", lines["go"], nodes, environment, folder, self.records)
-        for worker in [*self.workers, self.witness]:
-            stack.callback(worker.close)
+        # The records of each job, by the time of their term's beginning.
+        self.terms = defaultdict(dict)
+        # The pairs of an act and a kind of worker that the round must show.
+        self.wanted = []
+        self.folder, self.stack, self.staff, self.mix = folder, stack, [], None
+        self.workers = [self.employ(f"{kind}-{team}") for kind, team in itertools.product(options.kinds, "ab")]
+        self.witness = self.employ("go-witness")
+        self.client = stack.enter_context(latchd.Client(nodes.endpoints, tls=nodes.tls or ""))
+
+    def employ(self, name):
+        kind = name.partition("-")[0]
+        environment = dict(os.environ, PYTHONPATH=f"{self.options.clients}/python/src", SWIFT_BACKTRACE="enable=no")
+        make, command = Runs if kind == "run" else Worker, commands(self.nodes.programs, self.options.go)[kind]
+        self.staff.append(make(name, command, self.nodes, environment, self.folder, self.records))
+        self.stack.callback(self.staff[-1].close)
+        return self.staff[-1]
+
+    def kill(self, worker):
+        worker.kill()
+        for job, owner in self.jobs.items():
+            if owner is worker and "done" not in self.seen[job]:
+                self.record(job, "done")
 
     # Jobs and records
 
     def record(self, job, text, at=None):
         self.records.write(f"{at or now()} {job} {text}\n".encode())
 
-    def start(self, worker, verb, *words):
+    def hire(self, worker, verb, *words):
+        """Names and records a new job."""
         job = f"{worker.name}.{next(self.numbers)}"
         self.jobs[job] = worker
         self.record(job, " ".join(map(str, (verb, *words))))
-        worker.send(verb, job, *words)
+        return job
+
+    def start(self, worker, verb, *words):
+        worker.send(verb, job := self.hire(worker, verb, *words), *words)
         return job
 
     def take(self, worker, latch, steps, slots=1, how=None, dice=None, options=()):
@@ -76,7 +96,7 @@ class Round:
             ("one", 1, ["also=book"]), (RANKED, 1, ["priority=-1"]), (RANKED, 1, ["priority=1", "preempt=100"])]
 
     def plain(self, worker):
-        return ["latch", "lock"] if worker.kind in PYTHON else ["latch"]
+        return ["latch", "lock"] if worker.kind in (*PYTHON, "swift") else ["latch"]
 
     def cancel(self, *jobs):
         for job in jobs:
@@ -86,13 +106,16 @@ class Round:
                 self.jobs[job].send("cancel", job)
 
     def read(self):
-        for worker in [*self.workers, self.witness]:
+        for worker in self.staff:
             for job, text in worker.poll():
                 self.record(job, text)
         *lines, self.unread = (self.unread + self.reader.read()).split("\n")
         for event in map(Event.parse, lines):
             self.events.append(event)
             self.seen[event.job].add(event.word)
+            terms = self.terms[event.job]
+            if event.word == "begin" or terms:
+                terms.setdefault(event.time if event.word == "begin" else max(terms), []).append(event)
             self.has_crash |= event.word == "crash"
             if event.word == "done" and event.rest not in ([], ["0"]):
                 self.seen[event.job].add("success")
@@ -116,7 +139,7 @@ class Round:
         while self.read() or (what := missing()):
             if time.monotonic() > end or self.has_crash:
                 raise TimeoutError(what)
-            self.drive_traffic()
+            self.mix.advance() if self.mix else self.drive_traffic()
             time.sleep(0.05 if self.options.short else 0.02)
 
     def expect(self, words, jobs):
@@ -142,14 +165,17 @@ class Round:
 
     def play(self, faults):
         self.record("-", f"scene {' '.join(faults)}")
-        self.victims = [self.random.choice(self.workers[at:at + 2]) for at in range(0, len(self.workers), 2)]
+        self.choose_victims()
+        if faults == ["mix"]:
+            return self.play_mix()
         others = [worker for worker in self.workers if worker not in self.victims]
         self.watch = self.start(self.witness, "take", WITNESS, 1, self.ttl_ms // 2, "elect", ENDLESS, "checks")
         self.expect("begin", [self.watch])
         latches = {}
         for victim in self.victims:
-            # Python's lock for threads hears no preemption.
-            hows = ["elect", "latch" if "preempt" in faults else self.random.choice(self.plain(victim))]
+            # In 0.3, Python's lock for threads hears no preemption.
+            is_deaf = "preempt" in faults and self.options.is_released
+            hows = ["elect", "latch" if is_deaf else self.random.choice(self.plain(victim))]
             for how in [self.random.choice(hows)] if victim.kind == "run" else hows:
                 latch = f"{victim.name}-{how}"
                 latches[self.take(victim, latch, ENDLESS, how=how)] = latch
@@ -172,6 +198,25 @@ class Round:
             for fault in faults:
                 hit = [victim for victim in self.victims if victim.kind in ONLY.get(fault, KINDS)]
                 undoing.enter_context(self.cause(fault, hit))
+        self.calm_down()
+
+    def choose_victims(self):
+        self.victims = [self.random.choice(self.workers[at:at + 2]) for at in range(0, len(self.workers), 2)]
+
+    def play_mix(self):
+        """One fault follows another until all stories are told."""
+        with contextlib.closing(Mix(self)) as self.mix:
+            # The number of these faults depends on the timing, and must not change the later scenes.
+            state = self.random.getstate()
+            while self.mix.deck:
+                self.choose_victims()
+                self.record("-", f"fault {(fault := self.random.choice(MIXED_FAULTS))}")
+                with self.cause(fault, self.victims):
+                    pass
+                end = time.monotonic() + self.ttl
+                self.wait(lambda end=end: self.mix.deck and time.monotonic() < end and ["the next fault"])
+        self.random.setstate(state)
+        self.mix, self.rivals = None, {}
         self.calm_down()
 
     @contextlib.contextmanager
@@ -242,10 +287,7 @@ class Round:
 
     def kill_fault(self, victims):
         for victim in victims:
-            victim.kill()
-        for job, worker in self.jobs.items():
-            if worker in victims and "done" not in self.seen[job]:
-                self.record(job, "done")
+            self.kill(victim)
         yield
         self.expect("begin or done", self.rivals.values())
 

@@ -1,7 +1,8 @@
 """Feeds the checker a bad sample for each rule, and the nearest good one."""
 import unittest
 
-from checker import Event, History
+from checker import Event
+from questions import PROBES, Questions
 
 HELD = "1 go-a.1 take; 2 go-a.1 begin x 0 5; 3 go-a.1 step 20"
 NEXT = "30 run-b.2 begin x 0 6"
@@ -54,8 +55,70 @@ SAMPLES = [
 ]
 
 
+def probes(job, count=PROBES):
+    """They lie between the times 100 and 900."""
+    return ";".join(f"{at} go-a.{at} take; {at + 1} go-a.{at} begin probe-{job} 0 {at}; {at + 2} go-a.{at} end"
+                    for at in range(100, 100 + 3 * count, 3))
+
+
+def story(words="take", job="go-a.1"):
+    return f"1 {job} take x story {words}; 2 {job} begin x 0 5; 3 {job} step 20"
+
+
+RIVAL = "0 run-b.2 take x story take priority=2 preempt=9"
+ASKED, NAMED = "5 go-a.1 draining", "990 go-a.1 told x 5 closed preemption"
+FORCED = f"{RIVAL}; 5 go-a.1 lost; 6 go-a.1 cause preempted -9; {NAMED}"
+EVICTED = f"{story()}; 4 go-a.1 force x 5; 6 go-a.1 ousted x 5; 990 go-a.1 told x 5 evicted"
+DUE = "1 go-a.1 take x story elect; 1 go-b.2 take x story elect; 9 go-a.1 due x"
+SKIPPED = "7 run-b.2 take x story take interval=9; 8 run-b.2 error skipped"
+SAMPLES += [
+    (f"{HELD}; 4 go-a.1 force x 5; {NEXT}; 31 go-a.1 step 0", []),
+    (f"{HELD}; 4 go-a.1 force x 4; {NEXT}; 31 go-a.1 step 0", ["late_steps"]),
+    (f"{HELD}; 4 go-a.1 ask x 5; {NEXT}; 31 go-a.1 step 0", ["late_steps"]),
+    (f"{HELD}; {NEXT}; 31 go-a.1 step 0; 32 go-a.1 force x 5", ["late_steps"]),
+    # Was work ended without a cause that `why` names?
+    (f"{story()}; {RIVAL}; {ASKED}; {NAMED}; 991 go-a.1 why x 5 a waiter asked it to drain", []),
+    (f"{story()}; {RIVAL}; {ASKED}; {NAMED}; 991 go-a.1 why x 5 it released it", ["unexplained_ends"]),
+    (f"{story()}; {RIVAL}; {ASKED}; 990 go-a.1 told x 5 closed", ["unexplained_ends"]),
+    (f"{story()}; {RIVAL}; {ASKED}; 990 go-a.1 told x 4 closed preemption", ["unexplained_ends"]),
+    (f"{story()}; 5 go-a.1 lost; 990 go-a.1 told x 5 expired", ["unexplained_ends", "wrongful_ends"]),
+    (f"{story('take doomed')}; 5 go-a.1 lost", []),
+    (f"{story()}; 4 go-a.1 cancel; 5 go-a.1 lost", []),
+    (f"{story('take no-preempt')}; 4 go-a.1 ask x 5; {ASKED}; 990 go-a.1 told x 5 closed eviction", []),
+    (f"{story('take no-preempt')}; {RIVAL}; {ASKED}; {NAMED}", ["wrongful_ends"]),
+    (f"{story('take priority=2')}; {RIVAL}; {ASKED}; {NAMED}", ["wrongful_ends"]),
+    (f"{story()}; {RIVAL} missing; {ASKED}; {NAMED}", ["wrongful_ends"]),
+    (f"{story()}; {RIVAL}; 1 run-b.2 begin x 0 4; {ASKED}; {NAMED}", ["wrongful_ends"]),
+    (f"{story()}; {RIVAL} elect; 1 run-b.2 begin x 0 4; {ASKED}; {NAMED}", []),
+    (f"{story()}; {FORCED}", ["wrongful_ends"]),
+    (f"{story('take priority=1')}; {FORCED}", []),
+    # Did a service with a healthy candidate stay without a worker?
+    (f"{story('elect')}; 4 go-a.1 end; 5 go-a.1 released", ["deserted_services"]),
+    (f"{story('elect')}; 4 go-a.1 cancel; 5 go-a.1 released", []),
+    (f"{story()}; 4 go-a.1 end; 5 go-a.1 released", []),
+    (f"{DUE}; {probes('go-a.1')}", ["vacant_services"]),
+    (f"{DUE}; {probes('go-a.1')}; 900 go-a.1 begin x 0 5", ["vacant_services"]),
+    (f"{DUE}; {probes('go-a.1')}; 2 go-b.2 begin x 0 5; 10 go-b.2 work", ["vacant_services"]),
+    (f"{DUE}; {probes('go-a.1')}; 2 go-b.2 begin x 0 5; 900 go-b.2 work", []),
+    (f"{DUE}; {probes('go-a.1')}; 101 go-b.2 begin x 0 5", []),
+    (f"{DUE}; {probes('go-a.1', PROBES - 1)}; 999000000000 go-a.1 begin x 0 5", []),
+    # Was a job skipped although nobody had worked?
+    (f"1 go-a.1 take x story take also=y; 2 go-a.1 error busy; {SKIPPED}", ["needless_skips"]),
+    (f"{SKIPPED}; 9 go-a.1 take x story take; 10 go-a.1 begin x 0 5", ["needless_skips"]),
+    (f"{SKIPPED}; 1 go-a.1 take x story take; 10 go-a.1 begin x 0 5", []),
+    (f"1 go-a.1 take x story take interval=9; 9 go-a.1 error unavailable; {SKIPPED}", []),
+    (f"{story()}; 7 run-b.2 take x story take interval=9; {NEXT}", ["repeated_jobs"]),
+    # Did work go on after its loss was signalled?
+    (f"{EVICTED}; 7 go-a.1 lost; {probes('go-a.1')}; 900 go-a.1 late", ["outlived_losses"]),
+    (f"{EVICTED}; {probes('go-a.1')}; 900 go-a.1 step 0", ["outlived_losses"]),
+    (f"{EVICTED}; 7 go-a.1 lost; {probes('go-a.1')}; 110 go-a.1 late", []),
+    (f"{EVICTED}; 7 go-a.1 lost; {probes('go-a.1', PROBES - 1)}; 999000000000 go-a.1 late", []),
+    (f"{EVICTED}; 7 go-a.1 lost; 8 go-a.1 released; 9 go-a.1 late", ["outlived_losses"]),
+]
+
+
 def history(text):
-    return History([Event.parse(line) for line in text.split(";")], ttl=1)
+    return Questions([Event.parse(line) for line in text.split(";")], ttl=1)
 
 
 class CheckerTests(unittest.TestCase):

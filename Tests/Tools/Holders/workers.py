@@ -99,15 +99,17 @@ class Runs(Worker):
         if verb in ("take", "lock", "elect"):
             latch, ttl, *options = words
             flags = [word for option in options for word in self.flags(*option.split("="))]
+            program = f"{WORKERS}/missing" if "missing" in options else sys.executable
             self.spawn(job, [latch, "--ttl", f"{ttl}ms", "--participant", job, "--wait=10m", *["--retry"] * (verb == "elect"),
-                             *flags, "--", sys.executable, "-IS", f"{WORKERS}/command.py", job, *options])
+                             *flags, "--", program, "-IS", f"{WORKERS}/command.py", job, *options])
         elif job in self.processes:
             self.processes[job].send_signal({"cancel": signal.SIGINT, "fork": signal.SIGUSR1}[verb])
 
     @staticmethod
     def flags(key, value=None):
-        same = dict.fromkeys(("slots", "priority", "also", "shared"), f"--{key}={value}" if value else f"--{key}")
+        same = dict.fromkeys(("slots", "priority", "also", "shared", "no-preempt"), f"--{key}={value}" if value else f"--{key}")
         return (same | {"preempt": f"--preempt --drain={value}ms", "interval": f"--min-interval={value}ms",
+                        "grace": f"--kill-grace={value}ms",
                         "wait": "--if-free" if value == "0" else f"--wait={value}ms"}).get(key, "").split()
 
     def has_given_up(self):
@@ -126,6 +128,11 @@ class Runs(Worker):
                 return ["released", "done"]
             self.spawn(job, process.args[len(self.command):])
             return ["error all grants came too late"]
-        # Python exits with 1 if SIGINT comes while it starts.
-        is_expected = code in (0, 1, 119, 121, 128 + signal.SIGINT, -signal.SIGINT)
-        return ["released", "done"] if is_expected else super().ending(job, process)
+        # Each of these codes needs its option.
+        errors = {120: ("interval=", "skipped"), 122: (("interval=", "wait="), "unavailable"), 124: ("wait=", "busy"),
+                  127: ("missing", "invalid")}
+        if code in errors and any(word.startswith(errors[code][0]) for word in process.args):
+            return [f"error {errors[code][1]}", "released", "done"]
+        # Python exits with 1 if SIGINT comes while it starts, and SIGTERM ends it then.
+        is_expected = code in (0, 1, 119, 121, 128 + signal.SIGINT, -signal.SIGINT, 128 + signal.SIGTERM)
+        return [f"released {code}", "done"] if is_expected else super().ending(job, process)

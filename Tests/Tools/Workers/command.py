@@ -23,6 +23,7 @@ def record(text):
 tokens = os.environ["LATCHD_FENCING_TOKENS" if others else "LATCHD_FENCING_TOKEN"].split()
 grants = zip([os.environ["LATCHD_LATCH"], *others], tokens, strict=True)
 record("begin " + " ".join(f"{latch} {os.environ['LATCHD_SLOT']} {token}" for latch, token in grants))
+record(f"pid {os.getpid()}")
 while steps > 0:
     record("step 0")
     steps -= 1

@@ -66,6 +66,7 @@ class Job:
             else:
                 self.options[TIMES.get(key, key)] = int(value) / 1000 if key in TIMES else int(value)
         self.options["preempt"] = "drain" in self.options
+        self.options |= {"preemptible": False} if "no-preempt" in words else {}
         self.steps, self.linger = self.options.pop("steps", None), self.options.pop("linger", 0) / 1000
         self.is_over, self.is_working, self.grant, self.interrupt = False, False, None, lambda: None
         self.own = new_client() if "own" in words else None
@@ -134,15 +135,22 @@ class Job:
         if "fails" in self.flags:
             raise Failure
 
+    def has_signal(self, grant):
+        if IS_ASYNC:
+            return self.is_over or not grant.valid
+        return grant.lost.is_set() or (self.is_over and self.verb != "elect")
+
     def work(self, grant):
         with self.term(grant) as numbers:
             for number in numbers:
-                if not self.step(number, now(), grant.lost.is_set() or (self.is_over and self.verb != "elect")):
+                if not self.step(number, now(), self.has_signal(grant)):
                     return time.sleep(self.linger)
                 time.sleep(STEP) if self.steps else grant.lost.wait(0.5)
             self.finish()
 
     async def work_async(self, grant):
+        if "threaded" in self.flags:
+            return await asyncio.to_thread(self.work, grant)
         with self.term(grant) as numbers:
             for number in numbers:
                 if not self.step(number, now(), False):
@@ -151,9 +159,16 @@ class Job:
                     await (asyncio.sleep(STEP) if self.steps or self.is_asked else grant.draining.wait())
                 except asyncio.CancelledError:
                     self.step(number, now(), True)
+                    if "drops" in self.flags and not grant.valid:
+                        break
                     await asyncio.sleep(self.linger)
                     raise
-            self.finish()
+            else:
+                return self.finish()
+            # `wait_for` of Python 3.11 drops a cancellation in this way, if it meets a result.
+            while not self.is_over:
+                record(self.name, "late")
+                await asyncio.sleep(STEP)
 
     def run(self):
         while not self.is_over:
@@ -300,6 +315,7 @@ threading.excepthook = crash
 log_is_open.set()
 logging.getLogger("latchd").addHandler(Handler())
 loop = asyncio.new_event_loop()
+loop.set_default_executor(ThreadPoolExecutor(64))
 threading.Thread(target=loop.run_forever, name=sys.argv[1], daemon=True).start()
 # A child of multiprocessing closes sys.stdin, and would wait for the lock of a reading thread.
 with open(os.dup(0), encoding="utf-8") as commands:
