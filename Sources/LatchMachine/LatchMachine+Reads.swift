@@ -30,7 +30,7 @@ extension LatchMachine {
         state.primitives[name].map {
             LatchView(
                 name: name, index: lastApplied, logTimeMilliseconds: logTimeMilliseconds,
-                primitive: $0, endedLeases: state.endedLeases)
+                primitive: $0, endedLeases: state.endedLeases, groups: state.groups)
         }
     }
 

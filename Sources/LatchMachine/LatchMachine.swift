@@ -198,6 +198,7 @@ package struct LatchMachine: Sendable {
             logTimeMilliseconds: state.time.nowMilliseconds,
             wallTimeMilliseconds: step.wallTimeMilliseconds,
             token: state.entryNumber(at: step.index),
-            keptTerms: limits.termsPerLedger(among: state.ledgerCount))
+            keptTerms: limits.termsPerLedger(among: state.ledgerCount), isRevised: state.isRevised,
+            groups: state.groups)
     }
 }

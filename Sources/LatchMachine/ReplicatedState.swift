@@ -50,7 +50,10 @@ struct ReplicatedState: Sendable {
     var keySpace: Boxed<KeySpace> = Boxed(KeySpace())
 
     /// The highest level of any applied command.
-    var level: UInt8 { layout == 6 ? 1 : layout <= 8 ? 2 : 3 }
+    var level: UInt8 { layout == 6 ? 1 : layout <= 8 ? 2 : layout == 9 ? 3 : 4 }
+
+    /// Whether the modes follow the rules of level 4. The first command of that level begins them.
+    var isRevised: Bool { layout >= 10 }
 
     /// The ledgers of all latches: one for each slot.
     var ledgerCount: Int { primitives.count + extraSlots }

@@ -146,10 +146,14 @@ extension LatchService {
         try LatchRequest.check(request.name, "name")
         let name = PrimitiveName(namespace: request.namespace, name: request.name)
         let subject = Subject(name: name)
+        let (node, caller): (LatchNode, Caller) = (self.node, call.caller)
         @Sendable func answer(_ local: LocalView) throws(Failure) -> Latchd_V1_GetLatchResponse {
             guard let view = local.latch else { throw subject.noSuchLatch }
+            let state: Latchd_V1_LatchState = Latchd_V1_LatchState(view) { other in
+                caller.name.map { node.access.allows($0, .observe, on: other) } ?? true
+            }
             return .with {
-                $0.latch = Latchd_V1_LatchEntry(name, Latchd_V1_LatchState(view))
+                $0.latch = Latchd_V1_LatchEntry(name, state)
                 $0.index = local.index
                 if let age = local.ageMilliseconds { $0.ageMs = age }
             }

@@ -8,12 +8,15 @@ extension Lane {
         var preempts: Bool?
         /// The number of latches of its group.
         var groupSize: Int?
+        /// For a holder: the latch that its group still waits for, as `namespace/name`.
+        var waitsFor: String?
 
         init(_ asked: ParticipantMode) {
             if asked.mode.isShared { shared = true }
             if asked.mode.priority != 0 { priority = asked.mode.priority }
             if asked.mode.preemptMilliseconds != nil { preempts = true }
             if asked.groupSize > 0 { groupSize = asked.groupSize }
+            waitsFor = asked.waitsFor.map { "\($0.namespace)/\($0.name)" }
         }
     }
 

@@ -52,6 +52,17 @@ struct LatchDetail: Codable, Sendable {
         var drain: String?
         /// True if a waiter of higher priority had asked for that drain, else nil.
         var preempted: Bool?
+        /// The requests to drain. Nil if there was none.
+        var drains: [Request]?
+        /// True if its group never had all its latches, else nil.
+        var incomplete: Bool?
+    }
+
+    struct Request: Codable, Sendable {
+        var kind: String
+        var participant: String?
+        var by: String?
+        var calledOff: Bool
     }
 
     struct Holder: Codable, Sendable {
@@ -78,6 +89,8 @@ struct LatchDetail: Codable, Sendable {
     /// These two are nil without slots or readers.
     var slots: Int?
     var holders: [Holder]?
+    /// The latches that groups among the holders still wait for. Nil if there is none.
+    var waitsFor: [String]?
     /// The terms, newest first.
     var terms: [Term] = []
     /// How old the data may be. Nil if the node was never up to date.
@@ -168,6 +181,8 @@ extension LatchDetail {
                 Holder(slot: $0.slot, name: $0.name, token: "\($0.fencingToken)", value: $0.value)
             }
         }
+        let lacking: [String] = view.modes(onlyHolders: true).compactMap { Lane.Mode($0).waitsFor }
+        if !lacking.isEmpty { waitsFor = lacking }
         let ledgers = view.ledgers
         let hasSlots = view.slotCount > 1 || ledgers.count > 1
         terms = ledgers.merged().reversed().map { Term($0, hasSlots: hasSlots) }
@@ -185,6 +200,13 @@ extension LatchDetail.Term {
         if record.isShared { shared = true }
         drain = record.drain.map { $0.isForced ? "forced" : "in_time" }
         if record.drain?.isPreemption == true { preempted = true }
+        if record.isIncomplete { incomplete = true }
+        guard !record.drains.isEmpty else { return }
+        drains = record.drains.map {
+            LatchDetail.Request(
+                kind: "\($0.kind)", participant: $0.participant.unlessEmpty,
+                by: $0.author.unlessEmpty, calledOff: $0.isCalledOff)
+        }
     }
 }
 

@@ -17,7 +17,16 @@ extension LatchInfo {
     /// Returns the mode of the participant at a position of the queue, and whether it drains.
     func modeWords(at place: Int) -> [String] {
         let isDraining = drains.contains { $0.slot == holder(at: place)?.slot }
-        return mode(at: place).words + (isDraining ? ["draining"] : [])
+        let lack: [String] = lackingLatch(at: place).map { ["waits for \($0)"] } ?? []
+        return mode(at: place).words + lack + (isDraining ? ["draining"] : [])
+    }
+
+    /// Returns the latch for which the group of a holder still waits, for people.
+    func lackingLatch(at place: Int) -> String? {
+        guard mode(at: place).isIncomplete else { return nil }
+        guard let other = mode(at: place).waitsFor else { return "another latch" }
+        let isNear: Bool = other.namespace.utf8.elementsEqual(namespace.utf8)
+        return printable(other.name) + (isNear ? "" : " in \(printable(other.namespace))")
     }
 
     /// Returns the name of the participant at a position of the queue, with its mode.
@@ -30,14 +39,18 @@ extension LatchInfo {
     /// The waiting participants with their modes.
     var waitingLabels: [String] { waiting.indices.map { label(at: $0) } }
 
-    /// The running drains and a pause of the priorities, as clauses.
+    /// The running drains and a pause of preemption, as clauses.
     var modeNotes: [String] {
-        let asked = drains.map { drain in
-            "\(printable(holder(ofSlot: drain.slot)?.name ?? "")) is asked to drain: \(drain.words)"
+        let asked = drains.map { drain -> String in
+            let place: Int? = holders.firstIndex { $0.slot == drain.slot }
+            let keeps: Bool = drain.kind == .preemption && place.map(mode)?.keepsGrant == true
+            let name: String = printable(holder(ofSlot: drain.slot)?.name ?? "")
+            return "\(name) is asked to drain: \(drain.words)"
+                + (keeps ? "; it keeps the latch until it releases" : "")
         }
         guard priorityPause > .zero else { return asked }
         return asked + [
-            "priorities are paused for \(readable(priorityPause)), because preferred holders failed again and again"
+            "preemption is paused for \(readable(priorityPause)), because preferred holders failed again and again"
         ]
     }
 
@@ -47,12 +60,14 @@ extension LatchInfo {
         guard !places.isEmpty else { return nil }
         return places.map { place in
             let mode = mode(at: place)
+            let lacking: JSONObject? = mode.waitsFor.map { ["namespace": $0, "name": $1] }
             return [
                 "place": place + 1, "name": participants[place],
                 "shared": mode.isShared ? true : nil,
                 "priority": mode.priority != 0 ? mode.priority : nil,
                 "preempts": mode.preempts ? true : nil,
                 "group_size": mode.groupSize > 0 ? mode.groupSize : nil,
+                "incomplete": mode.isIncomplete ? true : nil, "waits_for": lacking,
             ]
         }
     }
@@ -64,9 +79,32 @@ extension Drain {
     func json(event: String? = nil) -> JSONObject {
         [
             "event": event, "slot": slot, "fencing_token": String(fencingToken),
-            "kind": kind == .handOver ? "hand-over" : kind.rawValue, "successor": successor,
+            "kind": kind.json, "successor": successor,
             "remaining_ms": milliseconds(remaining),
         ]
+    }
+}
+
+extension Drain.Kind {
+    fileprivate var json: String { self == .handOver ? "hand-over" : rawValue }
+}
+
+extension LatchTerm.DrainRecord {
+    var json: JSONObject {
+        [
+            "kind": kind.json, "participant": participant, "by": by,
+            "log_time_ms": milliseconds(logTime), "wall_time_ms": wallTime.map(milliseconds),
+            "called_off": isCalledOff,
+        ]
+    }
+
+    /// Who has asked, for people.
+    var asker: String {
+        guard kind == .preemption else {
+            return by.map { "the operator \(printable($0))" } ?? "an operator"
+        }
+        return "the preemptor \(printable(participant ?? ""))"
+            + (by.map { " (\(printable($0)))" } ?? "")
     }
 }
 

@@ -44,7 +44,7 @@ struct ModeTests {
         }
     }
 
-    @Test("only a mode uses the new call, and every request hears drains")
+    @Test("only a mode uses the new call, and only a priority lets a preemptor end the work")
     func requests() async throws {
         try await ScriptedLeases.with { leases, _, client in
             try await client.withLatches(["a"], ttl: long) { #expect($0.count == 1) }
@@ -55,11 +55,18 @@ struct ModeTests {
             try await client.withLatch("a", ttl: long, wait: .nanoseconds(1), preempt: true) { _ in
             }
             let seen = leases.seen.acquires
-            #expect(
-                leases.seen.callsInMode == 3 && seen.map(\.hearsDrain) == seen.map { _ in true })
+            #expect(leases.seen.callsInMode == 3)
+            #expect(seen.map(\.hearsDrain) == [false, false, false, true, true])
+            #expect(seen.map(\.keepsGrant) == [true, true, true, false, false])
             #expect(seen.map(\.shared) == [false, false, true, false, false])
             #expect(seen.map(\.priority) == [0, 0, 0, -3, 0])
             #expect(seen.map(\.preemptDrainMs) == [0, 0, 0, 0, 30_000] && seen.last?.waitMs == 1)
+
+            try await client.withLatch("a", ttl: long, priority: 1, preemptible: false) { _ in }
+            try await client.withLatches(["a"], ttl: long, preemptible: false) { _ in }
+            try await client.hold("a", ttl: long, preemptible: false).leave()
+            let refusing = leases.seen.acquires.dropFirst(seen.count)
+            #expect(refusing.map { $0.hearsDrain || $0.keepsGrant } == [false, false, false])
 
             try await client.handOver("a", slot: 2, fencingToken: 7, to: "b", drain: .seconds(3))
             try await client.evict(holderOf: "a", fencingToken: 8, drain: .seconds(1))

@@ -3,7 +3,7 @@ import LatchNode
 import RaftCore
 import Testing
 
-/// The node knows level 3. Its cluster begins at level 1, because the node announces no disk.
+/// The node knows level 4. Its cluster begins at level 1, because the node announces no disk.
 @Suite("The level of the cluster")
 struct LevelTests {
     private let new = Command.release(ParticipantKey(lease: 1, requestID: 1))
@@ -53,7 +53,7 @@ struct LevelTests {
         }
         stage.node.startOnLoop()
         #expect(stage.open() != 0)
-        #expect(stage.node.raft.configuration.level == 3)
+        #expect(stage.node.raft.configuration.level == 4)
     }
 
     @Test("new clusters with one story give their first sessions other ids, also before a leader")
@@ -78,13 +78,13 @@ struct LevelTests {
     func bounds() throws {
         let stage = try newerNode()
         #expect(stage.open() != 0)
-        guard case .refused(let refusal)? = stage.ask({ .changeMembers(.raise(to: 4), $0) }) else {
-            Issue.record("level 4 is unknown")
+        guard case .refused(let refusal)? = stage.ask({ .changeMembers(.raise(to: 5), $0) }) else {
+            Issue.record("level 5 is unknown")
             return
         }
         #expect(
             "\(refusal)"
-                == "node 1 knows only cluster version 3, not 4. Install the newer latchd there first"
+                == "node 1 knows only cluster version 4, not 5. Install the newer latchd there first"
         )
         _ = stage.ask { (reply: Reply<MemberAnswer>) in .changeMembers(.raise(to: 2), reply) }
         _ = stage.ask { (reply: Reply<MemberAnswer>) in .changeMembers(.raise(to: 1), reply) }

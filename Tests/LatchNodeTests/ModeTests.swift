@@ -151,6 +151,17 @@ struct ModeTests {
         #expect(watcher.reports.allSatisfy { $0.losses?.count == 0 })
     }
 
+    @Test(
+        "a holder that keeps its grant is asked only from version 4 on", arguments: [UInt8(3), 4])
+    func keeping(level: UInt8) throws {
+        let stage = try NodeStage.atNewestLevel { $0.level = level }
+        let lease = stage.grantLease()
+        #expect(stage.take([.demo], lease, 1, Mode(keepsGrant: true)).holds)
+        stage.take([.demo], lease, 2, Mode(priority: 1, preemptMilliseconds: 30_000))
+        #expect(stage.node.machine.drains(of: lease).count == (level == 4 ? 1 : 0))
+        #expect(stage.node.machine.encodeSnapshot()[9] == level + 6)
+    }
+
     @Test("at cluster version 2 every mode is refused, and a holder that would hear is deaf")
     func olderCluster() throws {
         let stage = try NodeStage()

@@ -93,6 +93,33 @@ struct ModeTests {
         #expect(!plain.contains("modes") && !plain.contains("drains") && !plain.contains("shared"))
     }
 
+    @Test("get and why name the latch that a group lacks")
+    func incompleteGroup() {
+        let group = latch {
+            $0.modes = [.with { ($0.groupSize, $0.incomplete, $0.waitsFor.name) = (2, true, "y") }]
+        }
+        for text in [
+            latchText(group), whyText("x", history({ $0.holder = "a" }), group, now: .now),
+        ] {
+            #expect(text.contains("waits for y"), "\(text)")
+        }
+    }
+
+    @Test("why and history name who asked for a drain that was called off")
+    func calledOff() {
+        let terms = history({ term in
+            (term.holder, term.ended.cause, term.exitStatus) = ("a", .closed, 143)
+            term.drains = [.with { ($0.kind, $0.participant, $0.by) = (.preemption, "b", "guest") }]
+            term.drains[0].calledOff = true
+        })
+        for text in [whyText("x", terms, nil, now: .now), historyText(terms, now: .now)] {
+            #expect(text.contains("preemptor b (guest)") && text.contains("called off"), "\(text)")
+            #expect(!text.contains("FAILED"))
+        }
+        let json = terms.json(namespace: "n", name: "x").text(pretty: false)
+        #expect(json.contains(#""drains":[{"by":"guest","called_off":true,"kind":"preemption""#))
+    }
+
     @Test("why names the reader that a writer has waited for, whatever its slot")
     func readers() {
         let terms = history(

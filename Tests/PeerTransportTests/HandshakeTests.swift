@@ -94,9 +94,9 @@ struct HandshakeTests {
         try await withPair { one, two in
             let known = try await one.onLoop { $0.level(of: ServerID(2)) }
             #expect(known == 3)
-            try await one.onLoop { $0.connect(to: $0.peers, level: 4) }
+            try await one.onLoop { $0.connect(to: $0.peers, level: 5) }
             let objection =
-                "node 2 knows only cluster version 3, and cluster test is at version 4. Install the newer latchd there"
+                "node 2 knows only cluster version 4, and cluster test is at version 5. Install the newer latchd there"
             #expect(await eventually { one.refusals.contains { $0.hasSuffix(": \(objection)") } })
             #expect(
                 await eventually {
@@ -108,9 +108,9 @@ struct HandshakeTests {
                 clusterID: 0xC1, clusterName: "test", member: Member(id: ServerID(3), disk: 1))
             let rules = try await one.onLoop { $0.rules }
             #expect(
-                rules.objection(to: request, by: .unchecked, from: nil)?.contains("version 3")
+                rules.objection(to: request, by: .unchecked, from: nil)?.contains("version 4")
                     == true)
-            request.level = 4
+            request.level = 5
             #expect(rules.objection(to: request, by: .unchecked, from: nil) == nil)
         }
     }
@@ -120,12 +120,12 @@ struct HandshakeTests {
         try await withOne { one, port in
             let raw = try await RawPeer.connect(toPort: port)
             _ = try await raw.shakeHands(hello()) {
-                try await one.onLoop { $0.connect(to: $0.peers, level: 4) }
+                try await one.onLoop { $0.connect(to: $0.peers, level: 5) }
             }
             #expect(await raw.waitForClose())
             let again = try await RawPeer.connect(toPort: port)
             #expect(try await again.shakeHands(hello()) == nil)
-            #expect(one.refusals.contains { $0.contains("node 2 knows only cluster version 3") })
+            #expect(one.refusals.contains { $0.contains("node 2 knows only cluster version 4") })
         }
     }
 

@@ -82,7 +82,7 @@ package nonisolated enum Latchd_V1_DrainKind: SwiftProtobuf.Enum, Swift.CaseIter
   case eviction // = 2
 
   /// A waiter of higher priority. The holder then gets the Loss EXPIRED. The latch passes on with its Release, or at the
-  /// deadline that its lease had then, so two holders never overlap.
+  /// deadline that its lease had then, so two holders never overlap. A holder with `keeps_grant` loses nothing.
   case preemption // = 3
   case UNRECOGNIZED(Int)
 
@@ -272,7 +272,7 @@ package nonisolated enum Latchd_V1_DrainEnd: SwiftProtobuf.Enum, Swift.CaseItera
   package typealias RawValue = Int
   case unspecified // = 0
 
-  /// The term ended before the time was over. The cause says whether the holder released the latch or expired.
+  /// The cluster did not have to end the grant. The cause says whether the holder released the latch or expired.
   case inTime // = 1
 
   /// The time was over, and the cluster ended the grant.
@@ -622,8 +622,9 @@ package nonisolated struct Latchd_V1_LeaseState: Sendable {
   /// The log index of this state.
   package var index: UInt64 = 0
 
-  /// The present requests to release grants of this lease. Every response repeats them. At most 256: further ones appear
-  /// as these end. A request may arrive before the HOLDING with its token. It ends no grant, and it may be called off.
+  /// The present requests to release grants of this lease. Every response repeats the first 256. WatchLease adds each
+  /// further one at least once. A request may arrive before the HOLDING with its token. It ends no grant, and it may be
+  /// called off.
   package var drains: [Latchd_V1_DrainState] = []
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -647,6 +648,7 @@ package nonisolated struct Latchd_V1_DrainState: Sendable {
   package var slot: UInt32 = 0
 
   /// The log time until the cluster ends the grant, in milliseconds. It is advice: only a Loss ends a grant early.
+  /// It follows the earliest deadline among those who still ask, so it may also grow.
   package var remainingMs: UInt64 = 0
 
   /// The participant that is to hold next. Empty if none is named, or if it no longer waits.
@@ -745,7 +747,8 @@ package nonisolated struct Latchd_V1_AcquireRequest: Sendable {
   package var priority: Int32 = 0
 
   /// If present, the waiting participant asks a holder of lower priority to drain, and gives it so many milliseconds:
-  /// 1 ms to 24 h. Only a holder with `hears_drain` is asked. Not with `min_interval_ms`, or with a `wait_ms` of 0.
+  /// 1 ms to 24 h. Only a holder with `hears_drain` or `keeps_grant` is asked. Not with `min_interval_ms`, or with a
+  /// `wait_ms` of 0. From cluster version 4 on, a holder that was handed over asks nobody until it repeats its call.
   package var preemptDrainMs: UInt64 {
     get {_preemptDrainMs ?? 0}
     set {_preemptDrainMs = newValue}
@@ -763,6 +766,11 @@ package nonisolated struct Latchd_V1_AcquireRequest: Sendable {
   /// Whether the client handles LeaseState.drains, so that it may be preempted. Acquire takes it too, and ignores it
   /// before cluster version 3.
   package var hearsDrain: Bool = false
+
+  /// Instead of `hears_drain`, for work that the client cannot end: a preemptor asks the holder, and then waits until it
+  /// releases or its lease expires. Acquire takes it too. Before cluster version 4 such a holder is not asked. A holder
+  /// with neither field refuses preemption.
+  package var keepsGrant: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1622,11 +1630,52 @@ package nonisolated struct Latchd_V1_Term: @unchecked Sendable {
     set {_uniqueStorage()._preempted = newValue}
   }
 
+  /// The requests to drain that the holder got, oldest first: the first one, and the newest three. Needs cluster
+  /// version 4.
+  package var drains: [Latchd_V1_DrainRecord] {
+    get {_storage._drains}
+    set {_uniqueStorage()._drains = newValue}
+  }
+
+  /// Whether the term has ended, and its holder was a group that never had all its latches. So it has not worked, and
+  /// counts for no minimum interval. Needs cluster version 4.
+  package var incomplete: Bool {
+    get {_storage._incomplete}
+    set {_uniqueStorage()._incomplete = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+/// A request to drain, in the ledger.
+package nonisolated struct Latchd_V1_DrainRecord: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var kind: Latchd_V1_DrainKind = .unspecified
+
+  /// The preemptor, or the successor of a hand-over.
+  package var participant: String = String()
+
+  /// The caller that asked, as rules name it. Empty if the cluster has no certificates.
+  package var by: String = String()
+
+  /// When it asked. See TermEdge.
+  package var logTimeMs: UInt64 = 0
+
+  package var wallTimeMs: UInt64 = 0
+
+  /// Whether the request ended before the term did.
+  package var calledOff: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
 }
 
 package nonisolated struct Latchd_V1_TermEdge: Sendable {
@@ -1743,8 +1792,8 @@ package nonisolated struct Latchd_V1_LatchState: Sendable {
   /// The running drains, by ascending slot.
   package var drains: [Latchd_V1_DrainState] = []
 
-  /// The log time for which priorities and preemption are paused, in milliseconds, because preferred holders failed
-  /// again and again. 0: they are not paused.
+  /// The log time for which preemption is paused, in milliseconds, because preemptors failed again and again. 0: it is
+  /// not paused. In cluster version 3 the priorities pause too.
   package var priorityPauseMs: UInt64 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1773,12 +1822,29 @@ package nonisolated struct Latchd_V1_ParticipantMode: Sendable {
   /// can, so a holder may still wait for another one.
   package var groupSize: UInt32 = 0
 
-  /// Set only for holders.
+  /// This field and the next ones are set only for holders. With `keeps_grant` it is true too.
   package var hearsDrain: Bool = false
+
+  package var keepsGrant: Bool = false
+
+  /// Whether its group still waits for another latch, and so does not work.
+  package var incomplete: Bool = false
+
+  /// The first such latch. Only GetLatch names it, and only to a caller that may see it.
+  package var waitsFor: Latchd_V1_LatchName {
+    get {_waitsFor ?? Latchd_V1_LatchName()}
+    set {_waitsFor = newValue}
+  }
+  /// Returns true if `waitsFor` has been explicitly set.
+  package var hasWaitsFor: Bool {self._waitsFor != nil}
+  /// Clears the value of `waitsFor`. Subsequent reads from it will return its default value.
+  package mutating func clearWaitsFor() {self._waitsFor = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+
+  fileprivate var _waitsFor: Latchd_V1_LatchName? = nil
 }
 
 /// The holder of one slot.
@@ -2331,7 +2397,7 @@ nonisolated extension Latchd_V1_Loss: SwiftProtobuf.Message, SwiftProtobuf._Mess
 
 nonisolated extension Latchd_V1_AcquireRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".AcquireRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{3}request_id\0\u{1}latch\0\u{1}participant\0\u{1}value\0\u{3}wait_ms\0\u{3}report_position\0\u{1}slots\0\u{3}min_interval_ms\0\u{1}shared\0\u{1}priority\0\u{3}preempt_drain_ms\0\u{1}also\0\u{3}hears_drain\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{3}request_id\0\u{1}latch\0\u{1}participant\0\u{1}value\0\u{3}wait_ms\0\u{3}report_position\0\u{1}slots\0\u{3}min_interval_ms\0\u{1}shared\0\u{1}priority\0\u{3}preempt_drain_ms\0\u{1}also\0\u{3}hears_drain\0\u{3}keeps_grant\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2353,6 +2419,7 @@ nonisolated extension Latchd_V1_AcquireRequest: SwiftProtobuf.Message, SwiftProt
       case 12: try { try decoder.decodeSingularUInt64Field(value: &self._preemptDrainMs) }()
       case 13: try { try decoder.decodeRepeatedMessageField(value: &self.also) }()
       case 14: try { try decoder.decodeSingularBoolField(value: &self.hearsDrain) }()
+      case 15: try { try decoder.decodeSingularBoolField(value: &self.keepsGrant) }()
       default: break
       }
     }
@@ -2405,6 +2472,9 @@ nonisolated extension Latchd_V1_AcquireRequest: SwiftProtobuf.Message, SwiftProt
     if self.hearsDrain != false {
       try visitor.visitSingularBoolField(value: self.hearsDrain, fieldNumber: 14)
     }
+    if self.keepsGrant != false {
+      try visitor.visitSingularBoolField(value: self.keepsGrant, fieldNumber: 15)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2423,6 +2493,7 @@ nonisolated extension Latchd_V1_AcquireRequest: SwiftProtobuf.Message, SwiftProt
     if lhs._preemptDrainMs != rhs._preemptDrainMs {return false}
     if lhs.also != rhs.also {return false}
     if lhs.hearsDrain != rhs.hearsDrain {return false}
+    if lhs.keepsGrant != rhs.keepsGrant {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3692,7 +3763,7 @@ nonisolated extension Latchd_V1_HistoryResponse: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Term"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}term\0\u{3}fencing_token\0\u{1}holder\0\u{3}session_id\0\u{1}began\0\u{1}ended\0\u{3}gap_ms\0\u{3}overlap_bound_ms\0\u{1}chain\0\u{3}ended_by\0\u{1}slot\0\u{3}exit_status\0\u{1}shared\0\u{3}drain_end\0\u{1}preempted\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}term\0\u{3}fencing_token\0\u{1}holder\0\u{3}session_id\0\u{1}began\0\u{1}ended\0\u{3}gap_ms\0\u{3}overlap_bound_ms\0\u{1}chain\0\u{3}ended_by\0\u{1}slot\0\u{3}exit_status\0\u{1}shared\0\u{3}drain_end\0\u{1}preempted\0\u{1}drains\0\u{1}incomplete\0")
 
   fileprivate class _StorageClass {
     var _term: UInt64 = 0
@@ -3710,6 +3781,8 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
     var _shared: Bool = false
     var _drainEnd: Latchd_V1_DrainEnd = .unspecified
     var _preempted: Bool = false
+    var _drains: [Latchd_V1_DrainRecord] = []
+    var _incomplete: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -3735,6 +3808,8 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
       _shared = source._shared
       _drainEnd = source._drainEnd
       _preempted = source._preempted
+      _drains = source._drains
+      _incomplete = source._incomplete
     }
   }
 
@@ -3768,6 +3843,8 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
         case 13: try { try decoder.decodeSingularBoolField(value: &_storage._shared) }()
         case 14: try { try decoder.decodeSingularEnumField(value: &_storage._drainEnd) }()
         case 15: try { try decoder.decodeSingularBoolField(value: &_storage._preempted) }()
+        case 16: try { try decoder.decodeRepeatedMessageField(value: &_storage._drains) }()
+        case 17: try { try decoder.decodeSingularBoolField(value: &_storage._incomplete) }()
         default: break
         }
       }
@@ -3825,6 +3902,12 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
       if _storage._preempted != false {
         try visitor.visitSingularBoolField(value: _storage._preempted, fieldNumber: 15)
       }
+      if !_storage._drains.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._drains, fieldNumber: 16)
+      }
+      if _storage._incomplete != false {
+        try visitor.visitSingularBoolField(value: _storage._incomplete, fieldNumber: 17)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -3849,10 +3932,67 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
         if _storage._shared != rhs_storage._shared {return false}
         if _storage._drainEnd != rhs_storage._drainEnd {return false}
         if _storage._preempted != rhs_storage._preempted {return false}
+        if _storage._drains != rhs_storage._drains {return false}
+        if _storage._incomplete != rhs_storage._incomplete {return false}
         return true
       }
       if !storagesAreEqual {return false}
     }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_DrainRecord: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".DrainRecord"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}kind\0\u{1}participant\0\u{1}by\0\u{3}log_time_ms\0\u{3}wall_time_ms\0\u{3}called_off\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularEnumField(value: &self.kind) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.participant) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.by) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self.logTimeMs) }()
+      case 5: try { try decoder.decodeSingularUInt64Field(value: &self.wallTimeMs) }()
+      case 6: try { try decoder.decodeSingularBoolField(value: &self.calledOff) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.kind != .unspecified {
+      try visitor.visitSingularEnumField(value: self.kind, fieldNumber: 1)
+    }
+    if !self.participant.isEmpty {
+      try visitor.visitSingularStringField(value: self.participant, fieldNumber: 2)
+    }
+    if !self.by.isEmpty {
+      try visitor.visitSingularStringField(value: self.by, fieldNumber: 3)
+    }
+    if self.logTimeMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.logTimeMs, fieldNumber: 4)
+    }
+    if self.wallTimeMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.wallTimeMs, fieldNumber: 5)
+    }
+    if self.calledOff != false {
+      try visitor.visitSingularBoolField(value: self.calledOff, fieldNumber: 6)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_DrainRecord, rhs: Latchd_V1_DrainRecord) -> Bool {
+    if lhs.kind != rhs.kind {return false}
+    if lhs.participant != rhs.participant {return false}
+    if lhs.by != rhs.by {return false}
+    if lhs.logTimeMs != rhs.logTimeMs {return false}
+    if lhs.wallTimeMs != rhs.wallTimeMs {return false}
+    if lhs.calledOff != rhs.calledOff {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -4083,7 +4223,7 @@ nonisolated extension Latchd_V1_LatchState: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Latchd_V1_ParticipantMode: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ParticipantMode"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}position\0\u{1}shared\0\u{1}priority\0\u{1}preempts\0\u{3}group_size\0\u{3}hears_drain\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}position\0\u{1}shared\0\u{1}priority\0\u{1}preempts\0\u{3}group_size\0\u{3}hears_drain\0\u{3}keeps_grant\0\u{1}incomplete\0\u{3}waits_for\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -4097,12 +4237,19 @@ nonisolated extension Latchd_V1_ParticipantMode: SwiftProtobuf.Message, SwiftPro
       case 4: try { try decoder.decodeSingularBoolField(value: &self.preempts) }()
       case 5: try { try decoder.decodeSingularUInt32Field(value: &self.groupSize) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.hearsDrain) }()
+      case 7: try { try decoder.decodeSingularBoolField(value: &self.keepsGrant) }()
+      case 8: try { try decoder.decodeSingularBoolField(value: &self.incomplete) }()
+      case 9: try { try decoder.decodeSingularMessageField(value: &self._waitsFor) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if self.position != 0 {
       try visitor.visitSingularUInt32Field(value: self.position, fieldNumber: 1)
     }
@@ -4121,6 +4268,15 @@ nonisolated extension Latchd_V1_ParticipantMode: SwiftProtobuf.Message, SwiftPro
     if self.hearsDrain != false {
       try visitor.visitSingularBoolField(value: self.hearsDrain, fieldNumber: 6)
     }
+    if self.keepsGrant != false {
+      try visitor.visitSingularBoolField(value: self.keepsGrant, fieldNumber: 7)
+    }
+    if self.incomplete != false {
+      try visitor.visitSingularBoolField(value: self.incomplete, fieldNumber: 8)
+    }
+    try { if let v = self._waitsFor {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 9)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -4131,6 +4287,9 @@ nonisolated extension Latchd_V1_ParticipantMode: SwiftProtobuf.Message, SwiftPro
     if lhs.preempts != rhs.preempts {return false}
     if lhs.groupSize != rhs.groupSize {return false}
     if lhs.hearsDrain != rhs.hearsDrain {return false}
+    if lhs.keepsGrant != rhs.keepsGrant {return false}
+    if lhs.incomplete != rhs.incomplete {return false}
+    if lhs._waitsFor != rhs._waitsFor {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -11,10 +11,21 @@ public struct Drain: Sendable, Hashable {
         /// An operator has asked. The holder is then evicted.
         case eviction
         /// A waiter of higher priority has asked. The grant then ends, and the latch passes on
-        /// when the holder has left it, or after its TTL.
+        /// when the holder has left it, or after its TTL. A holder without a priority and without
+        /// `preempt` keeps its grant.
         case preemption
         /// A kind that this version does not know.
         case unknown
+
+        init(_ kind: Latchd_V1_DrainKind) {
+            self =
+                switch kind {
+                case .handOver: .handOver
+                case .eviction: .eviction
+                case .preemption: .preemption
+                case .unspecified, .UNRECOGNIZED: .unknown
+                }
+        }
     }
 
     /// The origin of the request.
@@ -38,15 +49,8 @@ public struct Drain: Sendable, Hashable {
     }
 
     init(_ state: Latchd_V1_DrainState) {
-        let kind: Kind =
-            switch state.kind {
-            case .handOver: .handOver
-            case .eviction: .eviction
-            case .preemption: .preemption
-            case .unspecified, .UNRECOGNIZED: .unknown
-            }
         self.init(
-            kind, successor: state.successor.isEmpty ? nil : state.successor,
+            Kind(state.kind), successor: state.successor.isEmpty ? nil : state.successor,
             fencingToken: state.fencingToken, slot: Int(state.slot),
             remaining: min(.milliseconds(state.remainingMs), Self.times.upperBound))
     }

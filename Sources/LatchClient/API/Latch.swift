@@ -44,13 +44,16 @@ public final class Latch: Service {
         public var priority: Int = 0
         /// Whether to ask a holder of lower priority to drain.
         public var preempt: Bool = false
-        /// The time that such a holder gets: 1 ms to 24 h. Then it loses its grant.
+        /// The time that such a holder gets: 1 ms to 24 h.
         public var drain: Duration = LatchCluster.defaultDrain
+        /// Whether a preemptor may ask this participant to drain. Without ``priority`` or
+        /// ``preempt`` it then keeps the latch until its work has ended, however long that takes.
+        public var preemptible: Bool = true
         /// Whether and when to join again after a loss, or after it has stepped down.
         public var rejoin: RejoinPolicy = .default
         /// How long the work may take to end on shutdown. After that time the deadline of the grant
         /// no longer moves, so the latch is free after the TTL even if the work never ends.
-        /// A request to drain gives the work this time too, or its own if that is longer.
+        /// A drain that can be forced gives the work this time too, or its own if that is longer.
         public var shutdownPatience: Duration = .seconds(10)
 
         /// Creates the default settings.
@@ -88,7 +91,8 @@ public final class Latch: Service {
             minimumInterval: configuration.minimumInterval,
             mode: ParticipationMode(
                 shared: configuration.shared, priority: configuration.priority,
-                preempt: configuration.preempt ? configuration.drain : nil))
+                preempt: configuration.preempt ? configuration.drain : nil,
+                preemptible: configuration.preemptible))
         request.isStandby = true
         self.request = request
         self.name = name

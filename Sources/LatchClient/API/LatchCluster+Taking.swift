@@ -90,9 +90,10 @@ extension LatchCluster {
     ///     interval, priority or preemption.
     ///   - priority: The participant waits before all of lower priority. It may be negative.
     ///   - preempt: Whether to ask a holder of lower priority to drain: see ``Grant/isDraining``.
-    ///     A holder that cannot hear the request keeps the latch. Not with a `wait` of zero or a
+    ///     A holder that is not preemptible keeps the latch. Not with a `wait` of zero or a
     ///     minimum interval.
-    ///   - drain: The time that this holder gets: 1 ms to 24 h. Then it loses its grant.
+    ///   - drain: The time that this holder gets: 1 ms to 24 h. Then it loses its grant if it
+    ///     has a priority or preempts itself. Any other holder of a library keeps it.
     /// - Throws: Also ``LatchError`` with the reason `upgradeNeeded` below cluster version 3.
     @_disfavoredOverload
     public func withLatch<Result: Sendable>(
@@ -102,11 +103,28 @@ extension LatchCluster {
         preempt: Bool = false, drain: Duration = LatchCluster.defaultDrain,
         _ body: @escaping @Sendable (Grant) async throws -> Result
     ) async throws -> Result {
+        try await withLatch(
+            name, namespace: namespace, participant: participant, ttl: ttl, wait: wait,
+            slots: slots, minimumInterval: minimumInterval, shared: shared, priority: priority,
+            preempt: preempt, drain: drain, preemptible: true, body)
+    }
+
+    /// Runs `body` under a latch, and may refuse preemption. The rest is as in the other forms.
+    /// - Parameter preemptible: Whether a preemptor may ask this holder to drain. An operator
+    ///   always may.
+    public func withLatch<Result: Sendable>(
+        _ name: String, namespace: String = LatchCluster.defaultNamespace,
+        participant: String? = nil, ttl: Duration = .seconds(10), wait: Duration? = nil,
+        slots: Int = 1, minimumInterval: Duration = .zero, shared: Bool = false, priority: Int = 0,
+        preempt: Bool = false, drain: Duration = LatchCluster.defaultDrain, preemptible: Bool,
+        _ body: @escaping @Sendable (Grant) async throws -> Result
+    ) async throws -> Result {
         let request: ParticipationRequest = try ParticipationRequest(
             name, namespace: namespace, participant: participant, ttl: ttl, slots: slots,
             minimumInterval: minimumInterval,
             mode: ParticipationMode(
-                shared: shared, priority: priority, preempt: preempt ? drain : nil))
+                shared: shared, priority: priority, preempt: preempt ? drain : nil,
+                preemptible: preemptible))
         return try await run(request, wait: wait, body)
     }
 
@@ -129,12 +147,25 @@ extension LatchCluster {
         participant: String? = nil, ttl: Duration = .seconds(10), wait: Duration? = nil,
         shared: Bool = false, _ body: @escaping @Sendable ([Grant]) async throws -> Result
     ) async throws -> Result {
+        try await withLatches(
+            names, namespace: namespace, participant: participant, ttl: ttl, wait: wait,
+            shared: shared, preemptible: true, body)
+    }
+
+    /// Runs `body` under several latches. No preemptor asks for them unless `preemptible` is true.
+    public func withLatches<Result: Sendable>(
+        _ names: [String], namespace: String = LatchCluster.defaultNamespace,
+        participant: String? = nil, ttl: Duration = .seconds(10), wait: Duration? = nil,
+        shared: Bool = false, preemptible: Bool,
+        _ body: @escaping @Sendable ([Grant]) async throws -> Result
+    ) async throws -> Result {
         guard let first = names.first else {
             throw LatchError(.invalidArgument, "a group needs at least one latch")
         }
         let request: ParticipationRequest = try ParticipationRequest(
             first, namespace: namespace, participant: participant, ttl: ttl,
-            mode: ParticipationMode(shared: shared, also: Array(names.dropFirst())))
+            mode: ParticipationMode(
+                shared: shared, also: Array(names.dropFirst()), preemptible: preemptible))
         return try await run(request, wait: wait) { try await body($0.group) }
     }
 
@@ -145,6 +176,7 @@ extension LatchCluster {
         var request: ParticipationRequest = wanted
         if let wait { try request.wait(atMost: wait) }
         request.isForOneGrant = true
+        request.showsPosition = false
         var unseen: UnseenTerm = UnseenTerm()
         var schedule = RejoinSchedule(policy: .default)
         var isRepeated = false
@@ -220,8 +252,23 @@ extension LatchCluster {
         preempt: Bool = false, drain: Duration = LatchCluster.defaultDrain, file: String = #fileID,
         line: Int = #line
     ) async throws -> LatchHold {
+        try await hold(
+            name, also: also, namespace: namespace, participant: participant, ttl: ttl,
+            slots: slots, minimumInterval: minimumInterval, shared: shared, priority: priority,
+            preempt: preempt, drain: drain, preemptible: true, file: file, line: line)
+    }
+
+    /// Joins a latch as the other forms do. No preemptor asks for it unless `preemptible` is true.
+    public func hold(
+        _ name: String, also: [String] = [], namespace: String = LatchCluster.defaultNamespace,
+        participant: String? = nil, ttl: Duration = .seconds(10), slots: Int = 1,
+        minimumInterval: Duration = .zero, shared: Bool = false, priority: Int = 0,
+        preempt: Bool = false, drain: Duration = LatchCluster.defaultDrain, preemptible: Bool,
+        file: String = #fileID, line: Int = #line
+    ) async throws -> LatchHold {
         let mode: ParticipationMode = ParticipationMode(
-            shared: shared, priority: priority, preempt: preempt ? drain : nil, also: also)
+            shared: shared, priority: priority, preempt: preempt ? drain : nil, also: also,
+            preemptible: preemptible)
         return try await hold(
             name, namespace: namespace, participant: participant, ttl: ttl, isOnlyIfFree: false,
             slots: slots, minimumInterval: minimumInterval, mode: mode, origin: "\(file):\(line)")
@@ -234,12 +281,14 @@ extension LatchCluster {
     package func hold(
         _ name: String, namespace: String, participant: String?, ttl: Duration, isOnlyIfFree: Bool,
         slots: Int = 1, minimumInterval: Duration = .zero, value: String = "",
-        mode: ParticipationMode = ParticipationMode(), origin: String? = nil
+        mode: ParticipationMode = ParticipationMode(), isForOneGrant: Bool = false,
+        origin: String? = nil
     ) async throws -> LatchHold {
         var request = try ParticipationRequest(
             name, namespace: namespace, participant: participant, ttl: ttl, slots: slots,
             minimumInterval: minimumInterval, mode: mode)
         request.value = value
+        request.isForOneGrant = isForOneGrant
         if isOnlyIfFree { try request.wait(atMost: .zero) }
         var unseen: UnseenTerm = UnseenTerm()
         // The shared lease may have ended before this client has heard of it.

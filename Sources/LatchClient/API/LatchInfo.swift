@@ -41,10 +41,21 @@ public struct LatchInfo: Sendable, Hashable {
         public let groupSize: Int
         /// Whether it is a holder that hears a request to drain.
         public let hearsDrain: Bool
+        /// Whether it is a holder that a preemptor only asks.
+        public let keepsGrant: Bool
+        /// Whether it is a holder whose group still waits for another latch, and so does not work.
+        public let isIncomplete: Bool
+        /// The first such latch. Nil in a list or an observation, and without the right to see it.
+        public var waitsFor: (namespace: String, name: String)? {
+            lacking.map { ($0.namespace, $0.name) }
+        }
+        private let lacking: Latchd_V1_LatchName?
 
         init(_ mode: Latchd_V1_ParticipantMode) {
             (isShared, priority, preempts) = (mode.shared, Int(mode.priority), mode.preempts)
             (groupSize, hearsDrain) = (Int(mode.groupSize), mode.hearsDrain)
+            (keepsGrant, isIncomplete) = (mode.keepsGrant, mode.incomplete)
+            lacking = mode.hasWaitsFor ? mode.waitsFor : nil
         }
     }
 

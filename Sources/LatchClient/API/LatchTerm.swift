@@ -36,10 +36,45 @@ public struct LatchTerm: Sendable, Hashable {
     public let drainEnd: DrainEnd?
     /// Whether a waiter of higher priority had asked for that drain, and not an operator.
     public let isPreempted: Bool
+    /// The requests to drain that the holder got: the first one, and the newest three.
+    public let drains: [DrainRecord]
+    /// Whether the term has ended without work, because its group never had all its latches.
+    public let isIncomplete: Bool
+
+    /// A request to drain, as the ledger keeps it from cluster version 4 on.
+    public struct DrainRecord: Sendable, Hashable {
+        /// The origin of the request.
+        public let kind: Drain.Kind
+        /// The preemptor, or the successor of a hand-over.
+        public let participant: String?
+        /// The caller that asked, by the name in its certificate. Nil without certificates.
+        public let by: String?
+        /// The cluster's log time at the request.
+        public let logTime: Duration
+        /// The leader's wall clock, as the time since 1970. Nil if it is not known.
+        public let wallTime: Duration?
+        /// Whether the request ended before the term did.
+        public let isCalledOff: Bool
+
+        init(_ record: Latchd_V1_DrainRecord) {
+            (kind, isCalledOff) = (Drain.Kind(record.kind), record.calledOff)
+            participant = record.participant.isEmpty ? nil : record.participant
+            by = record.by.isEmpty ? nil : record.by
+            logTime = .milliseconds(record.logTimeMs)
+            wallTime = record.wallTimeMs == 0 ? nil : .milliseconds(record.wallTimeMs)
+        }
+
+        /// Compares texts by their bytes, as the nodes do.
+        public static func == (left: Self, right: Self) -> Bool {
+            (left.kind, left.logTime, left.isCalledOff)
+                == (right.kind, right.logTime, right.isCalledOff) && left.wallTime == right.wallTime
+                && haveSameBytes([left.participant, left.by], [right.participant, right.by])
+        }
+    }
 
     /// The end of a ``Drain``.
     public enum DrainEnd: String, Sendable, Hashable {
-        /// The term ended before the time was over. Its cause says how.
+        /// The cluster did not have to end the grant. The cause says how the term ended.
         case inTime
         /// The time was over, and the cluster ended the grant.
         case forced
@@ -60,6 +95,7 @@ public struct LatchTerm: Sendable, Hashable {
 
     private func hasModes(of other: Self) -> Bool {
         isShared == other.isShared && drainEnd == other.drainEnd && isPreempted == other.isPreempted
+            && drains == other.drains && isIncomplete == other.isIncomplete
     }
 
     /// The beginning or the end of a term.
@@ -136,6 +172,7 @@ public struct LatchTerm: Sendable, Hashable {
         slot = Int(term.slot)
         exitStatus = term.hasExitStatus ? UInt8(clamping: term.exitStatus) : nil
         (isShared, isPreempted) = (term.shared, term.preempted)
+        (drains, isIncomplete) = (term.drains.map(DrainRecord.init), term.incomplete)
         drainEnd =
             switch term.drainEnd {
             case .unspecified: nil

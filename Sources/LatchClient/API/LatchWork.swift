@@ -62,6 +62,8 @@ final class LatchWork: Sendable {
         let limit: ContinuousClock.Instant = .now + max(drain.remaining, patience)
         let impatience: Task<Void, Never> = LibraryThread.releases.start {
             guard (try? await rest(until: limit)) != nil, grant.isValid else { return }
+            // A preemptor must not work beside this work.
+            if self.request.mode.keepsGrant, drain.kind == .preemption { return }
             hold.stopRenewing()
         }
         await waitForEnd(of: work)

@@ -9,6 +9,7 @@ struct DrainBook: Sendable {
     /// The kind of the request that the newest report lists. Each request has its own number.
     private(set) var running: (number: Int, kind: Drain.Kind)?
     private var lastNumber: Int = 0
+    private var lastRemaining: Duration?
 
     init(isOfGroup: Bool) {
         self.isOfGroup = isOfGroup
@@ -34,6 +35,11 @@ struct DrainBook: Sendable {
             // The time of an earlier request does not limit this one.
             requests[key(of: drain.fencingToken)]?.endsAt = now + drain.remaining
         }
+        // The time grows when the most urgent preemptor leaves. Their names may be equal.
+        if let drain, let last = lastRemaining, drain.remaining > last {
+            requests[key(of: drain.fencingToken)]?.endsAt = now + drain.remaining
+        }
+        lastRemaining = drain?.remaining
         running = drain.map { (lastNumber, $0.kind) }
     }
 

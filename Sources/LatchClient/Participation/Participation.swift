@@ -50,8 +50,10 @@ package struct ParticipationRequest: Sendable {
     var value: String = ""
     /// The end of the time to wait for the latch. Nil: no limit.
     package var waitsUntil: ContinuousClock.Instant?
-    /// Whether the user works under one grant only, and sees no position in the queue.
+    /// Whether the user works under one grant only.
     package var isForOneGrant: Bool = false
+    /// Whether the user sees its position in the queue.
+    var showsPosition: Bool = true
     /// Whether a long wait is the normal state, as for a ``Latch``.
     var isStandby: Bool = false
 

@@ -10,15 +10,21 @@ package struct ParticipationMode: Sendable, Hashable {
     /// The further latches of a group, in the namespace of the first one.
     package var also: [String]
     /// Whether the participant may be preempted.
-    package var hearsDrain: Bool
+    package var isPreemptible: Bool
+    /// Whether the program can end the work by force. A cancellation only asks a task to end.
+    package var endsWork: Bool
 
     package init(
         shared: Bool = false, priority: Int = 0, preempt: Duration? = nil, also: [String] = [],
-        hearsDrain: Bool = true
+        preemptible: Bool = true, endsWork: Bool = false
     ) {
         (isShared, self.priority, self.preempt) = (shared, priority, preempt)
-        (self.also, self.hearsDrain) = (also, hearsDrain)
+        (self.also, isPreemptible, self.endsWork) = (also, preemptible, endsWork)
     }
+
+    /// Whether a preemptor only asks, and whether it also ends the grant when its time is over.
+    var keepsGrant: Bool { isPreemptible && !hearsDrain }
+    var hearsDrain: Bool { isPreemptible && (endsWork || priority != 0 || preempt != nil) }
 
     var isGroup: Bool { !also.isEmpty }
 

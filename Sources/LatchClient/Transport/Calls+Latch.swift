@@ -75,7 +75,7 @@ extension ParticipationRequest {
             $0.requestID = requestID
             $0.latch = name.wire
             $0.participant = participant
-            $0.reportPosition = !isForOneGrant
+            $0.reportPosition = showsPosition
             $0.value = value
             $0.slots = UInt32(slots)
             $0.minIntervalMs = UInt64(milliseconds(minimumInterval))
@@ -85,6 +85,7 @@ extension ParticipationRequest {
             // The servers refuse a try that preempts, and a late repetition is no try.
             if $0.hasWaitMs, mode.preempt != nil { $0.waitMs = max($0.waitMs, 1) }
             $0.hearsDrain = mode.hearsDrain
+            $0.keepsGrant = mode.keepsGrant
             guard !mode.isPlain else { return }
             $0.shared = mode.isShared
             $0.priority = Int32(mode.priority)

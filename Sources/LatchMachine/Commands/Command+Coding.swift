@@ -29,6 +29,8 @@ private enum CommandCode: UInt8 {
     case sweep = 24
     case acquireInMode = 25
     case drain = 26
+    case revisedAcquire = 27
+    case revisedDrain = 28
 }
 
 /// Receives the fields of a command in their order: for its bytes, or for a digest.
@@ -132,7 +134,7 @@ extension Command {
         case .acquire(let request):
             let released: CommandCode = request.isPlain ? .acquire : .acquireWithExtras
             let code = request.hasMode ? .acquireInMode : released
-            sink.write(code.rawValue)
+            sink.write((request.isRevised ? .revisedAcquire : code).rawValue)
             sink.write(request.latch)
             sink.write(request.key)
             sink.write(request.participant)
@@ -143,7 +145,7 @@ extension Command {
             sink.write(request.intervalMilliseconds)
             if code == .acquireInMode { sink.write(request.mode, also: request.also) }
         case .drain(let order):
-            sink.write(CommandCode.drain.rawValue)
+            sink.write((order.isRevised ? CommandCode.revisedDrain : .drain).rawValue)
             sink.write(order)
         case .release(let key, let exitStatus):
             sink.write((exitStatus == nil ? CommandCode.release : .releaseWithStatus).rawValue)
@@ -251,6 +253,11 @@ extension Command {
             self = .acquire(
                 try Acquisition(
                     from: &reader, hasExtras: code != .acquire, hasMode: code == .acquireInMode))
+            guard level < 4 else { throw .invalid(field: "mode", reason: "it has another code") }
+        case .revisedAcquire:
+            self = .acquire(try Acquisition(from: &reader, hasExtras: true, hasMode: true)).revised
+        case .revisedDrain:
+            self = .drain(try DrainOrder(from: &reader)).revised
         case .drain:
             self = .drain(try DrainOrder(from: &reader))
         case .release, .releaseWithStatus:
@@ -345,7 +352,7 @@ extension FieldSink {
         write(UInt32(bitPattern: mode.priority))
         write(mode.preempts)
         if let time = mode.preemptMilliseconds { write(time) }
-        write(mode.hearsDrain)
+        if mode.keepsGrant { write(UInt8(mode.hearsDrain ? 3 : 2)) } else { write(mode.hearsDrain) }
     }
 
     fileprivate mutating func write(_ mode: Mode, also names: [PrimitiveName]) {

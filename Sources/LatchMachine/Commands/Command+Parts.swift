@@ -75,8 +75,10 @@ extension Mode {
             isShared: try reader.readBool("is shared"),
             priority: Int32(bitPattern: try reader.read(UInt32.self, "priority")),
             preemptMilliseconds: try reader.readBool("preempts")
-                ? try reader.read(UInt64.self, "drain time") : nil,
-            hearsDrain: try reader.readBool("hears drain"))
+                ? try reader.read(UInt64.self, "drain time") : nil)
+        let flags: UInt8 = try reader.read(UInt8.self, "hears drain")
+        guard flags < 4 else { throw .invalid(field: "hears drain", reason: "it is \(flags)") }
+        (hearsDrain, keepsGrant) = (flags & 1 != 0, flags & 2 != 0)
     }
 }
 

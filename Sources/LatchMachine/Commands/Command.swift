@@ -74,8 +74,9 @@ package enum Command: Hashable, Sendable {
             1
         case .sequenced(_, _, _, let command): command.level
         case .brief(_, _, _, let command): max(2, command.level)
-        case .inPortions, .sweep, .drain: 3
-        case .acquire(let request): request.hasMode ? 3 : 2
+        case .inPortions, .sweep: 3
+        case .drain(let order): order.isRevised ? 4 : 3
+        case .acquire(let request): request.isRevised ? 4 : request.hasMode ? 3 : 2
         case .grantLease, .release, .withdraw, .inSlot: 2
         case .keyed(let command): command.level
         case .by(_, let command): command.level
@@ -89,7 +90,9 @@ package enum Command: Hashable, Sendable {
         case .openSession, .renew, .closeSession, .delete, .closeGap, .expire,
             .handOverByOperator, .evict, .restore, .changeRules, .sequenced:
             6
-        case .inPortions, .sweep, .drain: 9
+        case .inPortions, .sweep: 9
+        case .drain(let order): order.isRevised ? 10 : 9
+        case .acquire(let request) where request.isRevised: 10
         case .brief, .grantLease, .withdraw: 7
         case .acquire(let request): request.hasMode ? 9 : request.isPlain ? 7 : 8
         case .release(_, let exitStatus): exitStatus == nil ? 7 : 8
@@ -114,6 +117,18 @@ package enum Command: Hashable, Sendable {
     package var portioned: Command {
         if case .by(let caller, let command) = self { return .by(caller, command.portioned) }
         return mayTakeLong ? .inPortions(self) : self
+    }
+
+    /// The same command for level 4, if it uses the modes.
+    package var revised: Command {
+        if case .by(let caller, let command) = self { return .by(caller, command.revised) }
+        if case .acquire(var request) = self {
+            request.isRevised = request.hasMode
+            return .acquire(request)
+        }
+        guard case .drain(var order) = self else { return self }
+        order.isRevised = true
+        return .drain(order)
     }
 
     /// The command inside ``inPortions(_:)``, or else the command itself.

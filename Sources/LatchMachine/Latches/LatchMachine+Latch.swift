@@ -189,6 +189,8 @@ extension LatchMachine {
         noteDeparture(of: key, staysInLine ? .handedOver : .out(cause), &step)
         if let token { noteLoss(of: key, token: token, cause, &step) }
         return changeLatch(name, &step) { latch, turnover in
+            // The departure may have forgotten its group.
+            turnover.moment = moment
             if let successor {
                 latch.handOver(Int(ticket), to: successor, staysInLine: staysInLine, end, &turnover)
             } else {

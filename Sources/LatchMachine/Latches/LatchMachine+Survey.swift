@@ -35,7 +35,7 @@ extension LatchMachine {
             visit(
                 LatchView(
                     name: row.key, index: index, logTimeMilliseconds: time, primitive: row.value,
-                    endedLeases: state.endedLeases))
+                    endedLeases: state.endedLeases, groups: state.groups))
         }
     }
 

@@ -1,9 +1,11 @@
+import HashTreeCollections
+
 /// The participants that one command has brought into a latch or taken out of it.
 ///
 /// Every change of a ``Primitive``'s participants needs one, and only this file can make one. So no
 /// latch stays unsettled.
 struct Turnover {
-    let moment: Moment
+    var moment: Moment
     /// The cause with which terms have ended. The terms of the waiters that follow begin with it.
     var cause = Cause.joined
     /// The waiters to which a hand-over or a drain gives a slot that has become free.
@@ -27,6 +29,8 @@ struct Turnover {
     /// The terms that have ended like a crash, and the lowest preemptor that has left the queue.
     var failures: [Failure] = []
     var lostPreemptor: Failure?
+    /// Whether the change may begin, change or end a preemption.
+    var concernsPreemption: Bool = false
 
     fileprivate init(at moment: Moment) { self.moment = moment }
 }
@@ -49,9 +53,10 @@ extension LatchMachine {
         var turnover = Turnover(at: moment(of: step))
         var unusedSince: UInt64?
         let ended = state.endedLeases
-        let effect = state.change(name) { [limits] latch -> Primitive.Effect in
+        let effect = state.change(name) {
+            [limits, sessions = state.sessions] latch -> Primitive.Effect in
             let effect = command(&latch, &turnover)
-            latch.settle(&turnover, passing: ended)
+            latch.settle(&turnover, passing: ended) { sessions[$0]?.owner ?? "" }
             settled(&latch)
             if case .changed = effect {
                 step.latchChanged(name)
@@ -66,7 +71,9 @@ extension LatchMachine {
             state.unused.insert(UnusedLatch(sinceMilliseconds: unusedSince, name: name))
         }
         if !turnover.alarms.isEmpty { noteDrains(of: name, turnover, &step) }
-        for key in turnover.grantedMembers { noteGrant(toMember: key, &step) }
+        // A second reference to the groups would make their change copy them.
+        turnover.moment.groups = Groups()
+        for key in turnover.grantedMembers { noteGrant(of: name, toMember: key, &step) }
         if let (key, reason) = turnover.departure { noteDeparture(of: key, reason, &step) }
         if !turnover.skipped.isEmpty { step.skipped += turnover.skipped }
         if isLast, !step.skipped.isEmpty {

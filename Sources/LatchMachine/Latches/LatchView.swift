@@ -7,6 +7,7 @@ package struct LatchView: Sendable {
     package let logTimeMilliseconds: UInt64
     let primitive: Boxed<Primitive>
     let endedLeases: SortedTable<LeaseID, TermEnd>
+    let groups: Groups
 
     /// The queue, with the grant of the lowest slot that is held. Takes linear time.
     package var state: LatchState {

@@ -104,9 +104,10 @@ struct Ledger: Sendable {
             holder: holder.name, term: term, fencingToken: token, session: holder.session,
             began: began, ended: ending.map { $0.moment.edge($0.end.cause) },
             endedBy: ending?.end.by ?? "", gapMilliseconds: open.gapMilliseconds,
-            overlapBoundMilliseconds: open.overlapBoundMilliseconds, slot: slot,
+            overlapBoundMilliseconds: open.overlapBoundMilliseconds,
+            drains: ending?.end.drains ?? [], slotNumber: UInt16(slot),
             exitStatus: ending?.end.exitStatus, isShared: holder.mode.isShared,
-            drain: ending?.end.drain)
+            drain: ending?.end.drain, isIncomplete: ending?.end.isIncomplete ?? false)
         record.chain = record.chained(after: closed.chain(before: closed.endIndex))
         return record
     }
@@ -134,6 +135,8 @@ struct TermEnd {
     /// See ``TermRecord/exitStatus``.
     var exitStatus: UInt8?
     var drain: DrainEnd?
+    var isIncomplete: Bool = false
+    var drains: [DrainRecord] = []
 }
 
 /// The moment at which an entry is applied, for the ledger.
@@ -146,6 +149,9 @@ struct Moment {
     let token: UInt64
     /// The number of records that a ledger keeps when a term begins now.
     let keptTerms: Int
+    /// See ``ReplicatedState/isRevised``.
+    let isRevised: Bool
+    var groups: Groups
 
     func edge(_ cause: Cause) -> TermEdge {
         TermEdge(
@@ -164,7 +170,8 @@ extension TermRecord {
         digest.write(holder)
         digest.write(self)
         if let exitStatus { digest.write(exitStatus) }
-        if isShared || drain != nil { digest.write(UInt16(marks) << 8) }
+        if marks != 0 { digest.write(UInt16(marks) << 8) }
+        if ended != nil, !drains.isEmpty { digest.write(drains) }
         return digest.value
     }
 }

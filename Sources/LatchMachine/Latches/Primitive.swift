@@ -70,11 +70,10 @@ struct Primitive: Sendable {
         extras = box
     }
 
-    /// Keeps the latch until `interval` has passed since its newest term began.
-    mutating func keep(for interval: UInt64) {
-        guard interval > 0, let end = newestBeginningMilliseconds?.addingSaturated(interval) else {
-            return
-        }
+    /// Keeps the latch until `interval` has passed since its newest work began.
+    mutating func keep(for interval: UInt64, at moment: Moment) {
+        guard interval > 0, let end = newestWorkMilliseconds(at: moment)?.addingSaturated(interval)
+        else { return }
         changeExtras { $0.intervalEndMilliseconds = max($0.intervalEndMilliseconds, end) }
     }
 
@@ -105,6 +104,7 @@ struct Primitive: Sendable {
     mutating func remove(
         _ ticket: Queue.Ticket, _ end: TermEnd, _ turnover: inout Turnover
     ) -> Participant? {
+        if concernsPreemption(ticket) { turnover.concernsPreemption = true }
         guard let participant = queue.remove(ticket) else { return nil }
         let mode = participant.mode
         guard let slot = Queue.slot(of: ticket) else {
@@ -121,6 +121,10 @@ struct Primitive: Sendable {
             noteFailure(of: mode, in: slot, end, &turnover)
         }
         if mode.isShared { noteEnd(ofReader: &end) }
+        if participant.groupSize > 0 {
+            noteEnd(ofMember: participant.key, &end, at: turnover.moment)
+        }
+        end.drains = extras?.value.drainRecords.remove(slot) ?? []
         turnover.cause = end.cause
         change(slot, &turnover) { [moment = turnover.moment] in
             $0.ledger.end(
@@ -136,8 +140,17 @@ struct Primitive: Sendable {
     ) {
         guard var holder = remove(Queue.Ticket(slot), end, &turnover) else { return }
         holder.value = ""
+        // Its program may be leaving, so it disturbs nobody until it asks again.
+        if turnover.moment.isRevised { holder.preempt(within: nil, since: 0) }
         if staysInLine { queue.append(holder) }
         turnover.heirs = [(slot, ticket)]
+    }
+
+    /// Lets a waiter preempt again.
+    mutating func preempt(by ticket: Queue.Ticket, within time: UInt64, _ turnover: inout Turnover)
+    {
+        queue.preempt(by: ticket, within: time, since: turnover.moment.logTimeMilliseconds)
+        turnover.concernsPreemption = true
     }
 
     /// Sets the value that the holder of a slot publishes.
@@ -176,7 +189,10 @@ struct Primitive: Sendable {
     ///
     /// All removals of a command come before, so each slot passes on once (AS12). A waiter whose
     /// lease has `ended` leaves at its turn.
-    mutating func settle(_ turnover: inout Turnover, passing ended: SortedTable<LeaseID, TermEnd>) {
+    mutating func settle(
+        _ turnover: inout Turnover, passing ended: SortedTable<LeaseID, TermEnd>,
+        identity: (LeaseID) -> String
+    ) {
         if extras != nil || !turnover.failures.isEmpty { updatePause(&turnover) }
         for (slot, ticket) in turnover.heirs {
             guard let heir = queue[ticket], !heir.key.isOfLease || ended[heir.key.owner] == nil,
@@ -186,13 +202,14 @@ struct Primitive: Sendable {
             grant(slot, to: heir, turnover.cause, &turnover)
         }
         while queue.hasWaiters, queue.holderCount < slotCount || queue.isShared,
-            let ticket = nextInTurn, let waiter = queue.remove(ticket),
-            let slot = seat(for: waiter.mode, among: slotCount)
+            let ticket = nextInTurn(isRevised: turnover.moment.isRevised),
+            let waiter = queue.remove(ticket), let slot = seat(for: waiter.mode, among: slotCount)
         {
+            if waiter.mode.preempts { turnover.concernsPreemption = true }
             if waiter.key.isOfLease, let end = ended[waiter.key.owner] {
                 turnover.skipped.append((waiter.key, .out(end.cause)))
             } else if let since = tooSoon(for: waiter.intervalMilliseconds, at: turnover.moment) {
-                keep(for: waiter.intervalMilliseconds)
+                keep(for: waiter.intervalMilliseconds, at: turnover.moment)
                 turnover.skipped.append((waiter.key, .skipped(sinceMilliseconds: since)))
             } else {
                 grant(slot, to: waiter, turnover.cause, &turnover)
@@ -203,12 +220,13 @@ struct Primitive: Sendable {
                 grant(slot, to: newcomer, .joined, &turnover)
             } else {
                 queue.append(newcomer)
+                if newcomer.mode.preempts { turnover.concernsPreemption = true }
             }
             guard !turnover.laterNewcomers.isEmpty else { break }
             turnover.newcomer = turnover.laterNewcomers.removeFirst()
         }
         if queue.hasPreemptors || extras?.value.drains.isEmpty == false {
-            updatePreemptions(&turnover)
+            updatePreemptions(&turnover, identity: identity)
         }
         queue.renumberIfWorn()
     }
@@ -247,6 +265,11 @@ struct Primitive: Sendable {
             extras == nil && !isShared ? firstSlot.ledger.past : past(of: slot, isShared: isShared)
         queue.seat(holder, in: slot)
         if holder.groupSize > 0 { turnover.grantedMembers.append(holder.key) }
+        if holder.groupSize > 0, moment.isRevised {
+            changeExtras { [knownWork] in $0.work = knownWork }
+        } else {
+            extras?.value.work?.beganMilliseconds = moment.logTimeMilliseconds
+        }
         let slots = isShared && slot > 0 ? ledgerCount : slotCount
         let kept = min(moment.keptTerms, Limits.termsPerSlot(among: slots))
         change(slot, &turnover) {
@@ -255,7 +278,7 @@ struct Primitive: Sendable {
             $0.ledger.begin(cause, after: past, at: moment, keeping: kept)
         }
         if slot > 0 { changeExtras { $0.newestBeginningMilliseconds = moment.logTimeMilliseconds } }
-        keep(for: holder.intervalMilliseconds)
+        keep(for: holder.intervalMilliseconds, at: moment)
     }
 
     private mutating func change(

@@ -86,6 +86,7 @@ struct Queue: Sendable {
     var hasWaiters: Bool { count > holderCount }
 
     var hasPreemptors: Bool { others?.value.preemptors.isEmpty == false }
+    var preemptorCount: Int { others?.value.preemptors.count ?? 0 }
     var waitingReaders: Int { others?.value.waitingReaders ?? 0 }
     /// The readers that hold or wait.
     var readerCount: Int { waitingReaders + (isShared ? holderCount : 0) }
@@ -205,6 +206,12 @@ struct Queue: Sendable {
         others?.value.lastTicket = ticket
         if mode.isShared { others?.value.waitingReaders += 1 }
         if mode.preempts { others?.value.preemptors.insert(Self.base(of: mode.priority) | ticket) }
+    }
+
+    /// Makes a waiter a preemptor, in its place.
+    mutating func preempt(by ticket: Ticket, within time: UInt64, since: UInt64) {
+        others?.value.byTicket.update(ticket) { $0.preempt(within: time, since: since) }
+        others?.value.preemptors.insert(ticket)
     }
 
     /// Counts the arrivals from the start again, long before they fill their half of a ticket. It

@@ -24,7 +24,12 @@ struct Extras: Sendable {
     var readers = ReaderMarks()
     /// The drains, by the slot of their holder.
     var drains = SortedTable<Int, Drain>()
+    /// The requests to drain that the holder of each slot has got.
+    var drainRecords: SortedTable<Int, [DrainRecord]> = SortedTable()
     var failures: Failures?
+    var work: Work?
+    /// Whether the preemptions were last worked out by the rules of level 4.
+    var isRevised: Bool = false
 }
 
 /// The holder of one slot.
@@ -61,8 +66,10 @@ extension Primitive {
         guard let grants = self[slot: slot], let participant = queue.holder(of: slot) else {
             return nil
         }
-        return grants.ledger.record(
+        var record: TermRecord? = grants.ledger.record(
             of: participant, in: slot, term: grants.term, token: grants.fencingToken)
+        record?.drains = extras?.value.drainRecords[slot] ?? []
+        return record
     }
 
     /// The terms of a slot, oldest first, with the open one.
@@ -81,9 +88,9 @@ extension Primitive {
         return extras?.value.newestBeginningMilliseconds.map { max($0, first ?? 0) } ?? first
     }
 
-    /// The log time since the newest term began, if that is less than `interval`.
+    /// The log time since the newest work began, if that is less than `interval`.
     func tooSoon(for interval: UInt64, at moment: Moment) -> UInt64? {
-        guard interval > 0, let began = newestBeginningMilliseconds else { return nil }
+        guard interval > 0, let began = newestWorkMilliseconds(at: moment) else { return nil }
         let since = moment.logTimeMilliseconds.subtractingToZero(began)
         return since < interval ? since : nil
     }

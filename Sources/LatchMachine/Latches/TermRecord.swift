@@ -21,14 +21,20 @@ package struct TermRecord: Hashable, Sendable {
     package let overlapBoundMilliseconds: UInt64
     /// A digest of this record and all before it. It reveals damage, but does not prevent forgery.
     package internal(set) var chain: UInt64 = 0
+    /// The requests to drain that the holder got, oldest first.
+    package internal(set) var drains: [DrainRecord] = []
     /// The slot that was held. Numbers, tokens, gaps and the chain count within it.
-    package let slot: Int
+    package var slot: Int { Int(slotNumber) }
+    /// It shares eight bytes with the fields after it.
+    let slotNumber: UInt16
     /// How the holder's job ended, if its release told that.
     package internal(set) var exitStatus: UInt8?
     /// Whether the holder was a reader.
     package internal(set) var isShared = false
     /// Nil unless a drain ran when the term ended.
     package internal(set) var drain: DrainEnd?
+    /// Whether the term has ended, and its holder was a group that never had all its latches.
+    package internal(set) var isIncomplete: Bool = false
 }
 
 /// The beginning or the end of a term.

@@ -29,7 +29,7 @@ extension LatchMachine {
             let (isNew, count) = state.leases.update(
                 key.owner, { ($0.use(key.requestID), $0.latches.count) })
         else { return .refused(.unknownSession) }
-        guard isNew else { return repeated(request) }
+        guard isNew else { return repeated(request, &step) }
         if let rejection = acquisitionLimit(inLease: count) ?? use(request.latch, &step) {
             return .refused(rejection)
         }
@@ -56,7 +56,8 @@ extension LatchMachine {
     ) -> Answer {
         if let rejection = addSlot(for: request, &step) { return .refused(rejection) }
         let wishes = Wishes(
-            request.mode, intervalMilliseconds: request.intervalMilliseconds, groupSize: groupSize)
+            request.mode, intervalMilliseconds: request.intervalMilliseconds, groupSize: groupSize,
+            asksSince: state.isRevised ? logTimeMilliseconds : 0)
         let participant = Participant(
             key: request.key, session: state.entryNumber(at: step.index), name: request.participant,
             value: request.value, wishes: wishes)
@@ -66,7 +67,7 @@ extension LatchMachine {
             if let rejection = latch.objection(toSlots: request.slots) {
                 return .refused(rejection)
             }
-            latch.keep(for: request.intervalMilliseconds)
+            latch.keep(for: request.intervalMilliseconds, at: turnover.moment)
             since = latch.tooSoon(for: request.intervalMilliseconds, at: turnover.moment)
             guard since == nil, !latch.isBusy(for: request) else { return .unchanged }
             return latch.join(participant, slots: request.slots, limit: limit, &turnover)
@@ -96,7 +97,7 @@ extension LatchMachine {
         return nil
     }
 
-    private mutating func repeated(_ request: Acquisition) -> Answer {
+    private mutating func repeated(_ request: Acquisition, _ step: inout Step) -> Answer {
         let key = request.key
         guard let lease = state.leases[key.owner], let name = lease.latches[key.requestID] else {
             return .placed(Place(.out(nil)))
@@ -107,7 +108,17 @@ extension LatchMachine {
         guard !isWithdrawnForGood(key) else { return .placed(Place(.out(.evicted))) }
         // The node lets a repetition in only with the right to the latch, so that right is back.
         if lease.timeLimits[key.requestID]?.isWithdrawn == true { setTimeLimit(nil, of: key) }
-        return .placed(latch.place(ticket))
+        let place: Place = latch.place(ticket)
+        if state.isRevised, let time = request.mode.preemptMilliseconds,
+            Queue.slot(of: ticket) == nil, let waiter = latch.queue[ticket], !waiter.mode.preempts,
+            waiter.intervalMilliseconds == 0
+        {
+            changeLatch(name, &step) { latch, turnover in
+                latch.preempt(by: ticket, within: time, &turnover)
+                return .unchanged
+            }
+        }
+        return .placed(place)
     }
 
     /// The place of the acquisition that a request repeats; nil if its id belongs to another one.

@@ -24,6 +24,8 @@ package struct Acquisition: Hashable, Sendable {
     package var mode: Mode
     /// The further latches of a group. They use the request ids after that of `key`.
     package let also: [PrimitiveName]
+    /// See ``Command/revised``. Only a request with a mode has it.
+    package var isRevised: Bool
 
     package static let withoutLimit = UInt64.max
 
@@ -41,6 +43,7 @@ package struct Acquisition: Hashable, Sendable {
         self.intervalMilliseconds = intervalMilliseconds
         self.mode = mode
         self.also = also
+        isRevised = mode.keepsGrant
     }
 
     /// Whether it asks for one slot and no interval.

@@ -7,6 +7,8 @@ package struct DrainOrder: Hashable, Sendable {
     package let successor: String?
     /// The log time after which the holder is handed over or evicted by force.
     package let milliseconds: UInt64
+    /// See ``Command/revised``.
+    package var isRevised: Bool = false
 
     package init(
         _ latch: PrimitiveName, fencingToken: UInt64, slot: Int = 0, successor: String?,
@@ -52,6 +54,22 @@ package struct DrainEnd: Hashable, Sendable {
     }
 }
 
+/// A request to drain, as the ledger keeps it.
+package struct DrainRecord: Hashable, Sendable {
+    /// The number that a term keeps: the first one, and the newest.
+    static let kept: Int = 4
+
+    package let kind: DrainKind
+    /// The preemptor, or the successor of a hand-over.
+    package let participant: String
+    /// The caller that asked. Empty without certificates.
+    package let author: String
+    package let logTimeMilliseconds: UInt64
+    package let wallTimeMilliseconds: UInt64
+    /// Whether the request has ended before the term.
+    package internal(set) var isCalledOff: Bool = false
+}
+
 /// The request to the holder of a slot. It ends with the term at the latest.
 struct Drain: Sendable {
     static let times: ClosedRange<UInt64> = 1...Limits.maximumDrainMilliseconds
@@ -65,8 +83,35 @@ struct Drain: Sendable {
     var author = ""
     /// Whether the machine has acted on the deadline. Only a preemption lasts beyond that.
     var isForced = false
+    /// Whether nothing happens at the deadline: see ``Mode/keepsGrant``.
+    var onlyAsks: Bool = false
+    /// The entry since which preemptors ask this holder. Nil for an operator, and before level 4.
+    var began: (index: UInt64, milliseconds: UInt64)?
+    /// If both an operator and a preemptor ask: the request that takes effect later.
+    var later: Boxed<Drain>?
 
-    var alarmMilliseconds: UInt64? { isForced ? nil : deadlineMilliseconds }
+    var alarmMilliseconds: UInt64? {
+        isForced || onlyAsks ? later?.value.alarmMilliseconds : deadlineMilliseconds
+    }
+
+    /// The operator's request alone, and that of the preemptors.
+    var order: Drain? { kind == .preemption ? later?.value : before(nil) }
+    var preemption: Drain? { kind == .preemption ? before(nil) : later?.value }
+
+    /// Both requests as one. The holder hears of that which ends its grant.
+    static func joining(order: Drain?, preemption: Drain?) -> Drain? {
+        guard let order, let preemption else { return order ?? preemption }
+        let isEarlier: Bool =
+            preemption.isForced || preemption.deadlineMilliseconds < order.deadlineMilliseconds
+        return isEarlier && !preemption.onlyAsks && !order.isForced
+            ? preemption.before(order) : order.before(preemption)
+    }
+
+    private func before(_ other: Drain?) -> Drain {
+        var first: Drain = self
+        first.later = other.map(Boxed.init)
+        return first
+    }
 }
 
 /// The log time after which a drain or a pause needs an entry. The earliest comes first.
@@ -107,6 +152,40 @@ extension Primitive {
         if holder.isOfLease { turnover.asked.append((holder, drain != nil)) }
     }
 
+    /// Adds a request to the holder's term, unless the same one is running.
+    mutating func record(_ drain: Drain, by author: String, in slot: Int, at moment: Moment) {
+        guard moment.isRevised else { return }
+        let name: String = drain.successor?.name ?? ""
+        var records: [DrainRecord] = extras?.value.drainRecords[slot] ?? []
+        let isKnown: Bool = records.contains {
+            !$0.isCalledOff && $0.kind == drain.kind && $0.participant.hasSameBytes(as: name)
+                && $0.author.hasSameBytes(as: author)
+        }
+        guard !isKnown else { return }
+        if records.count == DrainRecord.kept { records.remove(at: 1) }
+        records.append(
+            DrainRecord(
+                kind: drain.kind, participant: name, author: author,
+                logTimeMilliseconds: moment.logTimeMilliseconds,
+                wallTimeMilliseconds: moment.wallTimeMilliseconds))
+        changeExtras { extras in
+            extras.drainRecords.remove(slot)
+            extras.drainRecords.insert(records, for: slot)
+        }
+    }
+
+    /// Ends the requests of the preemptors, or those of the operators. The holder stays.
+    mutating func callOff(preemption: Bool, in slot: Int, _ turnover: inout Turnover) {
+        setDrain(preemption ? drains[slot]?.order : drains[slot]?.preemption, in: slot, &turnover)
+        changeExtras { extras in
+            extras.drainRecords.update(slot) { records in
+                for one in records.indices where (records[one].kind == .preemption) == preemption {
+                    records[one].isCalledOff = true
+                }
+            }
+        }
+    }
+
     /// The successor of a drain, if it still waits.
     func successor(of drain: Drain) -> Queue.Ticket? {
         guard let (key, name) = drain.successor, let ticket = queue.ticket(of: key, named: name),
@@ -120,7 +199,7 @@ extension Primitive {
         _ drain: Drain, in slot: Int, _ end: inout TermEnd, _ turnover: inout Turnover
     ) {
         setDrain(nil, in: slot, &turnover)
-        if drain.kind == .handOver, let heir = successor(of: drain) {
+        if let order = drain.order, let heir = successor(of: order) {
             turnover.heirs.append((slot, heir))
         }
         // An operator that throws the holder out earlier has not waited for the drain.

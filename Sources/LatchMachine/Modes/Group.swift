@@ -4,6 +4,10 @@ struct Group: Sendable {
     let size: Int
     /// The number of members that have not had their grant.
     var waiting: Int
+    /// Their latches, for people. They follow from the queues until the group ends.
+    var lacking: [PrimitiveName] = []
+    /// The log time at which it got its last latch. Nil before that, and before level 4.
+    var completeSinceMilliseconds: UInt64?
     var end: End?
 
     struct End: Sendable {
@@ -35,15 +39,57 @@ package struct GroupGrant: Hashable, Sendable {
     }
 }
 
-extension ReplicatedState {
+/// Groups by their first key.
+typealias Groups = SortedTable<ParticipantKey, Group>
+
+extension SortedTable where Key == ParticipantKey, Value == Group {
     /// The group that has used this request id, with its first key.
     func group(of key: ParticipantKey) -> (first: ParticipantKey, group: Group)? {
-        guard !groups.isEmpty else { return nil }
-        if let group = groups[key] { return (key, group) }
-        guard let (first, group) = groups.last(below: key), first.owner == key.owner,
+        guard !isEmpty else { return nil }
+        if let group = self[key] { return (key, group) }
+        guard let (first, group) = last(below: key), first.owner == key.owner,
             key.requestID - first.requestID < group.size
         else { return nil }
         return (first, group)
+    }
+}
+
+/// The beginning of the newest work under a latch that groups have held, apart from that of the
+/// groups that hold it now. One entry may complete 1,000 groups, so it cannot tell their latches.
+struct Work: Sendable {
+    /// Nil if nobody has worked.
+    var beganMilliseconds: UInt64?
+}
+
+extension Primitive {
+    var knownWork: Work {
+        extras?.value.work ?? Work(beganMilliseconds: newestBeginningMilliseconds)
+    }
+
+    /// The log time from which a minimum interval counts. A group works once it is complete.
+    func newestWorkMilliseconds(at moment: Moment) -> UInt64? {
+        var newest: UInt64? = knownWork.beganMilliseconds
+        guard moment.isRevised, slotCount == 1, !moment.groups.isEmpty else { return newest }
+        for (_, holder) in queue.holders where holder.groupSize > 0 {
+            let group: Group? = moment.groups.group(of: holder.key)?.group
+            if let since = group?.completeSinceMilliseconds { newest = max(since, newest ?? 0) }
+        }
+        return newest
+    }
+
+    /// Notes whether a member whose term ends has worked.
+    mutating func noteEnd(ofMember key: ParticipantKey, _ end: inout TermEnd, at moment: Moment) {
+        guard moment.isRevised, let group = moment.groups.group(of: key)?.group else { return }
+        end.isIncomplete = group.waiting > 0
+        guard let since = group.completeSinceMilliseconds else { return }
+        let work: Work = Work(beganMilliseconds: max(since, knownWork.beganMilliseconds ?? 0))
+        changeExtras { $0.work = work }
+    }
+}
+
+extension ReplicatedState {
+    func group(of key: ParticipantKey) -> (first: ParticipantKey, group: Group)? {
+        groups.group(of: key)
     }
 
     /// Forgets the group of a member that has left, if it was the last.

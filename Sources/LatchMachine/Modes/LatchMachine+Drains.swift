@@ -19,22 +19,33 @@ extension LatchMachine {
             if let objection { return .refused(objection) }
             successor = latch.queue[ticket]
         }
-        let earlier = latch.drains[slot].flatMap { $0.kind == .preemption ? nil : $0 }
+        var earlier: Drain? = latch.drains[slot]?.order
+        // Nobody asks any more for a hand-over whose successor has left.
+        if state.isRevised, earlier?.kind == .handOver, earlier.flatMap(latch.successor) == nil {
+            earlier = nil
+        }
         let deadline = state.time.deadline(timeout: order.milliseconds)
         let drain = Drain(
             kind: successor == nil ? .eviction : .handOver, holder: holder.key,
             successor: successor.map { ($0.key, $0.name) },
             deadlineMilliseconds: min(deadline, earlier?.deadlineMilliseconds ?? .max),
             author: step.caller)
-        setDrain(drain, in: slot, of: name, &step)
+        let preemption: Drain? = state.isRevised ? latch.drains[slot]?.preemption : nil
+        changeDrain(in: slot, of: name, &step) { latch, turnover in
+            latch.setDrain(.joining(order: drain, preemption: preemption), in: slot, &turnover)
+            latch.record(drain, by: drain.author, in: slot, at: turnover.moment)
+        }
         return .latched(latchState(name) ?? LatchState(), index: step.index)
     }
 
-    private mutating func setDrain(
-        _ drain: Drain?, in slot: Int, of name: PrimitiveName, _ step: inout Step
+    private mutating func changeDrain(
+        in slot: Int, of name: PrimitiveName, _ step: inout Step,
+        _ change: (inout Primitive, inout Turnover) -> Void
     ) {
         changeLatch(name, &step) { latch, turnover in
-            latch.setDrain(drain, in: slot, &turnover)
+            change(&latch, &turnover)
+            turnover.concernsPreemption =
+                latch.drains[slot] == nil || latch.concernsPreemption(Queue.Ticket(slot))
             return .unchanged
         }
     }
@@ -50,19 +61,26 @@ extension LatchMachine {
             }
             let (name, slot) = (alarm.name, alarm.slot)
             let overdue = state.primitives[name]?.value.drains[slot]
-            guard portion.admit(crowd: overdue.map { crowd(around: $0.holder, in: name) } ?? 0)
-            else { return }
-            guard var drain = overdue else {
+            // At the end of a pause, the preemptors begin to ask.
+            let first: Participant? =
+                state.isRevised
+                ? state.primitives[name]?.value.queue.preemptors(limit: 1).first : nil
+            let key: ParticipantKey? = overdue?.holder ?? first?.key
+            guard portion.admit(crowd: key.map { crowd(around: $0, in: name) } ?? 0) else { return }
+            guard let overdue, var drain = overdue.isForced ? overdue.order : overdue else {
                 changeLatch(name, &step) { _, _ in .unchanged }
                 continue
             }
             drain.isForced = true
-            setDrain(drain, in: slot, of: name, &step)
+            if overdue.isForced { drain.later = overdue.preemption.map(Boxed.init) }
+            changeDrain(in: slot, of: name, &step) { $0.setDrain(drain, in: slot, &$1) }
             if drain.kind == .preemption {
                 endGroup(of: drain.holder, .evicted, &step)
                 withdrawForGood(drain.holder, from: name, .evicted, &step)
             } else if !force(drain, in: slot, of: name, &step) {
-                setDrain(nil, in: slot, of: name, &step)
+                changeDrain(in: slot, of: name, &step) {
+                    $0.callOff(preemption: false, in: slot, &$1)
+                }
             }
         }
     }
@@ -84,9 +102,9 @@ extension LatchMachine {
     }
 
     /// The drains of a lease's grants, by request id: at most ``Limits/drainsPerReport``.
-    package func drains(of id: LeaseID) -> [DrainView] {
+    package func drains(of id: LeaseID, from first: UInt64 = 0) -> [DrainView] {
         var found: [DrainView] = []
-        var keys = state.asked.from(ParticipantKey(lease: id, requestID: 0))
+        var keys = state.asked.from(ParticipantKey(lease: id, requestID: first))
         while found.count < Limits.drainsPerReport, let key = keys.next(), key.owner == id {
             guard let name = latch(of: key), let latch = state.primitives[name]?.value,
                 let slot = latch.queue.ticket(of: key).flatMap(Queue.slot(of:)),

@@ -5,7 +5,7 @@
 extension LatchMachine {
     mutating func acquire(group request: Acquisition, _ step: inout Step) -> Answer {
         let (first, names) = (request.key, request.latches)
-        let group = Group(size: names.count, waiting: names.count)
+        let group = Group(size: names.count, waiting: names.count, lacking: names)
         let members = zip(group.members(from: first), names).map(request.member)
         guard state.isLiveLease(first.owner) else { return .refused(.unknownSession) }
         let isNew = !hasUsedAnyID(of: request)
@@ -93,9 +93,17 @@ extension LatchMachine {
         return whole
     }
 
-    mutating func noteGrant(toMember key: ParticipantKey, _ step: inout Step) {
-        guard let (first, group) = state.group(of: key) else { return }
-        state.groups.update(first) { $0.waiting -= 1 }
+    mutating func noteGrant(
+        of name: PrimitiveName, toMember key: ParticipantKey, _ step: inout Step
+    ) {
+        guard let (first, group) = state.group(of: key), group.end == nil || !state.isRevised
+        else { return }
+        let since: UInt64? = state.isRevised && group.waiting == 1 ? logTimeMilliseconds : nil
+        state.groups.update(first) {
+            $0.waiting -= 1
+            $0.completeSinceMilliseconds = since
+            if let position = $0.lacking.firstIndex(of: name) { $0.lacking.remove(at: position) }
+        }
         if group.waiting == 1 { step.outcomes.append(.groupChanged(first)) }
     }
 

@@ -2,8 +2,10 @@
 package struct Mode: Hashable, Sendable {
     /// Whether it is a reader. Readers hold together, and anybody else holds without them.
     package var isShared: Bool
-    /// Whether its client handles a drain. Only such a holder is preempted.
+    /// Whether its client handles a drain. Only such a holder loses its grant to a preemptor.
     package var hearsDrain: Bool
+    /// Whether a preemptor only asks it, because its client cannot end the work. Needs level 4.
+    package var keepsGrant: Bool
     /// It waits before all of lower priority, and behind all others.
     package var priority: Int32
     /// The time that it gives a holder of lower priority to drain; nil if it only waits.
@@ -11,18 +13,21 @@ package struct Mode: Hashable, Sendable {
 
     package init(
         isShared: Bool = false, priority: Int32 = 0, preemptMilliseconds: UInt64? = nil,
-        hearsDrain: Bool = false
+        hearsDrain: Bool = false, keepsGrant: Bool = false
     ) {
         self.isShared = isShared
         self.priority = priority
         self.preemptMilliseconds = preemptMilliseconds
         self.hearsDrain = hearsDrain
+        self.keepsGrant = keepsGrant
     }
 
     var preempts: Bool { preemptMilliseconds != nil }
+    var isPreemptible: Bool { hearsDrain || keepsGrant }
 
     /// The reason why the mode does not go with these other wishes; nil if it does.
     func conflict(slots: Int, interval: UInt64, isInGroup: Bool) -> String? {
+        if hearsDrain, keepsGrant { return "send either hears_drain or keeps_grant, not both" }
         if isShared || isInGroup {
             let subject = isShared ? "a reader" : "a group of latches"
             if slots != 1 { return "\(subject) cannot have several slots" }
@@ -63,14 +68,15 @@ extension Acquisition {
 
 /// The mode, interval and group of a participant. The usual cases take only eight bytes.
 enum Wishes: Sendable {
-    case plain, hearing
-    indirect case other(Mode, intervalMilliseconds: UInt64, groupSize: Int)
+    case plain, hearing, keeping
+    indirect case other(Mode, intervalMilliseconds: UInt64, groupSize: Int, asksSince: UInt64)
 
-    init(_ mode: Mode, intervalMilliseconds: UInt64, groupSize: Int) {
-        if mode != Mode(hearsDrain: mode.hearsDrain) || intervalMilliseconds > 0 || groupSize > 0 {
-            self = .other(mode, intervalMilliseconds: intervalMilliseconds, groupSize: groupSize)
+    init(_ mode: Mode, intervalMilliseconds interval: UInt64, groupSize: Int, asksSince: UInt64) {
+        if mode.isShared || mode.priority != 0 || mode.preempts || interval > 0 || groupSize > 0 {
+            self = .other(
+                mode, intervalMilliseconds: interval, groupSize: groupSize, asksSince: asksSince)
         } else {
-            self = mode.hearsDrain ? .hearing : .plain
+            self = mode.keepsGrant ? .keeping : mode.hearsDrain ? .hearing : .plain
         }
     }
 }
@@ -80,17 +86,31 @@ extension Participant {
         switch wishes {
         case .plain: Mode()
         case .hearing: Mode(hearsDrain: true)
-        case .other(let mode, _, _): mode
+        case .keeping: Mode(keepsGrant: true)
+        case .other(let mode, _, _, _): mode
         }
     }
 
     /// See ``Acquisition/intervalMilliseconds``.
     var intervalMilliseconds: UInt64 {
-        if case .other(_, let interval, _) = wishes { interval } else { 0 }
+        if case .other(_, let interval, _, _) = wishes { interval } else { 0 }
     }
 
     /// The number of latches in its group; 0 if it is in none.
-    var groupSize: Int { if case .other(_, _, let size) = wishes { size } else { 0 } }
+    var groupSize: Int { if case .other(_, _, let size, _) = wishes { size } else { 0 } }
+
+    /// The log time at which it began to preempt; 0 if that was before level 4.
+    var asksSinceMilliseconds: UInt64 {
+        if case .other(_, _, _, let since) = wishes { since } else { 0 }
+    }
+
+    /// Begins or ends its wish to preempt.
+    mutating func preempt(within time: UInt64?, since: UInt64) {
+        var new: Mode = mode
+        new.preemptMilliseconds = time
+        wishes = Wishes(
+            new, intervalMilliseconds: intervalMilliseconds, groupSize: groupSize, asksSince: since)
+    }
 
     var hasMode: Bool { mode != Mode() || groupSize > 0 }
 
@@ -105,6 +125,8 @@ package struct ParticipantMode: Hashable, Sendable {
     package let mode: Mode
     /// The number of latches in its group; 0 if it is in none.
     package let groupSize: Int
+    /// For a holder: the first latch that its group still waits for.
+    package let waitsFor: PrimitiveName?
 }
 
 extension LatchView {
@@ -117,7 +139,11 @@ extension LatchView {
         let participants = onlyHolders ? queue.holders.map(\.participant) : queue.map { $0 }
         return participants.enumerated().compactMap { position, one in
             guard one.hasMode else { return nil }
-            return ParticipantMode(position: position, mode: one.mode, groupSize: one.groupSize)
+            let holds: Bool = position < queue.holderCount && endedLeases[one.key.owner] == nil
+            let group: Group? = holds ? groups.group(of: one.key)?.group : nil
+            return ParticipantMode(
+                position: position, mode: one.mode, groupSize: one.groupSize,
+                waitsFor: group?.end == nil ? group?.lacking.first : nil)
         }
     }
 
@@ -128,7 +154,7 @@ extension LatchView {
         }
     }
 
-    /// The log time for which priorities and preemption are paused; 0 if they are not.
+    /// The log time for which preemption is paused; 0 if it is not.
     package var priorityPauseMilliseconds: UInt64 {
         primitive.value.pause?.endMilliseconds.subtractingToZero(logTimeMilliseconds) ?? 0
     }

@@ -1,140 +1,111 @@
-/// The recent failures of a latch's preferred participants.
-///
-/// A program that crashes in a loop would preempt again and again, or always have a dead
-/// participant at the head of the queue. So from the second failure on, priorities pause.
-struct Failures: Sendable {
-    /// A holder that shows signs of life for this long has done work.
-    static let provenMilliseconds: UInt64 = 60_000
-    static let shortestPauseMilliseconds: UInt64 = 10_000
-    /// The time after a pause from which a failure counts as the first again.
-    static let memoryMilliseconds: UInt64 = 600_000
-    /// Up to this count, each failure doubles the pause.
-    static let mostCounted: UInt8 = 8
-
-    var count: UInt8 = 1
-    /// The lowest priority that has failed. During a pause, waiters below it go first.
-    var priority: Int32
-    /// The log time of the first failure, or that at which the pause ends.
-    var endMilliseconds: UInt64
-    var isPausing = false
-}
-
-/// A term or a preemption that may count as a failure.
-struct Failure {
-    let mode: Mode
-    let beganMilliseconds: UInt64
-    /// Whether it preempts, and a preemption has ended the term before its own.
-    var hasDisplaced = false
-}
-
+/// The holders that the preemptors ask to drain, and the time that each gets.
 extension Primitive {
-    /// Nil unless priorities are paused.
-    var pause: Failures? { extras?.value.failures.flatMap { $0.isPausing ? $0 : nil } }
+    /// The number of preemptors that ask. It bounds the work of one change.
+    var mostAsking: Int { slotCount + 63 }
 
-    /// Whether the participant has kept another one from the latch.
-    private func isHarmful(_ failure: Failure) -> Bool {
-        failure.hasDisplaced || queue.lowestPriority.map { $0 < failure.mode.priority } == true
-    }
-
-    /// Notes a term that is about to end without a drain, if it looks like a crash. A library
-    /// reports no exit status, so its release counts only if it has preempted the holder before.
-    func noteFailure(of mode: Mode, in slot: Int, _ end: TermEnd, _ turnover: inout Turnover) {
-        let hasDisplaced =
-            mode.preempts && self[slot: slot]?.ledger.closed.last?.drain?.isPreemption == true
-        let hasFailed = end.cause == .closed && end.exitStatus.map { $0 != 0 } ?? hasDisplaced
-        guard hasFailed || end.cause == .expired, !mode.isShared,
-            let began = self[slot: slot]?.ledger.newestBeginningMilliseconds,
-            end.idleSinceMilliseconds.subtractingToZero(began) < Failures.provenMilliseconds
-        else { return }
-        let failure = Failure(mode: mode, beganMilliseconds: began, hasDisplaced: hasDisplaced)
-        if isHarmful(failure) { turnover.failures.append(failure) }
-    }
-
-    /// Ends a pause whose time is over, and counts one failed term of this change: the longest of
-    /// the lowest priority.
-    mutating func updatePause(_ turnover: inout Turnover) {
-        if var over = pause, over.endMilliseconds < turnover.moment.logTimeMilliseconds {
-            over.isPausing = false
-            setFailures(over, &turnover)
-        }
-        let failed = turnover.failures.filter(isHarmful)
-        let lowest = failed.min {
-            ($0.mode.priority, $0.beganMilliseconds) < ($1.mode.priority, $1.beganMilliseconds)
-        }
-        guard let lowest else { return }
-        count(lowest, &turnover)
-        turnover.lostPreemptor = nil
-    }
-
-    private mutating func count(_ failure: Failure, _ turnover: inout Turnover) {
-        let (now, began) = (turnover.moment.logTimeMilliseconds, failure.beganMilliseconds)
-        guard var failures = extras?.value.failures,
-            began <= failures.endMilliseconds.addingSaturated(Failures.memoryMilliseconds)
-        else {
-            let first = Failures(priority: failure.mode.priority, endMilliseconds: now)
-            return setFailures(first, &turnover)
-        }
-        failures.count = min(failures.count + 1, Failures.mostCounted)
-        failures.priority = min(failures.priority, failure.mode.priority)
-        // A dead holder wastes its whole TTL, so a pause is never shorter than its term.
-        let base = max(Failures.shortestPauseMilliseconds, now.subtractingToZero(began))
-        let length = min(base, .max >> Failures.mostCounted) << (failures.count - 2)
-        failures.endMilliseconds = max(failures.endMilliseconds, now.addingSaturated(length))
-        failures.isPausing = true
-        setFailures(failures, &turnover)
-    }
-
-    private mutating func setFailures(_ failures: Failures, _ turnover: inout Turnover) {
-        let old = pause?.endMilliseconds
-        changeExtras { $0.failures = failures }
-        turnover.alarms.append((Alarm.pause, old, pause?.endMilliseconds))
-    }
-
-    /// The waiter whose turn it is; nil if the first one must go on waiting. A pause passes the
-    /// priorities that have failed. It keeps the order within each, and so that of groups.
-    var nextInTurn: Queue.Ticket? {
-        guard let (ticket, first) = queue.next, seat(for: first.mode, among: slotCount) != nil
-        else { return nil }
-        guard let pause, !first.mode.isShared, first.mode.priority >= pause.priority else {
-            return ticket
-        }
-        return queue.firstWaiter(below: pause.priority) ?? ticket
+    /// Whether the requests to other participants depend on this one. Working them out takes time
+    /// in proportion to the holders, so no other change does it.
+    func concernsPreemption(_ ticket: Queue.Ticket) -> Bool {
+        guard let mode = queue[ticket]?.mode else { return false }
+        guard Queue.slot(of: ticket) != nil else { return mode.preempts }
+        return !mode.isShared || !mode.isPreemptible || queue.holderCount == 1
     }
 
     /// Asks the holders that stand in the way of a preemptor to drain, and no others.
-    mutating func updatePreemptions(_ turnover: inout Turnover) {
-        let wanted = preemptorsBySlot()
-        for (slot, drain) in drains
-        where drain.kind == .preemption && !drain.isForced && wanted[slot] == nil {
-            setDrain(nil, in: slot, &turnover)
+    mutating func updatePreemptions(_ turnover: inout Turnover, identity: (LeaseID) -> String) {
+        let moment: Moment = turnover.moment
+        if moment.isRevised, extras?.value.isRevised != true {
+            changeExtras { $0.isRevised = true }
+        } else if !turnover.concernsPreemption {
+            return
+        }
+        let wanted: SortedTable<Int, [Participant]> = preemptorsBySlot(isRevised: moment.isRevised)
+        for (slot, drain) in drains where wanted[slot] == nil && drain.preemption?.isForced == false
+        {
+            callOff(preemption: true, in: slot, &turnover)
             // The holder has heard the request, and may have given up its work for nothing.
             if let lost = turnover.lostPreemptor.take() { count(lost, &turnover) }
         }
-        guard pause == nil else { return }
-        for (slot, preemptor) in wanted where drains[slot] == nil {
-            guard let holder = queue.holder(of: slot), let time = preemptor.mode.preemptMilliseconds
-            else { continue }
-            let drain = Drain(
-                kind: .preemption, holder: holder.key, successor: (preemptor.key, preemptor.name),
-                deadlineMilliseconds: turnover.moment.logTimeMilliseconds.addingSaturated(time))
-            setDrain(drain, in: slot, &turnover)
+        for (slot, preemptors) in wanted {
+            guard let new = request(to: slot, of: preemptors, at: moment) else { continue }
+            let old: Drain? = drains[slot]?.preemption
+            if let key = new.successor?.key, key != old?.successor?.key || old?.began == nil {
+                record(new, by: identity(key.owner), in: slot, at: moment)
+            } else if new.deadlineMilliseconds == old?.deadlineMilliseconds {
+                continue
+            }
+            setDrain(.joining(order: drains[slot]?.order, preemption: new), in: slot, &turnover)
         }
     }
 
-    /// Pairs the highest preemptors with the lowest holders. A writer needs all readers to go.
-    private func preemptorsBySlot() -> SortedTable<Int, Participant> {
-        var pairs = SortedTable<Int, Participant>()
-        let (preemptors, isShared) = (queue.preemptors(limit: slotCount), queue.isShared)
-        guard !preemptors.isEmpty else { return pairs }
-        let holders: [(priority: Int32, unasked: Int, slot: Int)] = queue.holders
-            .filter { $0.participant.mode.hearsDrain }
-            .map { ($0.participant.mode.priority, drains[$0.slot] == nil ? 1 : 0, $0.slot) }
-        for (rank, holder) in holders.sorted(by: { $0 < $1 }).enumerated() {
-            let position = isShared ? 0 : rank
-            guard position < preemptors.count, holder.priority < preemptors[position].mode.priority
-            else { break }
-            pairs.insert(preemptors[position], for: holder.slot)
+    /// The request with the earliest deadline; nil if the slot's drain must stay as it is. The time
+    /// of each preemptor counts from the moment at which it began to ask this holder.
+    private func request(to slot: Int, of preemptors: [Participant], at moment: Moment) -> Drain? {
+        guard let holder = queue.holder(of: slot), var first = preemptors.first else { return nil }
+        guard moment.isRevised || pause == nil && drains[slot] == nil else { return nil }
+        var began: (index: UInt64, milliseconds: UInt64) = (
+            moment.index, moment.logTimeMilliseconds
+        )
+        if let running = drains[slot]?.preemption {
+            guard !running.isForced else { return nil }
+            // A drain of level 3 has only its deadline.
+            let asker: Participant? = preemptors.first { $0.key == running.successor?.key }
+            let time: UInt64 = (asker ?? first).mode.preemptMilliseconds ?? 0
+            let guess: UInt64 = running.deadlineMilliseconds.subtractingToZero(time)
+            began = running.began ?? (0, min(guess, began.milliseconds))
+        } else if let pause, first.mode.priority <= pause.priority {
+            return nil
         }
+        var deadline: UInt64 = .max
+        for one in preemptors {
+            let own: UInt64 = max(began.milliseconds, one.asksSinceMilliseconds)
+                .addingSaturated(one.mode.preemptMilliseconds ?? 0)
+            if own < deadline { (first, deadline) = (one, own) }
+        }
+        return Drain(
+            kind: .preemption, holder: holder.key, successor: (first.key, first.name),
+            deadlineMilliseconds: deadline, onlyAsks: holder.mode.keepsGrant,
+            began: moment.isRevised ? began : nil)
+    }
+
+    /// Pairs the highest preemptors with the lowest holders. Those that are left over ask the first
+    /// holder too. A writer needs all readers to go, so it asks none while one refuses.
+    private func preemptorsBySlot(isRevised: Bool) -> SortedTable<Int, [Participant]> {
+        var pairs: SortedTable<Int, [Participant]> = SortedTable()
+        let preemptors: [Participant] = queue.preemptors(limit: isRevised ? mostAsking : slotCount)
+        guard !preemptors.isEmpty else { return pairs }
+        let holders: [(slot: Int, participant: Participant)] = queue.holders.filter {
+            $0.participant.mode.isPreemptible
+        }
+        if queue.isShared {
+            let asking: [Participant] = preemptors.filter { $0.mode.priority > 0 }
+            if asking.isEmpty || isRevised && holders.count < queue.holderCount { return pairs }
+            for (slot, _) in holders { pairs.insert(asking, for: slot) }
+            return pairs
+        }
+        let ranks: [Rank] = holders.map { rank(of: $0.participant.mode, in: $0.slot, isRevised) }
+            .sorted { $0 < $1 }
+        for (holder, preemptor) in zip(ranks, preemptors) {
+            guard holder.priority < preemptor.mode.priority else { break }
+            pairs.insert([preemptor], for: holder.slot)
+        }
+        guard isRevised, let lowest = ranks.first else { return pairs }
+        let rest: [Participant] = preemptors.dropFirst(pairs.count).filter {
+            lowest.priority < $0.mode.priority
+        }
+        pairs.update(lowest.slot) { $0 += rest }
         return pairs
+    }
+
+    private typealias Rank = (priority: Int, askedAt: UInt64, reluctance: Int, slot: Int)
+
+    /// The order in which holders are asked. One that is on its way out spares the others.
+    private func rank(of mode: Mode, in slot: Int, _ isRevised: Bool) -> Rank {
+        let drain: Drain? = drains[slot]
+        guard isRevised else { return (Int(mode.priority), 0, drain == nil ? 1 : 0, slot) }
+        let running: Drain? = drain?.preemption
+        let askedAt: UInt64 = running.map { $0.began?.index ?? 0 } ?? .max
+        let reluctance: Int = (drain?.order == nil ? 2 : 0) + (mode.keepsGrant ? 1 : 0)
+        return (running?.isForced == true ? .min : Int(mode.priority), askedAt, reluctance, slot)
     }
 }

@@ -49,6 +49,7 @@ extension LatchMachine {
     private mutating func freeLatches(of id: LeaseID, _ end: TermEnd, _ step: inout Step) {
         var portion = Portion(size: limits.workPerEntry)
         var ended: [Ended] = []
+        let groups: Groups = state.groups
         while let (requestID, name) = state.leases[id]?.latches.last {
             let key = ParticipantKey(lease: id, requestID: requestID)
             guard portion.admit(crowd: crowd(around: key, in: name), once: name) else { break }
@@ -56,7 +57,7 @@ extension LatchMachine {
             noteDeparture(of: key, .out(end.cause), &step)
         }
         ended.sort { $0.name < $1.name }
-        removeParticipants(of: ended, end.cause, &step)
+        removeParticipants(of: ended, in: groups, end.cause, &step)
         guard acquisitionCount(of: id) == 0 else { return }
         state.leases.remove(id)
         state.endedLeases.remove(id)

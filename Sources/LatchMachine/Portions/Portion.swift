@@ -31,14 +31,19 @@ struct Portion {
 extension LatchMachine {
     /// The further work of taking a participant out of its latch. Each stream gets a frame with the
     /// whole queue, and the search for the next holder may pass every waiter. A writer may wake
-    /// readers.
+    /// readers, and the preemptors may ask other holders.
     func crowd(around key: ParticipantKey, in name: PrimitiveName) -> Int {
         guard let latch = state.primitives[name]?.value else { return 0 }
         let readers = min(latch.queue.waitingReaders, Limits.slotsPerLatch)
         let wakes =
             readers > 0
             && latch.queue.ticket(of: key).flatMap { latch.queue[$0] }?.mode.isShared == false
-        return (wakes ? readers : 0) + passed(by: key, in: latch)
+        let pairs: Bool =
+            state.isRevised && latch.queue.hasPreemptors
+            && latch.queue.ticket(of: key).map(latch.concernsPreemption) == true
+        let asking: Int = min(latch.queue.preemptorCount, latch.mostAsking)
+        let paired: Int = pairs ? (latch.queue.holderCount + asking) / 2 : 0
+        return (wakes ? readers : 0) + paired + passed(by: key, in: latch)
     }
 
     private func passed(by key: ParticipantKey, in latch: Primitive) -> Int {

@@ -64,6 +64,7 @@ extension LatchMachine {
     /// on other streams. A lease that does not fit the entry's portion keeps its acquisitions.
     mutating func endSessions(_ ids: [SessionID], _ cause: Cause, _ step: inout Step) {
         var ended: [Ended] = []
+        let groups: Groups = state.groups
         var leases: [(lease: LeaseID, session: Session)] = []
         var portion = Portion(size: limits.workPerEntry)
         for id in ids {
@@ -96,7 +97,7 @@ extension LatchMachine {
             ended.append((session.primitive, ParticipantKey(session: id), idleSince))
         }
         ended.sort { $0.name < $1.name }
-        removeParticipants(of: ended, cause, &step)
+        removeParticipants(of: ended, in: groups, cause, &step)
         deleteKeys(of: leases, cause, &step)
     }
 
@@ -104,8 +105,9 @@ extension LatchMachine {
     typealias Ended = (name: PrimitiveName, key: ParticipantKey, idleSince: UInt64)
 
     /// Takes the participants of ended sessions out of their latches. `ended` is sorted by latch.
+    /// `groups` still has their groups.
     mutating func removeParticipants(
-        of ended: [Ended], _ cause: Cause, _ step: inout Step
+        of ended: [Ended], in groups: Groups, _ cause: Cause, _ step: inout Step
     ) {
         var rest = ended[...]
         while let name = rest.first?.name {
@@ -113,6 +115,7 @@ extension LatchMachine {
             rest = rest.dropFirst(gone.count)
             changeLatch(name, isLast: rest.isEmpty, &step) { latch, turnover in
                 let before = latch.queue.count
+                turnover.moment.groups = groups
                 for one in gone {
                     let end = TermEnd(cause: cause, idleSinceMilliseconds: one.idleSince)
                     while let ticket = latch.queue.ticket(of: one.key) {

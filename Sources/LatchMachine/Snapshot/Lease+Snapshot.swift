@@ -69,6 +69,7 @@ extension ReplicatedState {
         acquisitions = queued.count
         try checkLeases(limits)
         try checkGroups()
+        findLackingLatches()
         return deadlines
     }
 

@@ -1,47 +1,129 @@
 import BinaryCoding
 
-// The parts of layout 9 that keep the modes, with their checks.
+// The parts of layouts 9 and 10 that keep the modes, with their checks.
 
 extension TermRecord {
-    /// The reader's flag and the drain as one byte; 0 for a plain term.
+    /// The flags and the drain as one byte; 0 for a plain term.
     var marks: UInt8 {
-        let shared: UInt8 = isShared ? 1 : 0
+        let shared: UInt8 = (isShared ? 1 : 0) | (isIncomplete ? 16 : 0)
         guard let drain else { return shared }
         return shared | 2 | (drain.isForced ? 4 : 0) | (drain.isPreemption ? 8 : 0)
     }
 
-    mutating func readMarks(from reader: inout ByteReader) throws(DecodingFailure) {
+    mutating func readMarks(from reader: inout ByteReader, layout: UInt16) throws(DecodingFailure) {
         let read = try reader.read(UInt8.self, "marks")
         isShared = read & 1 != 0
+        isIncomplete = layout >= 10 && read & 16 != 0
         if read & 2 != 0 { drain = DrainEnd(isForced: read & 4 != 0, isPreemption: read & 8 != 0) }
         guard marks == read else { throw .invalid(field: "marks", reason: "\(read) is not known") }
+        if layout >= 10, ended != nil { drains = try reader.readDrainRecords() }
+    }
+}
+
+extension FieldSink {
+    mutating func write(_ records: [DrainRecord]) {
+        write(UInt32(records.count))
+        for record in records {
+            write(record.kind.rawValue)
+            write(record.participant)
+            write(record.author)
+            write(record.logTimeMilliseconds)
+            write(record.wallTimeMilliseconds)
+            write(record.isCalledOff)
+        }
+    }
+}
+
+extension ByteReader {
+    fileprivate mutating func readDrainRecords() throws(DecodingFailure) -> [DrainRecord] {
+        try readArray("drain records", minimumBytesEach: 6, limit: DrainRecord.kept) {
+            reader throws(DecodingFailure) in
+            DrainRecord(
+                kind: try reader.readDrainKind(), participant: try reader.readName("participant"),
+                author: try reader.readName("author"),
+                logTimeMilliseconds: try reader.read(UInt64.self, "log time"),
+                wallTimeMilliseconds: try reader.read(UInt64.self, "wall time"),
+                isCalledOff: try reader.readBool("is called off"))
+        }
+    }
+
+    private mutating func readDrainKind() throws(DecodingFailure) -> DrainKind {
+        guard let kind = DrainKind(rawValue: try read(UInt8.self, "kind of drain")) else {
+            throw .invalid(field: "drain", reason: "its kind is not known")
+        }
+        return kind
+    }
+
+    fileprivate mutating func readDrain(
+        of holder: Participant, isRevised: Bool
+    ) throws(DecodingFailure) -> Drain {
+        let kind: DrainKind = try readDrainKind()
+        var drain: Drain = Drain(
+            kind: kind, holder: holder.key,
+            successor: kind == .eviction
+                ? nil : (try ParticipantKey(from: &self), try readName("successor")),
+            deadlineMilliseconds: try read(UInt64.self, "end of the drain"),
+            author: try readName("author"), isForced: try readBool("is forced"),
+            onlyAsks: kind == .preemption && holder.mode.keepsGrant)
+        if isRevised, let time = try readTime("beginning of the drain") {
+            drain.began = (try read(UInt64.self, "index of the drain"), time)
+        }
+        return drain
+    }
+
+    fileprivate mutating func readTime(_ field: StaticString) throws(DecodingFailure) -> UInt64? {
+        try readBool(field) ? try read(UInt64.self, field) : nil
     }
 }
 
 extension ByteWriter {
-    mutating func write(modeOf participant: Participant) {
+    mutating func write(modeOf participant: Participant, isRevised: Bool) {
         write(participant.hasMode)
         guard participant.hasMode else { return }
         write(participant.mode)
         write(UInt8(participant.groupSize))
+        if isRevised, participant.mode.preempts { write(participant.asksSinceMilliseconds) }
+    }
+
+    fileprivate mutating func write(time: UInt64?) {
+        write(time != nil)
+        if let time { write(time) }
+    }
+
+    fileprivate mutating func write(_ drain: Drain, isRevised: Bool) {
+        write(drain.kind.rawValue)
+        if let (key, name) = drain.successor {
+            write(key)
+            write(name)
+        }
+        write(drain.deadlineMilliseconds)
+        write(drain.author)
+        write(drain.isForced)
+        if isRevised { write(time: drain.began?.milliseconds) }
+        if let began = drain.began { write(began.index) }
     }
 }
 
 extension Wishes {
-    init(from reader: inout ByteReader, interval: UInt64, hasModes: Bool) throws(DecodingFailure) {
+    init(from reader: inout ByteReader, interval: UInt64, layout: UInt16) throws(DecodingFailure) {
         var (mode, size) = (Mode(), 0)
-        if hasModes, try reader.readBool("has mode") {
+        if layout >= 9, try reader.readBool("has mode") {
             (mode, size) = (try Mode(from: &reader), Int(try reader.read(UInt8.self, "group size")))
             guard mode != Mode() || size > 0 else {
                 throw .invalid(field: "mode", reason: "a plain participant has none")
             }
         }
-        self.init(mode, intervalMilliseconds: interval, groupSize: size)
+        guard !mode.keepsGrant || layout >= 10 && !mode.hearsDrain else {
+            throw .invalid(field: "mode", reason: "it cannot keep its grant")
+        }
+        let since: UInt64 =
+            layout >= 10 && mode.preempts ? try reader.read(UInt64.self, "asks since") : 0
+        self.init(mode, intervalMilliseconds: interval, groupSize: size, asksSince: since)
     }
 }
 
 extension Extras {
-    func writeModes(to writer: inout ByteWriter) {
+    func writeModes(to writer: inout ByteWriter, _ queue: Queue, layout: UInt16) {
         writer.write(readers.idleSinceMilliseconds)
         writer.write(readers.readersBelievedUntilMilliseconds)
         writer.write(readers.writersBelievedUntilMilliseconds)
@@ -54,18 +136,20 @@ extension Extras {
         writer.write(UInt32(drains.count))
         for (slot, drain) in drains {
             writer.write(UInt16(slot))
-            writer.write(drain.kind.rawValue)
-            if let (key, name) = drain.successor {
-                writer.write(key)
-                writer.write(name)
-            }
-            writer.write(drain.deadlineMilliseconds)
-            writer.write(drain.author)
-            writer.write(drain.isForced)
+            writer.write(drain, isRevised: layout >= 10)
+            if layout >= 10 { writer.write(drain.later != nil) }
+            if let later = drain.later { writer.write(later.value, isRevised: true) }
         }
+        guard layout >= 10 else { return }
+        for (slot, _) in queue.holders { writer.write(drainRecords[slot] ?? [DrainRecord]()) }
+        writer.write(isRevised)
+        writer.write(work != nil)
+        if let work { writer.write(time: work.beganMilliseconds) }
     }
 
-    mutating func readModes(from reader: inout ByteReader, _ queue: Queue) throws(DecodingFailure) {
+    mutating func readModes(
+        from reader: inout ByteReader, _ queue: Queue, layout: UInt16
+    ) throws(DecodingFailure) {
         readers = ReaderMarks(
             idleSinceMilliseconds: try reader.read(UInt64.self, "idle since"),
             readersBelievedUntilMilliseconds: try reader.read(UInt64.self, "believed until"),
@@ -79,16 +163,22 @@ extension Extras {
         }
         for _ in 0..<(try reader.readCount("drains", minimumBytesEach: 16)) {
             let slot = Int(try reader.read(UInt16.self, "slot"))
-            guard let kind = DrainKind(rawValue: try reader.read(UInt8.self, "kind of drain")),
-                let holder = queue.holder(of: slot), slot > drains.last?.key ?? -1
+            guard let holder = queue.holder(of: slot), slot > drains.last?.key ?? -1
             else { throw .invalid(field: "drain", reason: "slot \(slot) cannot have it") }
-            let drain = Drain(
-                kind: kind, holder: holder.key,
-                successor: kind == .eviction
-                    ? nil : (try ParticipantKey(from: &reader), try reader.readName("successor")),
-                deadlineMilliseconds: try reader.read(UInt64.self, "end of the drain"),
-                author: try reader.readName("author"), isForced: try reader.readBool("is forced"))
+            var drain: Drain = try reader.readDrain(of: holder, isRevised: layout >= 10)
+            if layout >= 10, try reader.readBool("has a later drain") {
+                drain.later = Boxed(try reader.readDrain(of: holder, isRevised: true))
+            }
             drains.insert(drain, for: slot)
+        }
+        guard layout >= 10 else { return }
+        for (slot, _) in queue.holders {
+            let records: [DrainRecord] = try reader.readDrainRecords()
+            if !records.isEmpty { drainRecords.insert(records, for: slot) }
+        }
+        isRevised = try reader.readBool("is revised")
+        if try reader.readBool("has work") {
+            work = Work(beganMilliseconds: try reader.readTime("beginning of the work"))
         }
     }
 }
@@ -102,6 +192,10 @@ extension Primitive {
                 slots: slotCount, interval: $0.intervalMilliseconds, isInGroup: $0.groupSize > 0)
         }
         for case let conflict? in conflicts { throw .invalid(field: "mode", reason: conflict) }
+        let now: UInt64 = state.time.nowMilliseconds
+        guard queue.map(\.asksSinceMilliseconds).allSatisfy({ $0 <= now }),
+            extras?.value.work?.beganMilliseconds ?? 0 <= now
+        else { throw .invalid(field: "mode", reason: "it has a time in the future") }
         guard let extras = extras?.value else {
             guard queue.readerCount <= 1 else {
                 throw .invalid(field: "readers", reason: "they have no ledgers")
@@ -118,10 +212,24 @@ extension Primitive {
         let latest = state.time.deadline(timeout: Limits.maximumDrainMilliseconds)
         for (slot, drain) in drains {
             guard let holder = queue.holder(of: slot), holder.key == drain.holder,
-                drain.deadlineMilliseconds <= latest,
-                drain.kind == .preemption ? holder.mode.hearsDrain : !drain.isForced,
-                drain.kind != .handOver || !holder.mode.isShared
+                drain.fits(holder.mode, within: now...latest),
+                drain.later?.value.fits(holder.mode, within: now...latest) ?? true,
+                drain.order?.kind != .preemption,
+                drain.preemption?.kind ?? .preemption == .preemption,
+                Drain.joining(order: drain.order, preemption: drain.preemption)?.kind == drain.kind
             else { throw .invalid(field: "drain", reason: "it does not fit slot \(slot)") }
+        }
+    }
+}
+
+extension Drain {
+    fileprivate func fits(_ mode: Mode, within times: ClosedRange<UInt64>) -> Bool {
+        guard deadlineMilliseconds <= times.upperBound, began?.milliseconds ?? 0 <= times.lowerBound
+        else { return false }
+        switch kind {
+        case .preemption: return isForced ? mode.hearsDrain : mode.isPreemptible
+        case .eviction: return !isForced
+        case .handOver: return !isForced && !mode.isShared
         }
     }
 }
@@ -133,6 +241,7 @@ extension ReplicatedState {
             writer.write(first)
             writer.write(UInt8(group.size))
             writer.write(UInt8(clamping: group.waiting))
+            if isRevised { writer.write(time: group.completeSinceMilliseconds) }
             writer.write(group.end != nil)
             guard let end = group.end else { continue }
             writer.write(end.cause.rawValue)
@@ -154,6 +263,10 @@ extension ReplicatedState {
                 first.requestID <= .max - UInt64(read.size - 1), group(of: first) == nil,
                 groups.last.map({ $0.key < first }) ?? true
             else { throw .invalid(field: "group", reason: "it is out of order, or of a bad size") }
+            if isRevised { read.completeSinceMilliseconds = try reader.readTime("complete since") }
+            guard read.completeSinceMilliseconds ?? 0 <= time.nowMilliseconds else {
+                throw .invalid(field: "group", reason: "it has a time in the future")
+            }
             if try reader.readBool("has ended") {
                 read.end = Group.End(
                     cause: try reader.readCause(), isAtOnce: try reader.readBool("is at once"),
@@ -163,6 +276,19 @@ extension ReplicatedState {
                 if try reader.readBool("is ending") { endingGroups.insert(first) }
             }
             groups.insert(read, for: first)
+        }
+    }
+
+    /// Finds the latches that each group waits for.
+    mutating func findLackingLatches() {
+        for (first, group) in groups where group.waiting > 0 {
+            let lacking: [PrimitiveName] = group.members(from: first).compactMap { key in
+                guard let name = leases[key.owner]?.latches[key.requestID],
+                    let ticket = primitives[name]?.value.queue.ticket(of: key)
+                else { return nil }
+                return Queue.slot(of: ticket) == nil ? name : nil
+            }
+            groups.update(first) { $0.lacking = lacking }
         }
     }
 

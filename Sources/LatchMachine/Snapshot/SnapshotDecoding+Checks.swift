@@ -100,7 +100,8 @@ extension Primitive {
     func checkSlots(upTo state: ReplicatedState) throws(DecodingFailure) {
         guard let extras = extras?.value else { return }
         let slots = queue.isShared ? ledgerCount : min(slotCount, ledgerCount)
-        guard queue.holders.allSatisfy({ $0.slot < slots }), nextInTurn == nil,
+        guard queue.holders.allSatisfy({ $0.slot < slots }),
+            nextInTurn(isRevised: state.isRevised) == nil,
             slotCount == 1 || queue.map(\.key).allSatisfy(\.isOfLease)
         else { throw .invalid(field: "slots", reason: "they do not fit the participants") }
         let longest = Limits.maximumIntervalMilliseconds
@@ -164,6 +165,7 @@ extension TermRecord {
     fileprivate func isHeld(by current: Participant) -> Bool {
         holder.hasSameBytes(as: current.name) && session == current.session && endedBy.isEmpty
             && exitStatus == nil && drain == nil && isShared == current.mode.isShared
+            && !isIncomplete
     }
 }
 

@@ -57,10 +57,10 @@ extension ByteReader {
                 endedBy: try reader.readName("ended by"),
                 gapMilliseconds: try reader.read(UInt64.self, "gap"),
                 overlapBoundMilliseconds: try reader.read(UInt64.self, "overlap bound"),
-                chain: try reader.read(UInt64.self, "chain"), slot: slot,
+                chain: try reader.read(UInt64.self, "chain"), slotNumber: UInt16(slot),
                 exitStatus: (hasStatuses ? try reader.readBool("has exit status") : false)
                     ? try reader.read(UInt8.self, "exit status") : nil)
-            if layout >= 9 { try record.readMarks(from: &reader) }
+            if layout >= 9 { try record.readMarks(from: &reader, layout: layout) }
             return record
         }
         return (

@@ -122,7 +122,7 @@ private struct SnapshotDecoder {
         try readLedger(of: 0, &slot, queue, &texts, from: &reader)
         if var read = extras {
             try readSlots(into: &read, queue, &texts, from: &reader)
-            if hasModes { try read.readModes(from: &reader, queue) }
+            if hasModes { try read.readModes(from: &reader, queue, layout: state.layout) }
             extras = read
         }
         var primitive = Primitive(
@@ -208,7 +208,7 @@ private struct SnapshotDecoder {
                     lease: try reader.read(UInt64.self, "lease"), requestID: requestID)
                 if slot != 0 { value = try reader.readText(&texts) }
                 let interval = hasExtras ? try reader.read(UInt64.self, "interval") : 0
-                wishes = try Wishes(from: &reader, interval: interval, hasModes: hasModes)
+                wishes = try Wishes(from: &reader, interval: interval, layout: state.layout)
                 let index = ReplicatedState.index(ofEntryNumber:)
                 guard index(session) > index(key.owner), state.hasGivenOut(session) else {
                     throw .invalid(field: "acquisition", reason: "\(session) is out of its time")

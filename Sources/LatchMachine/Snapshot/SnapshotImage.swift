@@ -68,7 +68,7 @@ package struct SnapshotImage: Sendable {
                 writer.write(participant.value, &names)
             }
             if primitive.extras != nil { writer.write(participant.intervalMilliseconds) }
-            if hasModes { writer.write(modeOf: participant) }
+            if hasModes { writer.write(modeOf: participant, isRevised: state.isRevised) }
         }
         if hasLeases { writer.write(primitive.changedAt) }
         writer.write(primitive.ring.newestNumber)
@@ -85,7 +85,10 @@ package struct SnapshotImage: Sendable {
                 writer.write(slot.fencingToken)
                 writer.write(slot.ledger, primitive.terms(of: number), state.layout, &names)
             }
-            if hasModes { primitive.extras?.value.writeModes(to: &writer) }
+            if hasModes {
+                primitive.extras?.value.writeModes(
+                    to: &writer, primitive.queue, layout: state.layout)
+            }
         }
         writer.write(primitive.unusedSinceMilliseconds ?? 0)
         writer.write(UInt32(primitive.sessions.count))
@@ -156,6 +159,7 @@ extension ByteWriter {
             write(record.exitStatus != nil)
             if let exitStatus = record.exitStatus { write(exitStatus) }
             if layout >= 9 { write(record.marks) }
+            if layout >= 10, record.ended != nil { write(record.drains) }
         }
     }
 

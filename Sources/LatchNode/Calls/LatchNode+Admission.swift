@@ -40,15 +40,18 @@ extension LatchNode {
 
     /// A brief command needs level 2. Below it, the full form does the same. From level 3 on, long
     /// work goes in portions. Before, no holder is preempted, so none needs to hear a drain.
+    /// Before level 4, a holder that must keep its grant is not asked at all.
     func atClusterLevel(_ command: Command) -> Command {
-        if raft.log.configuration(at: raft.commitIndex).level >= 3 { return command.portioned }
+        let level: UInt8 = raft.log.configuration(at: raft.commitIndex).level
+        if level >= 4 { return command.portioned.revised }
         if case .by(let caller, let inner) = command { return .by(caller, atClusterLevel(inner)) }
         if case .acquire(var request) = command {
-            request.mode.hearsDrain = false
+            (request.mode.keepsGrant, request.isRevised) = (false, false)
+            if level < 3 { request.mode.hearsDrain = false }
             return .acquire(request)
         }
-        guard case .brief(let name, let session, let requestID, let inner) = command,
-            raft.log.configuration(at: raft.commitIndex).level < 2
+        if level == 3 { return command.portioned }
+        guard case .brief(let name, let session, let requestID, let inner) = command, level < 2
         else { return command }
         return .sequenced(name, session, requestID: requestID, inner)
     }

@@ -56,6 +56,13 @@ extension LatchNode {
             fields["previous_token"] = "\(old.fencingToken)"
             fields["held_ms"] = "\(ended - min(began, ended))"
             if let status = old.exitStatus { fields["exit_status"] = "\(status)" }
+            if old.isIncomplete { fields["incomplete"] = "true" }
+            if let asked = old.drains.last {
+                let key: String = asked.kind == .preemption ? "preemption" : "drain"
+                if asked.isCalledOff { fields[key] = "called_off" }
+                if !asked.author.isEmpty { fields["asked_by"] = "\(asked.author)" }
+                if !asked.participant.isEmpty { fields["asked_for"] = "\(asked.participant)" }
+            }
             if let drain = old.drain {
                 fields[drain.isPreemption ? "preemption" : "drain"] =
                     drain.isForced ? "forced" : "in_time"

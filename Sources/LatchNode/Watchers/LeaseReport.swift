@@ -9,6 +9,8 @@ package struct LeaseReport: Sendable {
     package let index: UInt64
     /// The present requests to its holders.
     package var drains: [DrainView] = []
+    /// Reads more of them, from a request id on. Nil if `drains` has all.
+    package var furtherDrains: (@Sendable (UInt64) -> [DrainView])?
 
     /// The report for a lease that is over, or that the caller may not know.
     static func over(at index: UInt64) -> Self {
@@ -20,8 +22,12 @@ extension LatchMachine {
     func report(of lease: LeaseID) -> LeaseReport {
         // A lease that ends in portions still has holders, but nobody to ask.
         let losses: Losses? = self.losses(of: lease)
-        return LeaseReport(
+        var report: LeaseReport = LeaseReport(
             losses: losses, timeoutMilliseconds: timeoutMilliseconds(of: lease) ?? 0,
             index: lastApplied, drains: losses == nil ? [] : drains(of: lease))
+        if report.drains.count == Limits.drainsPerReport {
+            report.furtherDrains = { drains(of: lease, from: $0) }
+        }
+        return report
     }
 }

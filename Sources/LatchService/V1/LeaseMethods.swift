@@ -2,6 +2,7 @@ import GRPCEdge
 import LatchAPI
 import LatchMachine
 import LatchNode
+import NIOCore
 import SwiftProtobuf
 
 // `latchd.v1.LatchService`: leases.
@@ -54,6 +55,9 @@ private final class LeaseStream: ViewStream, ReplySink, LeaseSink, @unchecked Se
     private let lease: LeaseID
     private var knownLosses: UInt64
     private var last: LeaseReport?
+    private var newest: LeaseReport?
+    private var pager: DrainPager = DrainPager()
+    private var isPaging: Bool = false
 
     init(_ call: Call, node: LatchNode, _ lease: LeaseID, knownLosses: UInt64) {
         self.lease = lease
@@ -73,14 +77,31 @@ private final class LeaseStream: ViewStream, ReplySink, LeaseSink, @unchecked Se
     }
 
     func show(_ report: LeaseReport) {
+        newest = report
         whenRead { [self] in
-            call.send(Latchd_V1_LeaseState(lease, report, after: knownLosses))
+            var page: LeaseReport = report
+            page.drains += pager.step(in: report)
+            if report.index != last?.index || page.drains.count > report.drains.count {
+                call.send(Latchd_V1_LeaseState(lease, page, after: knownLosses))
+            }
             guard let losses = report.losses else {
                 fallSilent()
                 return call.finish()
             }
             (knownLosses, last) = (max(knownLosses, losses.count), report)
+            // This would keep an old state of the whole machine alive.
+            last?.furtherDrains = nil
             noteSent()
+            if pager.hasMore { turnPage() } else { newest = nil }
+        }
+    }
+
+    private func turnPage() {
+        guard !isPaging else { return }
+        isPaging = true
+        loop.scheduleTask(in: .milliseconds(1)) { [self] in
+            isPaging = false
+            if call.isOpen, let newest { show(newest) }
         }
     }
 

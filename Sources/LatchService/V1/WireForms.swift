@@ -7,7 +7,11 @@ import SwiftProtobuf
 
 extension Latchd_V1_LatchState {
     /// - Parameter hasSessions: Whether to list the sessions and modes of all participants.
-    init(_ view: LatchView, hasSessions: Bool = true) {
+    /// - Parameter maySee: Whether the caller may learn the name of another latch.
+    init(
+        _ view: LatchView, hasSessions: Bool = true,
+        maySee: (PrimitiveName) -> Bool = { _ in false }
+    ) {
         self.init()
         let state = view.state
         term = state.term
@@ -18,7 +22,7 @@ extension Latchd_V1_LatchState {
         if hasSessions { sessionIds = view.participantSessions }
         let held = view.holders
         modes = view.modes(onlyHolders: !hasSessions).compactMap {
-            Latchd_V1_ParticipantMode($0, isHolder: $0.position < held.count)
+            Latchd_V1_ParticipantMode($0, isHolder: $0.position < held.count, maySee: maySee)
         }
         drains = view.drains.map { Latchd_V1_DrainState($0, requestID: 0) }
         priorityPauseMs = view.priorityPauseMilliseconds
@@ -41,13 +45,20 @@ extension Latchd_V1_LatchState {
 
 extension Latchd_V1_ParticipantMode {
     /// Nil if there is nothing to show.
-    fileprivate init?(_ participant: ParticipantMode, isHolder: Bool) {
+    fileprivate init?(
+        _ participant: ParticipantMode, isHolder: Bool, maySee: (PrimitiveName) -> Bool
+    ) {
         self.init()
         shared = participant.mode.isShared
         priority = participant.mode.priority
         preempts = participant.mode.preemptMilliseconds != nil
         groupSize = UInt32(participant.groupSize)
-        hearsDrain = isHolder && participant.mode.hearsDrain
+        keepsGrant = isHolder && participant.mode.keepsGrant
+        hearsDrain = keepsGrant || isHolder && participant.mode.hearsDrain
+        incomplete = participant.waitsFor != nil
+        if let other = participant.waitsFor, maySee(other) {
+            (waitsFor.namespace, waitsFor.name) = (other.namespace, other.name)
+        }
         guard self != Self() else { return nil }
         position = UInt32(participant.position)
     }
@@ -61,10 +72,16 @@ extension Latchd_V1_DrainState {
         slot = UInt32(drain.slot)
         remainingMs = drain.remainingMilliseconds
         successor = drain.successor
-        switch drain.kind {
-        case .handOver: kind = .handOver
-        case .eviction: kind = .eviction
-        case .preemption: kind = .preemption
+        kind = Latchd_V1_DrainKind(drain.kind)
+    }
+}
+
+extension Latchd_V1_DrainKind {
+    fileprivate init(_ kind: DrainKind) {
+        switch kind {
+        case .handOver: self = .handOver
+        case .eviction: self = .eviction
+        case .preemption: self = .preemption
         }
     }
 }
@@ -85,6 +102,17 @@ extension Latchd_V1_Term {
         slot = UInt32(record.slot)
         if let status = record.exitStatus { exitStatus = UInt32(status) }
         shared = record.isShared
+        incomplete = record.isIncomplete
+        drains = record.drains.map { asked in
+            .with {
+                $0.kind = Latchd_V1_DrainKind(asked.kind)
+                $0.participant = asked.participant
+                $0.by = asked.author
+                $0.logTimeMs = asked.logTimeMilliseconds
+                $0.wallTimeMs = asked.wallTimeMilliseconds
+                $0.calledOff = asked.isCalledOff
+            }
+        }
         guard let drain = record.drain else { return }
         (drainEnd, preempted) = (drain.isForced ? .forced : .inTime, drain.isPreemption)
     }

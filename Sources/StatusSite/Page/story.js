@@ -95,10 +95,15 @@ const isForced = (term, next) => term.drain === "forced" || term.ended?.cause ==
 // A job that is asked to finish may end with any status.
 const hasFailed = (term) => term.exitStatus > 0 && !term.drain;
 
+const requester = ({ kind, participant, by }) => (kind === "preemption" ? ["the preemptor ", named(participant), by && [" (", named(by), ")"]] : author(by));
+
 // The end of the sentence "the holder …".
 function ending(term, next) {
   const status = term.exitStatus;
-  const asker = term.preempted ? "a waiter of higher priority" : author(term.endedBy);
+  const request = term.drains?.filter(({ kind }) => !term.drain || (kind === "preemption") === Boolean(term.preempted)).at(-1);
+  const asker = request ? requester(request) : term.preempted ? "a waiter of higher priority" : author(term.endedBy);
+  if (term.incomplete && term.ended.cause === "closed") return "left without work: its group never had all its latches";
+  if (request?.calledOff && term.ended.cause === "closed") return ["ended", status > 0 && " with exit status " + status, ", after ", asker, " had asked it to finish and called that off"];
   if (term.drain === "forced") return span("bad", "lost it: ", asker, " had asked it to finish, and the time ran out");
   if (term.drain && term.ended.cause === "closed") return ["finished in time, as ", asker, " had asked", status > 0 && " (exit status " + status + ")"];
   switch (term.ended.cause) {
@@ -127,7 +132,7 @@ const asReader = (term) => (term.shared ? " as a reader" : "");
 
 // What a participant has asked for, or "".
 const modeWords = (mode) => [mode?.shared && "reader", mode?.priority && "priority " + mode.priority, mode?.preempts && "preempts",
-  mode?.groupSize && "group of " + mode.groupSize + " latches"].filter(Boolean).join(", ");
+  mode?.groupSize && "group of " + mode.groupSize + " latches", mode?.waitsFor && "waits for " + mode.waitsFor].filter(Boolean).join(", ");
 
 const drainWords = ({ kind, remainingMs, successor }) => span("warn", "asked to finish",
   successor && [" for ", element("bdi", "", successor)], kind === "preemption" && ", by priority", remainingMs ? ": " + duration(remainingMs) + " left" : ": the time is over");

@@ -34,8 +34,8 @@ struct DrainedChange {
                 Console.complain(
                     """
                     latchctl: WARNING: \(name) may not hear the request: it is an older library or a client of \
-                    Atomix, or it took the latch before the upgrade. Unless it releases the latch, the change is \
-                    forced in \(time).
+                    Atomix, it took the latch before the upgrade, or it only refuses preemption. Unless it releases \
+                    the latch, the change is forced in \(time).
                     """)
             } else if !telling.quiet {
                 Console.complain("latchctl: asked \(name) to drain within \(time)")
@@ -43,7 +43,7 @@ struct DrainedChange {
         }
         // Reads fail in an outage, whereas a watch would wait for ever.
         var (latch, pause) = (asked, Duration.milliseconds(10))
-        while drain(in: latch) != nil {
+        while try await isRunning(in: latch, on: cluster) {
             try await Task.sleep(for: pause)
             pause = min(pause * 5 / 4, .milliseconds(500))
             latch = try await cluster.latch(asked.name, namespace: asked.namespace)
@@ -59,6 +59,16 @@ struct DrainedChange {
             latch.json(
                 done: successor == nil ? "evicted" : "handed-over",
                 participant: successor ?? term.holder, drained: term))
+    }
+
+    /// A preemption may hide the operator's request, and it may outlast it.
+    private func isRunning(in latch: LatchInfo, on cluster: LatchCluster) async throws -> Bool {
+        guard let drain = drain(in: latch) else { return false }
+        guard drain.kind == .preemption else { return true }
+        let history: LatchHistory = try await cluster.history(
+            latch.name, namespace: latch.namespace)
+        let term: LatchTerm? = history.only(slot: slot).terms.first { $0.fencingToken == token }
+        return term?.drains.last { $0.kind != .preemption }?.isCalledOff != true
     }
 
     private func drain(in latch: LatchInfo) -> Drain? {

@@ -16,7 +16,8 @@ struct History: AsyncParsableCommand {
             unless an operator removed that holder.
 
             MODE tells readers from writers. DRAIN says whether a holder that was asked to drain was gone in time, or \
-            was forced. "preempted" means that a waiter of higher priority had asked.
+            was forced. "preempted" means that a waiter of higher priority had asked. ASKED BY also lists the requests \
+            that were called off. A term is "incomplete" if its group never had all its latches, and so did no work.
 
             EXIT is the exit status of the holder's command, if it reported one, as latchctl run does. With several \
             slots, terms and tokens count within each SLOT.
@@ -69,20 +70,30 @@ func historyText(_ history: LatchHistory, hasSlots: Bool = false, now: Date) -> 
     let hasDrains = history.terms.contains { $0.drainEnd != nil }
     if hasReaders { columns.append(("MODE", .left)) }
     if hasDrains { columns.append(("DRAIN", .left)) }
+    let hasAskers: Bool = history.terms.contains { !$0.drains.isEmpty }
+    if hasAskers { columns.append(("ASKED BY", .left)) }
     if history.terms.contains(where: { $0.exitStatus != nil }) { columns.append(("EXIT", .right)) }
     var table = Table(columns)
     for term in history.terms {
+        let note: String = term.isIncomplete ? ", incomplete" : ""
+        let ending: String? = term.ended.map { causeWord($0.cause) + note }
         var cells: [String] = [
             String(term.term), String(term.fencingToken), term.holder,
             term.began.clock(seenAt: now) ?? "-",
             term.ended.map { $0.clock(seenAt: now) ?? "-" } ?? "now",
             readable(history.length(of: term)), causeWord(term.began.cause),
-            term.ended.map { causeWord($0.cause) } ?? "", readable(term.gap),
+            ending ?? "", readable(term.gap),
             term.overlapBound == .zero ? "0" : "≤ " + readable(term.overlapBound),
         ]
         if hasReaders { cells.append(term.isShared ? "reader" : "writer") }
         if hasDrains {
             cells.append((term.drainEnd?.words ?? "") + (term.isPreempted ? ", preempted" : ""))
+        }
+        if hasAskers {
+            let all: [String] = term.drains.map {
+                $0.asker + ($0.isCalledOff ? ", called off" : "")
+            }
+            cells.append(all.joined(separator: "; "))
         }
         cells.append(term.exitStatus.map { String($0) } ?? "")
         table.add(hasSlots ? [String(term.slot)] + cells : cells)
@@ -114,13 +125,15 @@ extension LatchHistory {
 
 extension LatchTerm {
     fileprivate func json(hasSlots: Bool) -> JSONObject {
-        [
+        let asked: [JSONObject]? = drains.isEmpty ? nil : drains.map(\.json)
+        return [
             "term": term, "fencing_token": String(fencingToken), "holder": holder,
             "session_id": String(sessionID), "began": began.json, "ended": ended?.json,
             "ended_by": endedBy, "slot": hasSlots ? slot : nil, "exit_status": exitStatus,
             "gap_ms": milliseconds(gap), "overlap_bound_ms": milliseconds(overlapBound),
             "chain": hexadecimal(chain), "shared": isShared ? true : nil,
             "drain_end": drainEnd?.json, "preempted": isPreempted ? true : nil,
+            "drains": asked, "incomplete": isIncomplete ? true : nil,
         ]
     }
 }

@@ -79,8 +79,9 @@ private func modeSentences(_ latch: LatchInfo) -> [String] {
     let holders = latch.holders.enumerated().compactMap { place, holder -> String? in
         let (name, mode) = (printable(holder.name), latch.mode(at: place))
         if mode.groupSize > 0 {
-            return
-                "\(name) takes it in a group of \(mode.groupSize) latches, and may still wait for another one."
+            let lack: String? = latch.lackingLatch(at: place)
+            return "\(name) takes it in a group of \(mode.groupSize) latches"
+                + (lack.map { ", and does not work yet: it waits for \($0)." } ?? ".")
         }
         return mode.priority == 0 ? nil : "\(name) has priority \(mode.priority)."
     }
@@ -91,8 +92,9 @@ private func modeSentences(_ latch: LatchInfo) -> [String] {
 private func readersText(_ title: String, _ history: LatchHistory, now: Date) -> String {
     let open = history.terms.filter { $0.ended == nil }
     guard open.first?.isShared != true else {
-        let lines = open.map {
-            "  \(printable($0.holder))\(since($0.began, now)), token \($0.fencingToken)"
+        let lines = open.flatMap { term -> [String] in
+            ["  \(printable(term.holder))\(since(term.began, now)), token \(term.fencingToken)"]
+                + termSentences(term).map { "    " + $0 }
         }
         return (["\(counted(open.count, "reader holds", "readers hold")) \(title):"] + lines)
             .joined(separator: "\n")
@@ -128,6 +130,8 @@ private func slotText(
                 + "(\(readable(history.length(of: last)))), "
                 + "token \(last.fencingToken), because \(why).")
     }
+    if last.ended == nil, let before { sentences += termSentences(before) }
+    sentences += termSentences(last)
     if before != nil, last.gap > .zero {
         sentences.append(
             "Before that, nobody held it for \(readable(last.gap)) of the cluster's time.")
@@ -147,6 +151,20 @@ private func slotText(
                 + (changes == 1 ? "." : " (the Raft term rose by \(changes))."))
     }
     return sentences.joined(separator: "\n")
+}
+
+/// Returns sentences about the requests to drain in a term, and about a term without work.
+private func termSentences(_ term: LatchTerm) -> [String] {
+    let name: String = printable(term.holder)
+    let asked: [String] = term.drains.map { drain in
+        let heir: String? = drain.kind == .handOver ? drain.participant : nil
+        let aim: String = heir.map { " for \(printable($0))" } ?? ""
+        let time: String = readable(drain.logTime - term.began.logTime)
+        return "After \(time) of term \(term.term), \(drain.asker) asked \(name) to drain\(aim)"
+            + (drain.isCalledOff ? "; that was called off." : ".")
+    }
+    guard term.isIncomplete else { return asked }
+    return asked + ["\(name) did no work: its group never had all its latches."]
 }
 
 /// Returns a sentence about a right to the latch that was withdrawn during a term, and not given
@@ -214,7 +232,8 @@ private func beginning(_ term: LatchTerm) -> String {
 /// Returns the reason for the end of a holder's term.
 private func reason(_ cause: LatchTerm.Cause, of term: LatchTerm) -> String {
     let status = term.exitStatus.map { status in
-        let isAsked = term.drainEnd != nil && Int32(status) == 128 + SIGTERM
+        let isAsked =
+            (term.drainEnd != nil || !term.drains.isEmpty) && Int32(status) == 128 + SIGTERM
         let how = status == 0 ? "succeeded" : isAsked ? "ended at SIGTERM" : "FAILED"
         return " (its command \(how), exit status \(status))"
     }

@@ -72,12 +72,13 @@ extension ServiceCall {
             Self.fits(request.value, from: 0),
             let name = Self.name(request.latch, request.hasLatch),
             request.slots <= 1_000, request.minIntervalMs <= 400 * 86_400_000,
+            !request.hearsDrain || !request.keepsGrant,
             takesModes(of: request), Set(also + [name]).count == request.also.count + 1
         else { return }
         let mode = Mode(
             isShared: request.shared, priority: request.priority,
             preemptMilliseconds: request.hasPreemptDrainMs ? request.preemptDrainMs : nil,
-            hearsDrain: request.hearsDrain)
+            hearsDrain: request.hearsDrain, keepsGrant: request.keepsGrant)
         let acquisition = Acquisition(
             name, lease: request.leaseID, requestID: request.requestID,
             participant: request.participant, value: request.value,

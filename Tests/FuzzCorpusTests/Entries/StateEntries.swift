@@ -322,7 +322,7 @@ let logRecordSeeds: [[UInt8]] = {
     let stories: [[Command]] =
         ends.map { story + [$0] } + endsOfLeases.map { leaseStory + [$0] }
         + endsOfSlots.map { slotStory + [$0] } + [
-            keyStory, portionStory, modeStory + [.expire([])],
+            keyStory, portionStory, modeStory + [.expire([])], modeStory.map(\.revised),
         ]
     return stories.map { commands in
         commands.enumerated().flatMap { number, command in
@@ -332,11 +332,14 @@ let logRecordSeeds: [[UInt8]] = {
     }
 }()
 
-/// The state after each step of six short histories, with the layouts 6 to 9.
+/// The state after each step of seven short histories, with the layouts 6 to 10.
 let snapshotSeeds: [[UInt8]] =
     states(of: story) + Array(states(of: leaseStory).dropFirst(2))
     + Array(states(of: slotStory).dropFirst(4)) + Array(states(of: keyStory).suffix(5))
     + Array(states(of: portionStory).suffix(6)) + Array(states(of: modeStory).dropFirst(3))
+    + revisedStates
+
+private let revisedStates = Array(states(of: modeStory.map(\.revised)).dropFirst(5))
 
 private func states(of story: [Command]) -> [[UInt8]] {
     var machine = LatchMachine(incarnation: 1, limits: smallPortions)

@@ -61,7 +61,9 @@ package struct LongStep: Sendable, CustomStringConvertible {
     ]
 
     /// The steps that the leader or the limits keep short at every level.
-    package static let limited: [LongStep] = [
+    package static let limited: [LongStep] = ofLimits + ofModes
+
+    private static let ofLimits: [LongStep] = [
         LongStep("elect a leader of 1,000,000 sessions, and expire them") { meter in
             for number in 0..<meter.limits.sessions { meter.session(on: number, participants: 1) }
             meter.time = 900
@@ -109,6 +111,48 @@ package struct LongStep: Sendable, CustomStringConvertible {
         LongStep("replace 1,000 rules") { meter in
             meter.apply(.changeRules(of: 0, adding: rules("a"), removing: []))
             meter.measure(.changeRules(of: 1, adding: rules("b"), removing: rules("a")))
+        },
+    ]
+
+    private static let reader = Mode(isShared: true, hearsDrain: true)
+    private static let preemptor = Mode(priority: 1, preemptMilliseconds: 500)
+
+    private static let ofModes: [LongStep] = [
+        LongStep("preempt 1,000 readers, end 1,000 waits, and force the readers") { meter in
+            meter.lease(meter.crowd, in: 0..<1, timeout: 9_000, mode: reader)
+            meter.measure { $0.lease(1, in: 0..<1, mode: preemptor) }
+            meter.lease(meter.crowd, in: 0..<1, wait: 100, mode: reader)
+            for time: UInt64 in [200, 500, 9_000] { meter.lead(after: time) }
+        },
+        LongStep("end the waits of 1,000 preemptors beside 1,000 readers") { meter in
+            meter.lease(meter.crowd, in: 0..<1, mode: reader)
+            meter.lease(meter.crowd, in: 0..<1, wait: 100, mode: preemptor)
+            meter.lead(after: 200)
+        },
+        LongStep("force 1,000 slots for 1,000 preemptors") { meter in
+            let count = meter.crowd
+            meter.lease(
+                count, in: 0..<1, timeout: 9_000, slots: count, mode: Mode(hearsDrain: true))
+            meter.lease(count, in: 0..<1, slots: count, mode: preemptor)
+            for time: UInt64 in [600, 9_000] { meter.lead(after: time) }
+        },
+        LongStep("pause and resume the preemption of 100 latches with 1,000 readers") { meter in
+            let latches = 0..<meter.scale.deleted
+            meter.lease(meter.crowd * latches.count, in: latches, mode: reader)
+            for _ in 0..<2 {
+                meter.measure(
+                    .revokeLease(meter.lease(latches.count, in: latches, mode: preemptor)))
+                meter.lead()
+            }
+            meter.lease(latches.count, in: latches, mode: preemptor)
+            meter.lead(after: 10_001)
+        },
+        LongStep("complete 1,000 groups of 64 readers, and preempt them") { meter in
+            let (writer, others) = (meter.lease(1, in: 0..<1), 1..<min(64, meter.scale.deleted))
+            meter.lease(meter.crowd, in: 0..<1, timeout: 9_000, mode: reader, also: others)
+            meter.measure(.release(ParticipantKey(lease: writer, requestID: 1)))
+            meter.lease(others.count, in: others, mode: preemptor)
+            for time: UInt64 in [600, 9_000] { meter.lead(after: time) }
         },
     ]
 

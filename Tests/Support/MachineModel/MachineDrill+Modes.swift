@@ -8,6 +8,11 @@ package enum Theme: CaseIterable, Sendable { case readers, groups, priorities, d
 extension MachineDrill {
     /// Nil if the state offers nothing, so that any other command comes.
     mutating func commandInMode() -> Command? {
+        let command = drawCommandInMode()
+        return model.index >= revisedFrom ? command?.revised : command
+    }
+
+    private mutating func drawCommandInMode() -> Command? {
         let leases = model.sessions.filter { $1.isLease }.keys.sorted()
         guard leases.count > 2 else {
             return .grantLease(timeoutMilliseconds: generator.draw(from: 40...600))
@@ -32,6 +37,9 @@ extension MachineDrill {
     private mutating func acquisition(under id: LeaseID) -> Acquisition {
         let name = generator.happens(permille: 650) ? Self.names[0] : generator.pick(Self.names)
         var (mode, also) = (Mode(hearsDrain: generator.happens(permille: 750)), [PrimitiveName]())
+        if model.index >= revisedFrom, generator.happens(permille: 250) {
+            (mode.hearsDrain, mode.keepsGrant) = (seldom(), true)
+        }
         if themes.contains(.readers) { mode.isShared = generator.happens(permille: 550) }
         if themes.contains(.groups), generator.happens(permille: 500) {
             var others = Self.names.filter { $0 != name || seldom() }

@@ -26,6 +26,8 @@ package struct MachineDrill {
     private(set) var usesPortions = false
     /// The modes that half of the commands use.
     private(set) var themes: [Theme] = []
+    /// The index from which the modes use the commands of level 4.
+    private(set) var revisedFrom = UInt64.max
     /// The wall clock in milliseconds since 1970, some time after 1 January 2026.
     private var wallTime = MachineDrill.epoch
     /// A machine with the same digest, and another state.
@@ -42,7 +44,7 @@ package struct MachineDrill {
         generator = SeededGenerator(seed: seed)
         (self.machine, self.model) = (machine, model)
         usesKeys = !model.etcd.leases.isEmpty
-        usesPortions = model.layout == 9
+        usesPortions = model.layout >= 9
         wallTime += generator.draw(upTo: 3_000 * Self.day)
     }
 
@@ -86,6 +88,7 @@ package struct MachineDrill {
         self.themes =
             themes ?? Theme.allCases.filter { _ in isDrawn && modes.happens(permille: 650) }
         guard !self.themes.isEmpty else { return }
+        revisedFrom = modes.pick([0, 0, 100, 200, .max])
         // A node uses portions at the level of the modes.
         (entriesAtLevelOne, usesPortions) = (min(entriesAtLevelOne, 40), true)
     }

@@ -75,6 +75,8 @@ extension MachineModel {
         for shown in modes {
             let known = queue[shown.position]
             try expect(shown.mode, known.mode, "the mode of \(known)")
+            let other = latch.slot(at: shown.position) == nil ? nil : known.group.flatMap(lack(of:))
+            try expect(shown.waitsFor, other, "the latch that \(known) waits for")
             if let size = known.group.map({ groups[$0]?.latches.count }) ?? 0 {
                 try expect(shown.groupSize, size, "the group of \(known)")
             }
@@ -275,7 +277,13 @@ extension MachineModel.Record {
             session: record.session, began: edge(record.began), ended: record.ended.map(edge),
             endedBy: record.endedBy, exitStatus: record.exitStatus, gap: record.gapMilliseconds,
             overlap: record.overlapBoundMilliseconds, isShared: record.isShared,
-            drain: record.drain)
+            drain: record.drain, isIncomplete: record.isIncomplete,
+            requests: record.drains.map {
+                MachineModel.Request(
+                    kind: $0.kind, names: [$0.participant, $0.author],
+                    times: [$0.logTimeMilliseconds, $0.wallTimeMilliseconds],
+                    isCalledOff: $0.isCalledOff)
+            })
     }
 }
 

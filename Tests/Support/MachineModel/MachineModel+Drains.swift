@@ -9,8 +9,18 @@ extension MachineModel {
         let successor: Participant?
         var author = ""
         var isForced = false
+        /// The entry and the log time since which preemptors ask; nil before level 4.
+        var began: (index: UInt64, time: UInt64)?
 
         var heir: Participant? { kind == .handOver ? successor : nil }
+    }
+
+    /// A ``DrainRecord`` that the model can make.
+    struct Request: Equatable, Sendable {
+        let kind: DrainKind
+        let names: [String]
+        let times: [UInt64]
+        var isCalledOff = false
     }
 
     struct Failures: Sendable {
@@ -51,10 +61,21 @@ extension MachineModel {
         if key.isOfLease { notices.insert(.leaseChanged(key.owner)) }
     }
 
-    private mutating func set(_ drain: Drain?, in slot: Int, of name: PrimitiveName) {
-        latches[name]?.slots[slot].drain = drain
-        if let key = latches[name]?.slots[slot].holder?.key { noteDrainNews(for: key) }
+    private mutating func change(_ slot: Int, of name: PrimitiveName, _ body: (inout Slot) -> Void)
+    {
+        guard var held = latches[name]?.slots[slot] else { return }
+        body(&held)
+        if held.order != nil, held.preemption != nil { marks.append(.askedByBoth) }
+        latches[name]?.slots[slot] = held
+        if let key = held.holder?.key { noteDrainNews(for: key) }
         outcomes.append(.changed(name))
+    }
+
+    /// The trace that a drain leaves from level 4 on.
+    private func trace(of drain: Drain, by author: String) -> Request? {
+        guard isRevised else { return nil }
+        let names = [drain.successor?.name ?? "", author]
+        return Request(kind: drain.kind, names: names, times: [logTime, wallTime])
     }
 
     // MARK: Operators
@@ -78,13 +99,18 @@ extension MachineModel {
             }
         }
         var deadline = logTime + order.milliseconds
-        if let old = latch.slots[slot].drain {
-            marks.append(.replacedDrain)
-            if old.kind != .preemption { deadline = min(deadline, old.deadline) }
+        if latch.slots[slot].drain != nil { marks.append(.replacedDrain) }
+        if let old = latch.slots[slot].order {
+            let stillAsks = old.heir.map { latch.waiters.contains(where: $0.isSame) } ?? true
+            if stillAsks || !isRevised { deadline = min(deadline, old.deadline) }
         }
         let kind: DrainKind = successor == nil ? .eviction : .handOver
         let new = Drain(kind: kind, deadline: deadline, successor: successor, author: caller)
-        set(new, in: slot, of: name)
+        change(slot, of: name) { [isRevised, request = trace(of: new, by: caller)] in
+            $0.order = new
+            if !isRevised { $0.preemption = nil }
+            $0.note(request)
+        }
         settle(name)
         return fullAnswer(name)
     }
@@ -98,7 +124,8 @@ extension MachineModel {
                 return
             }
             let slot = latch.slots.firstIndex { $0.deadline == time }
-            let key = slot.flatMap { latch.slots[$0].holder?.key }
+            let rival = isRevised ? latch.waiters.first(where: \.mode.preempts) : nil
+            let key = slot.flatMap { latch.slots[$0].holder?.key } ?? rival?.key
             guard tally.add(key.map { crowd(around: $0, in: name) } ?? 0, upTo: limits.workPerEntry)
             else { return }
             if let slot { force(slot, of: name, latch) }
@@ -108,11 +135,17 @@ extension MachineModel {
     }
 
     private mutating func force(_ slot: Int, of name: PrimitiveName, _ latch: Latch) {
-        guard var drain = latch.slots[slot].drain, let holder = latch.slots[slot].holder else {
+        guard let drain = latch.slots[slot].nextToForce, let holder = latch.slots[slot].holder
+        else {
             return
         }
-        drain.isForced = true
-        set(drain, in: slot, of: name)
+        change(slot, of: name) {
+            if drain.kind == .preemption {
+                $0.preemption?.isForced = true
+            } else {
+                $0.order?.isForced = true
+            }
+        }
         settle(name)
         caller = drain.author
         defer { caller = "" }
@@ -125,7 +158,7 @@ extension MachineModel {
                 return handOver(slot, of: name, to: heir, byOperator: true)
             }
             marks.append(.drainLapsed)
-            set(nil, in: slot, of: name)
+            change(slot, of: name) { $0.callOff(preemption: false) }
         case .preemption:
             marks.append(holder.group == nil ? .preemptedByForce : .preemptedGroup)
             endGroup(of: holder.key, .out(.evicted))
@@ -140,33 +173,84 @@ extension MachineModel {
     /// - Parameter culprit: The priority of a preemptor that has just left the queue.
     mutating func preempt(in name: PrimitiveName, blaming culprit: Int32?) {
         guard let latch = latches[name] else { return }
-        let preemptors = latch.waiters.filter(\.mode.preempts)
-        func rank(_ slot: Int) -> (Int32, Int, Int) {
-            let held = latch.slots[slot]
-            return (held.holder?.mode.priority ?? 0, held.drain == nil ? 1 : 0, slot)
+        let rivals = rivals(in: latch)
+        if latch.slots.allSatisfy({ $0.holder?.mode.mayBeAsked != true }),
+            latch.waiters.contains(where: \.mode.preempts)
+        {
+            marks.append(.sparedDeafHolder)
         }
-        let hearing = latch.heldSlots.filter { latch.slots[$0].holder?.mode.hearsDrain == true }
-        var rivals: [Int: Participant] = [:]
-        for (number, slot) in hearing.sorted(by: { rank($0) < rank($1) }).enumerated() {
-            let rival = preemptors.dropFirst(latch.isRead ? 0 : number).first
-            if let rival, rank(slot).0 < rival.mode.priority { rivals[slot] = rival }
+        let unwanted = latch.heldSlots.filter {
+            latch.slots[$0].preemption?.isForced == false && rivals[$0] == nil
         }
-        if hearing.isEmpty, !preemptors.isEmpty { marks.append(.sparedDeafHolder) }
-        let unwanted = latch.heldSlots.filter { slot in
-            let drain = latch.slots[slot].drain
-            return drain?.kind == .preemption && drain?.isForced == false && rivals[slot] == nil
-        }
-        for slot in unwanted { set(nil, in: slot, of: name) }
+        for slot in unwanted { change(slot, of: name) { $0.callOff(preemption: true) } }
         if !unwanted.isEmpty {
             marks.append(.preemptionCalledOff)
             if let culprit { noteFailure(of: culprit, began: logTime, in: name) }
         }
-        guard latches[name]?.failures?.isPaused != true else { return }
-        for (slot, rival) in rivals where latch.slots[slot].drain == nil {
-            let deadline = logTime + (rival.mode.preemptMilliseconds ?? 0)
-            set(Drain(kind: .preemption, deadline: deadline, successor: rival), in: slot, of: name)
-            marks.append(latch.isRead ? .preemptedReader : .beganPreemption)
-            if latch.slotCount > 1 { marks.append(.preemptedInSemaphore) }
+        let pause = latches[name]?.failures.flatMap { $0.isPaused ? $0.priority : nil }
+        for (slot, asking) in rivals.sorted(by: { $0.key < $1.key }) {
+            let held = latch.slots[slot]
+            let mayBegin = pause.map { isRevised && $0 < asking[0].mode.priority } ?? true
+            if held.preemption == nil, mayBegin, isRevised || held.order == nil {
+                ask(slot, of: name, for: asking, since: (index, logTime))
+                marks.append(latch.isRead ? .preemptedReader : .beganPreemption)
+                if latch.slotCount > 1 { marks.append(.preemptedInSemaphore) }
+                if held.holder?.mode.keepsGrant == true { marks.append(.onlyAsked) }
+            } else if isRevised, let old = held.preemption, !old.isForced {
+                let first = asking.first { $0.key == old.successor?.key } ?? asking[0]
+                let began = old.deadline - min(old.deadline, first.mode.preemptMilliseconds ?? 0)
+                ask(slot, of: name, for: asking, since: old.began ?? (0, min(began, logTime)))
+            }
+        }
+    }
+
+    /// The preemptors that ask the holder of each slot.
+    private func rivals(in latch: Latch) -> [Int: [Participant]] {
+        func rank(_ slot: Int) -> (Int, UInt64, Int, Int, Int) {
+            let (held, mode) = (latch.slots[slot], latch.slots[slot].holder?.mode ?? Mode())
+            guard isRevised else {
+                return (Int(mode.priority), 0, held.drain == nil ? 1 : 0, 0, slot)
+            }
+            let isGone = held.preemption?.isForced == true && !latch.isRead
+            let asked = held.preemption == nil ? UInt64.max : held.preemption?.began?.index ?? 0
+            let (unordered, keeping) = (held.order == nil ? 1 : 0, mode.keepsGrant ? 1 : 0)
+            return (isGone ? Int.min : Int(mode.priority), asked, unordered, keeping, slot)
+        }
+        let hearing = latch.heldSlots.filter { latch.slots[$0].holder?.mode.mayBeAsked == true }
+            .sorted { rank($0) < rank($1) }
+        if isRevised, latch.isRead, hearing.count < latch.heldSlots.count { return [:] }
+        let all = latch.waiters.filter(\.mode.preempts)
+        var rivals: [Int: [Participant]] = [:]
+        for rival in all.prefix(latch.slotCount + (isRevised ? 63 : 0)) {
+            let lower = hearing.filter { rank($0).0 < Int(rival.mode.priority) }
+            let own = lower.first { rivals[$0] == nil } ?? (isRevised ? lower.first : nil)
+            for slot in lower where latch.isRead || slot == own {
+                rivals[slot, default: []].append(rival)
+            }
+        }
+        return rivals
+    }
+
+    /// Gives a holder the earliest deadline of those who ask.
+    private mutating func ask(
+        _ slot: Int, of name: PrimitiveName, for rivals: [Participant],
+        since began: (index: UInt64, time: UInt64)
+    ) {
+        func deadline(_ rival: Participant) -> UInt64 {
+            max(began.time, rival.asksSince) + (rival.mode.preemptMilliseconds ?? 0)
+        }
+        guard let rival = rivals.min(by: { deadline($0) < deadline($1) }) else { return }
+        let old = latches[name]?.slots[slot].preemption
+        let isNew = old?.began == nil || old?.successor?.key != rival.key
+        guard isNew || old?.deadline != deadline(rival) else { return }
+        if old != nil { marks.append(.movedDeadline) }
+        let new = Drain(
+            kind: .preemption, deadline: deadline(rival), successor: rival,
+            began: isRevised ? began : nil)
+        let request = trace(of: new, by: sessions[rival.key.owner]?.owner ?? "")
+        change(slot, of: name) {
+            $0.preemption = new
+            if isNew { $0.note(request) }
         }
     }
 
@@ -188,7 +272,8 @@ extension MachineModel {
             return
         }
         failures.count = min(8, failures.count + 1)
-        failures.priority = min(failures.priority, priority)
+        failures.priority =
+            isRevised ? max(failures.priority, priority) : min(failures.priority, priority)
         let length = max(10_000, logTime - began) << UInt64(failures.count - 2)
         (failures.end, failures.isPaused) = (max(failures.end, logTime + length), true)
         latches[name]?.failures = failures
@@ -198,7 +283,34 @@ extension MachineModel {
 
 extension MachineModel.Slot {
     /// The log time after which its drain is forced.
-    fileprivate var deadline: UInt64 { drain.flatMap { $0.isForced ? nil : $0.deadline } ?? .max }
+    fileprivate var deadline: UInt64 { nextToForce?.deadline ?? .max }
+
+    fileprivate var nextToForce: MachineModel.Drain? {
+        let all = [order, holder?.mode.keepsGrant == true ? nil : preemption].compactMap { $0 }
+        return all.filter { !$0.isForced }.min { $0.deadline < $1.deadline }
+    }
+
+    /// The request that the holder is shown.
+    var drain: MachineModel.Drain? {
+        [order, preemption].compactMap { $0 }.first(where: \.isForced) ?? nextToForce ?? preemption
+    }
+
+    fileprivate mutating func note(_ request: MachineModel.Request?) {
+        guard let request, let old = ledger.last?.requests else { return }
+        let running = old.filter { !$0.isCalledOff && $0.kind == request.kind }
+        guard !running.map(\.names).contains(request.names) else { return }
+        let kept = Array(old.prefix(1)) + Array(old.dropFirst().suffix(2))
+        ledger[ledger.count - 1].requests = kept + [request]
+    }
+
+    fileprivate mutating func callOff(preemption isPreemption: Bool) {
+        if isPreemption { preemption = nil } else { order = nil }
+        let last = ledger.count - 1
+        for (number, one) in ledger[last].requests.enumerated()
+        where (one.kind == .preemption) == isPreemption {
+            ledger[last].requests[number].isCalledOff = true
+        }
+    }
 }
 
 extension MachineModel.Latch {

@@ -33,7 +33,14 @@ extension MachineModel {
         guard var latch = latches[name], let former = latch.slots[number].holder else { return }
         var slot = latch.slots[number]
         let (last, drain) = (slot.ledger.count - 1, slot.drain)
-        (slot.holder, slot.drain) = (nil, nil)
+        if let heir = slot.order?.heir { turnover.heirs.append((number, heir)) }
+        (slot.holder, slot.order, slot.preemption) = (nil, nil, nil)
+        if isRevised, let group = former.group.flatMap({ groups[$0] }),
+            group.grants < group.latches.count
+        {
+            slot.ledger[last].isIncomplete = true
+            marks.append(.groupNeverWorked)
+        }
         slot.ledger[last].ended = edge(cause)
         slot.ledger[last].endedBy = byOperator ? caller : ""
         slot.ledger[last].exitStatus = exitStatus
@@ -41,7 +48,6 @@ extension MachineModel {
         slot.believedUntil = (byOperator ? sessions[former.key.owner] : nil).map(lastMoment) ?? 0
         if let drain {
             noteDrainNews(for: former.key)
-            if let heir = drain.heir { turnover.heirs.append((number, heir)) }
             if drain.isForced || !byOperator {
                 slot.ledger[last].drain = DrainEnd(
                     isForced: drain.isForced, isPreemption: drain.kind == .preemption)
@@ -55,10 +61,14 @@ extension MachineModel {
             latch.readersIdleSince = max(latch.readersIdleSince, slot.idleSince)
             slot.believedUntil = 0
         } else if drain == nil, slot.idleSince < began + 60_000 {
-            let hasDisplaced =
-                former.mode.preempts && slot.ledger.dropLast().last?.drain?.isPreemption == true
+            var before = slot.ledger.dropLast().last
+            if isRevised, before?.isShared == true, latch.slotCount == 1 {
+                before = latch.slots.compactMap { $0.ledger.last { $0.ended != nil } }
+                    .max { $0.ended?.index ?? 0 < $1.ended?.index ?? 0 }
+            }
+            let hasDisplaced = former.mode.preempts && before?.drain?.isPreemption == true
             let isFailure = exitStatus.map { $0 != 0 } ?? hasDisplaced
-            if cause == .expired || cause == .closed && isFailure {
+            if cause == .expired || cause == .closed && isFailure, hasDisplaced || !isRevised {
                 turnover.crashes.append((former.mode.priority, began, hasDisplaced))
             }
         }
@@ -127,7 +137,7 @@ extension MachineModel {
             let slot = latch.seat(for: first.mode, among: latch.slotCount)
         {
             var position = 0
-            if let failures = latch.failures, failures.isPaused, !first.mode.isShared {
+            if let failures = latch.failures, failures.isPaused, !first.mode.isShared, !isRevised {
                 position = latch.waiters.firstIndex { $0.mode.priority < failures.priority } ?? 0
             }
             if position > 0 { marks.append(.passedFailingWaiter) }
@@ -174,7 +184,8 @@ extension MachineModel {
             slot.ledger.removeFirst(slot.ledger.count - kept)
             slot.hasDroppedRecords = true
         }
-        (latch.slots[number], latch.newestBeginning) = (slot, logTime)
+        latch.slots[number] = slot
+        if holder.group == nil || !isRevised { latch.newestBeginning = logTime }
         latch.start(interval: holder.interval)
         latches[name] = latch
         if number > 0 { outcomes.append(.slotChanged(name, number)) }
@@ -202,4 +213,5 @@ extension MachineModel {
 
 extension Mode {
     package var preempts: Bool { preemptMilliseconds != nil }
+    package var mayBeAsked: Bool { hearsDrain || keepsGrant }
 }

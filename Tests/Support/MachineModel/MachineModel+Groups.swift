@@ -6,6 +6,8 @@ extension MachineModel {
         let latches: [PrimitiveName]
         /// Whether it has held all its latches.
         var isComplete = false
+        /// The grants of its members. At level 3 those after its end count too.
+        var grants = 0
         /// Why it has ended.
         var end: Departure?
         var isReleased = false
@@ -57,13 +59,22 @@ extension MachineModel {
         return place
     }
 
+    /// The first latch that a living group waits for.
+    func lack(of first: ParticipantKey) -> PrimitiveName? {
+        guard groups[first]?.end == nil, sessions[first.owner] != nil else { return nil }
+        return members(of: first).compactMap(find).first { $0.latch.slot(at: $0.position) == nil }?
+            .name
+    }
+
     mutating func noteGrant(inGroup first: ParticipantKey) {
+        if !isRevised || groups[first]?.end == nil { groups[first]?.grants += 1 }
         guard let group = groups[first], group.end == nil else { return }
         let held = members(of: first).compactMap(find).filter {
             $0.latch.slot(at: $0.position) != nil
         }
         guard held.count == group.latches.count else { return }
         groups[first]?.isComplete = true
+        for name in group.latches where isRevised { latches[name]?.newestBeginning = logTime }
         guard stay(first)?.since != index else { return marks.append(.groupHeldAtOnce) }
         marks.append(.groupHeldAfterWait)
         notices.insert(.groupChanged(first))

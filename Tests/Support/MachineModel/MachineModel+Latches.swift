@@ -151,6 +151,7 @@ extension MachineModel {
         endGroup(of: former.key, .out(.evicted))
         vacate(slot, of: name, .handedOver, byOperator: byOperator, loss: leaves ? .evicted : nil)
         former.value = ""
+        if isRevised { former.mode.preemptMilliseconds = nil }
         if !leaves { enqueue(former, in: name) }
         turnover.heirs = [(slot, next)]
         settle(name)

@@ -83,7 +83,8 @@ extension MachineModel {
             group: group)
         let new = Participant(
             key: key, id: number, name: request.participant, value: request.value,
-            interval: request.intervalMilliseconds, mode: request.mode, group: group)
+            interval: request.intervalMilliseconds, mode: request.mode, group: group,
+            asksSince: isRevised ? logTime : 0)
         _ = add(new, to: name, slots: request.slots)
         outcomes.append(.acquisitionBegan)
     }
@@ -125,6 +126,14 @@ extension MachineModel {
         let isWithdrawn = stay(key)?.isWithdrawn == true
         marks.append(isWithdrawn ? .withdrawalTakenBack : .repeatedAcquire)
         if isWithdrawn { setLimit(nil, of: key) }
+        if isRevised, request.mode.preempts, !known.mode.preempts, known.interval == 0,
+            let waiter = latch.waiters.firstIndex(where: known.isSame)
+        {
+            let time = request.mode.preemptMilliseconds
+            latches[name]?.waiters[waiter].mode.preemptMilliseconds = time
+            latches[name]?.waiters[waiter].asksSince = logTime
+            settle(name)
+        }
         return .placed(latch.place(at: position))
     }
 
@@ -225,6 +234,7 @@ extension MachineModel {
 extension Acquisition {
     /// Whether its modes go together.
     fileprivate var makesSense: Bool {
+        guard !mode.hearsDrain || !mode.keepsGrant else { return false }
         let isPlain = slots == 1 && intervalMilliseconds == 0 && mode.priority == 0
         guard isPlain && !mode.preempts || !mode.isShared && also.isEmpty else { return false }
         if let time = mode.preemptMilliseconds {

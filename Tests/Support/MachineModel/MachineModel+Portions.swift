@@ -39,14 +39,22 @@ extension MachineModel {
     }
 
     /// Streams always count. The queue counts if they get it, or if a holder leaves. So do the
-    /// readers that a writer may keep waiting.
+    /// readers that a writer may keep waiting, and those whom preemptors may have to ask anew.
     func crowd(around key: ParticipantKey, in name: PrimitiveName) -> Int {
         guard let latch = latches[name] else { return 0 }
         let streams = sessions.values.reduce(0) { $0 + ($1.latch == name ? $1.streams.count : 0) }
         let counts = streams > 0 || latch.slots.contains { $0.holder?.key == key }
         let isReader = latch.queue.contains { $0.key == key && $0.mode.isShared }
         let woken = isReader ? 0 : min(1_000, latch.waiters.count(where: \.mode.isShared))
-        return streams + woken + (counts ? latch.queue.count / limits.participantsPerWork : 0)
+        let asking = min(latch.waiters.count(where: \.mode.preempts), latch.slotCount + 63)
+        let holders = latch.slots.compactMap(\.holder)
+        let own = holders.first { $0.key == key }
+        let matters =
+            own.map { !isReader || !$0.mode.mayBeAsked || holders.count == 1 }
+            ?? latch.waiters.contains { $0.key == key && $0.mode.preempts }
+        let paired = isRevised && asking > 0 && matters ? (holders.count + asking) / 2 : 0
+        return streams + woken + paired
+            + (counts ? latch.queue.count / limits.participantsPerWork : 0)
     }
 
     /// Keeps the acquisitions of a lease that has just ended, if they do not fit the entry.

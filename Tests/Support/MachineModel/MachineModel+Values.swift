@@ -12,6 +12,8 @@ extension MachineModel {
         var mode = Mode()
         /// The first key of its group.
         var group: ParticipantKey?
+        /// The log time at which it began to preempt; 0 before level 4.
+        var asksSince: UInt64 = 0
 
         func isSame(as other: Participant) -> Bool { key == other.key && name == other.name }
     }
@@ -26,7 +28,8 @@ extension MachineModel {
         var idleSince: UInt64 = 0
         /// The log time until which the last holder may believe that it holds.
         var believedUntil: UInt64 = 0
-        var drain: Drain?
+        /// The request of the operators, and that of the preemptors.
+        var order, preemption: Drain?
     }
 
     package struct Latch: Sendable {
@@ -36,7 +39,7 @@ extension MachineModel {
         var slotCount = 1
         var waiters: [Participant] = []
         var changedAt: UInt64 = 0
-        /// The log time at which the newest term began.
+        /// The log time at which the newest work began.
         var newestBeginning: UInt64?
         /// The log time at which the last minimum interval ends.
         var intervalEnd: UInt64 = 0
@@ -138,6 +141,8 @@ extension MachineModel {
         let gap, overlap: UInt64
         let isShared: Bool
         var drain: DrainEnd?
+        var isIncomplete = false
+        var requests: [Request] = []
     }
 
     package struct Edge: Equatable, Sendable {
@@ -156,6 +161,8 @@ extension Command {
     /// The level that brought the command, by the documentation.
     package var documentedLevel: UInt8 {
         switch self {
+        case .acquire(let request) where request.isRevised: 4
+        case .drain(let order) where order.isRevised: 4
         case .keyed(.grant(_, _, isLong: true)), .leaderElected(_, idPrefix: 1...): 3
         case .acquire(let request): request.mode == Mode() && request.also.isEmpty ? 2 : 3
         case .brief, .grantLease, .release, .withdraw, .inSlot, .keyed: 2
@@ -170,7 +177,7 @@ extension Command {
     /// The layout of a snapshot that the command needs, by the documentation.
     package var documentedLayout: UInt8 {
         if case .by(_, let command) = self { return command.documentedLayout }
-        if documentedLevel == 3 { return 9 }
+        if documentedLevel >= 3 { return 6 + documentedLevel }
         if case .acquire(let request) = self, request.slots != 1 || request.intervalMilliseconds > 0
         {
             return 8

@@ -88,6 +88,8 @@ package struct MachineModel: Sendable {
 
     /// The fencing token or the participant's id that the newest entry gives out.
     var number: UInt64 { UInt64(incarnation) << 48 | index }
+    /// Whether the modes follow the rules of level 4.
+    var isRevised: Bool { layout >= 10 }
     var sessionID: SessionID { UInt64(max(incarnation, idPrefix)) << 48 | index }
 
     /// Applies an entry. It has no record if it is a no-op or a configuration.

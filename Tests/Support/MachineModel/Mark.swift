@@ -94,6 +94,7 @@ package enum Mark: Int, CaseIterable, Sendable {
     case drainedInTime, drainedByForce, drainLapsed, replacedDrain, heirPassedQueue
     case passedLowerPriority, beganPreemption, preemptionCalledOff, sparedDeafHolder
     case preemptedByForce, preemptedReader, preemptedGroup, preemptedInSemaphore
+    case groupNeverWorked, onlyAsked, movedDeadline, askedByBoth
     case pausedPriorities, passedFailingWaiter, pauseEnded
     case heardDrain, lostGroup
     // Keys

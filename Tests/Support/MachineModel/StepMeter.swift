@@ -25,6 +25,8 @@ package struct StepMeter {
 
     let scale: Scale
     var limits: Limits { scale.limits }
+    /// The holders of a crowded latch. As many waiters fit behind them, and one more.
+    var crowd: Int { min(scale.slots, (limits.contendersPerLatch - 1) / 2) }
     var machine: LatchMachine
     var time: UInt64 = 0
     private let isPortioned: Bool
@@ -35,7 +37,7 @@ package struct StepMeter {
     package private(set) var steps = 0
     package private(set) var nanoseconds: UInt64 = 0
     /// The most work of one entry: its outcomes and changed keys, the participants and ledgers that
-    /// it removes, or the names in its frames.
+    /// it removes, the drains that it begins or ends, or the names in its frames.
     package private(set) var work = 0
 
     /// - Parameters:
@@ -53,7 +55,7 @@ package struct StepMeter {
         let index = machine.lastApplied + 1
         let record = LogRecord(
             origin: 1, number: index, logTimeMilliseconds: time,
-            command: isPortioned ? command.portioned : command)
+            command: isPortioned ? command.portioned.revised : command)
         outcomes.removeAll(keepingCapacity: true)
         machine.apply(record, at: index, raftTerm: 1, into: &outcomes)
         switch outcomes.last {
@@ -78,17 +80,19 @@ package struct StepMeter {
         func size(_ latch: LatchView?) -> Int {
             latch.map { $0.holderCount + $0.waiterCount + $0.ledgerCount } ?? 0
         }
-        var (told, removed, names) = (outcomes.count, 0, 0)
+        var (told, removed, asked, names) = (outcomes.count, 0, 0, 0)
         for outcome in Set(outcomes) {
             if case .keysChanged(let events) = outcome { told += events.count }
             if case .changed(let name) = outcome {
                 removed += size(before.view(name)) - size(machine.view(name))
+                let drains = [before, machine].map { $0.view(name)?.drains.count ?? 0 }
+                asked += abs(drains[0] - drains[1])
             }
             if case .frame(_, let frame) = outcome, case .changed(let state) = frame.content {
                 names += state.participants.count
             }
         }
-        work = max(work, told, removed, names)
+        work = max(work, told, removed, asked, names)
     }
 
     /// Lets time pass, and measures what the leader then does by itself, until nothing is left.
@@ -131,14 +135,15 @@ package struct StepMeter {
     @discardableResult
     mutating func lease(
         _ count: Int, in latches: Range<Int>, timeout: UInt64 = 86_400_000,
-        wait: UInt64 = Acquisition.withoutLimit, slots: Int = 1, mode: Mode = Mode()
+        wait: UInt64 = Acquisition.withoutLimit, slots: Int = 1, mode: Mode = Mode(),
+        also: Range<Int> = 0..<0
     ) -> LeaseID {
         let lease = apply(.grantLease(timeoutMilliseconds: timeout))
         for number in 0..<count {
             let request = Acquisition(
                 Self.name(latches.lowerBound + number % latches.count), lease: lease,
-                requestID: UInt64(number + 1), participant: "host-4711-9c1e",
-                waitMilliseconds: wait, slots: slots, mode: mode)
+                requestID: UInt64(number * (also.count + 1) + 1), participant: "host-4711-9c1e",
+                waitMilliseconds: wait, slots: slots, mode: mode, also: also.map(Self.name))
             apply(.acquire(request))
         }
         return lease

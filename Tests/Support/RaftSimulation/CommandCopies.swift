@@ -76,8 +76,8 @@ extension NodeFailure {
 }
 
 extension Command {
-    /// The command without its caller, its slot, its portions, `hearsDrain` and a lease id that a
-    /// node has drawn, in the full form. A node may choose either form.
+    /// The command without its caller, its slot, its portions, its revision, its answer to a
+    /// preemptor and a lease id that a node has drawn, in the full form. A node chooses these.
     var plain: Command {
         if case .by(_, let command) = self { return command.plain }
         if case .inSlot(_, let command) = self { return command.plain }
@@ -86,8 +86,13 @@ extension Command {
         }
         if case .inPortions(let command) = self { return command }
         if case .acquire(var request) = self {
-            request.mode.hearsDrain = false
+            (request.mode.hearsDrain, request.mode.keepsGrant) = (false, false)
+            request.isRevised = false
             return .acquire(request)
+        }
+        if case .drain(var order) = self {
+            order.isRevised = false
+            return .drain(order)
         }
         guard case .brief(let name, let session, let requestID, let command) = self else {
             return self

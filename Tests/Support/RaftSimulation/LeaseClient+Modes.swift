@@ -15,6 +15,7 @@ extension LeaseClient {
         let isPlain = plain.slots == 1 && plain.intervalMilliseconds == 0
         var name = isPlain && happens(600) ? names[0] : plain.latch
         var (mode, also) = (Mode(hearsDrain: happens(800)), [PrimitiveName]())
+        if plain.key.requestID.isMultiple(of: 4) { mode = Mode(keepsGrant: mode.hearsDrain) }
         mode.isShared = isPlain && themes.contains(.readers) && happens(500)
         if isPlain, themes.contains(.groups), happens(550) {
             let others = names.filter { $0 != name }
@@ -56,7 +57,7 @@ extension LeaseClient {
     func hear(_ drains: [DrainView], of id: LeaseID) {
         for drain in drains {
             guard let wish = wish(around: ParticipantKey(lease: id, requestID: drain.requestID)),
-                wish.request.mode.hearsDrain, !wish.isReleasing, happens(500)
+                wish.request.mode.mayBeAsked, !wish.isReleasing, happens(500)
             else { continue }
             simulation.mark(.heardDrain)
             giveUp(wish.request.key)

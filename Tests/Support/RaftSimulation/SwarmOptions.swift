@@ -279,6 +279,8 @@ package struct SwarmOptions: Sendable {
         }
         clients.themes = Theme.allCases.filter { _ in generator.happens(permille: 650) }
         if clients.themes.isEmpty { clients.themes = Theme.allCases }
+        // The rules of the modes change between levels 3 and 4.
+        if members.upgrade > 0, !seed.isMultiple(of: 3) { members.olderLevel = 3 }
         (clients.count, clients.leases) = (max(1, clients.count - 2), max(2, clients.leases))
         clients.pauseMilliseconds = 2...20
     }

@@ -59,6 +59,8 @@ struct OwnAcquisition: Sendable {
             ($0.shared, $0.priority) = (sharing.isReader, Int32(sharing.priority))
             if let time = sharing.preemptMilliseconds { $0.preemptDrainMs = time }
             $0.hearsDrain = sharing.hearsDrain
+            // The checker allows no preemptor to end such a grant.
+            $0.keepsGrant = !sharing.hearsDrain && requestID.isMultiple(of: 2)
         }
     }
 }

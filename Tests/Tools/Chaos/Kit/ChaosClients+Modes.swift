@@ -28,7 +28,7 @@ extension ChaosClients {
         let latches = sides.map { "book-\($0)-\(minute)" }
         let wait: UInt64? = [nil, nil, nil, 0, 300][random(below: 5)]
         var acquisition = lease.next(latches[0], wait: wait, hasValue: false)
-        acquisition.sharing.hearsDrain = true
+        acquisition.sharing.hearsDrain = random(below: 4) > 0
         acquisition.sharing.isReader = random(below: 5) < 3
         if random(below: 3) == 0 {
             lease.requestID += 1
