@@ -16,8 +16,8 @@ type Latch struct {
 	Waiting []string
 	// WaitingModes has the mode of each of Waiting. It is nil if all are ordinary.
 	WaitingModes []Mode
-	// PrioritiesPaused is true while the cluster ignores priorities, because preferred holders failed
-	// again and again.
+	// PrioritiesPaused is true while the cluster suspends preemption, because preemptors failed again
+	// and again. At cluster version 3 it ignores priorities too.
 	PrioritiesPaused bool
 }
 
@@ -109,6 +109,7 @@ func (c *Client) Observe(ctx context.Context, name string, see func(Latch) error
 	var era int
 	var stopped error
 	p := c.newPlan()
+	p.isBulky = true
 	isTold := false
 	p.onFailure = func(err *Error, retry rules.Retry) {
 		if retry.Failures == 1 {
