@@ -51,6 +51,7 @@ final class Job: Sendable {
         (plan.slots, plan.minimumInterval) = (number("slots") ?? 1, time("interval") ?? .zero)
         (plan.shared, plan.priority) = (has("shared"), number("priority") ?? 0)
         (plan.preempt, plan.drain) = (time("preempt") != nil, time("preempt") ?? plan.drain)
+        plan.preemptible = !has("no-preempt")
         return plan
     }
 
@@ -74,13 +75,13 @@ final class Job: Sendable {
             guard latches.count == 1 else {
                 return try await cluster.withLatches(
                     latches, participant: name, ttl: plan.ttl, wait: time("wait"),
-                    shared: plan.shared
+                    shared: plan.shared, preemptible: plan.preemptible
                 ) { try await self.work($0) }
             }
             try await cluster.withLatch(
                 words[0], participant: name, ttl: plan.ttl, wait: time("wait"), slots: plan.slots,
                 minimumInterval: plan.minimumInterval, shared: plan.shared, priority: plan.priority,
-                preempt: plan.preempt, drain: plan.drain
+                preempt: plan.preempt, drain: plan.drain, preemptible: plan.preemptible
             ) { try await self.work([$0]) }
         } catch let error as LatchError where error.code == .grantLost {
             let reasons: [LossReason] = [
@@ -97,7 +98,7 @@ final class Job: Sendable {
         let hold: LatchHold = try await cluster.hold(
             words[0], also: values("also"), participant: name, ttl: plan.ttl, slots: plan.slots,
             minimumInterval: plan.minimumInterval, shared: plan.shared, priority: plan.priority,
-            preempt: plan.preempt, drain: plan.drain)
+            preempt: plan.preempt, drain: plan.drain, preemptible: plan.preemptible)
         state.withLock { $0.hold = hold }
         for await news in hold.states {
             if let grant = news.grant {
