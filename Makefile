@@ -21,10 +21,11 @@ RELEASED ?=
 RELEASES := f88f290 25dce99e 8e0d2f68
 FROM ?= $(if $(RELEASED),$(lastword $(RELEASES)),$(RELEASES))
 ETCD ?=
+LAN ?=
 TEST_FLAGS ?=
 
 .PHONY: package examples site help setup build release test verify lint fix demo bench sim soak mutants chaos fuzz proto up down containers service clean
-.PHONY: upgrade clients etcd dist fresh
+.PHONY: upgrade clients etcd dist fresh lan
 
 help: ## Print this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -86,6 +87,10 @@ chaos: release ## Real nodes and clients, real faults, checked histories, for MI
 	@.ci/build -c release --product latchworker
 	.build/release/latchchaos --latchd .build/release/latchd --minutes $$(awk 'BEGIN { print $(MINUTES) * 0.7 }') --whole
 	Tests/Tools/Holders/run --bin .build/release --minutes $$(awk 'BEGIN { print $(MINUTES) * 0.3 }')
+
+lan: release ## No holder loses its latch while machines of a LAN fail; LAN='--faults silent' selects
+	@.ci/build -c release --product latchworker
+	Tests/Tools/Lan/run --bin .build/release $(LAN)
 
 upgrade: release ## From each release to this tree and back, and its programs on today's libraries; FROM=25dce99e selects
 	@.ci/setup upgrade

@@ -1,6 +1,8 @@
 """Questions over HTTP and gRPC that need no package of PyPI."""
 import collections
+import functools
 import http.client
+import ssl
 import subprocess
 import urllib.error
 import urllib.request
@@ -14,10 +16,17 @@ GRPC_HEADERS = ["-H", "content-type: application/grpc", "-H", "te: trailers"]
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
-def get(url: str, seconds: float = 3) -> tuple[int, str]:
+@functools.cache
+def opener_with(certificate: str) -> urllib.request.OpenerDirector:
+    context = ssl.create_default_context(cafile=f"{certificate}/ca.crt")
+    context.load_cert_chain(f"{certificate}/tls.crt", f"{certificate}/tls.key")
+    return urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context))
+
+
+def get(url: str, seconds: float = 3, certificate: str = "") -> tuple[int, str]:
     """Returns the status and the text. The status is 0 without an answer."""
     try:
-        with OPENER.open(url, timeout=seconds) as answer:
+        with (opener_with(certificate) if certificate else OPENER).open(url, timeout=seconds) as answer:
             return answer.status, answer.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()

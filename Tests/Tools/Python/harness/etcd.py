@@ -10,12 +10,13 @@ class Etcd(Servers):
     """With `certified_by`, a folder with latchctl, clients need a certificate. The files are those of `Latchd`."""
 
     def __init__(
-        self, program: str = "etcd", on: int | Sequence[Host] = 3, *, certified_by: str = "", has_links: bool = False,
+        self, program: str = "etcd", on: int | Sequence[Host] = 3, *, certified_by: str = "",
+        aliases: Sequence[str] = (), has_links: bool = False,
     ) -> None:
         super().__init__(on, has_links)
         self.program, self.is_secure = program, bool(certified_by)
         # latchctl makes certificates from the file of a node.
-        self.twin = Latchd(certified_by, on, is_secure=True) if certified_by else None
+        self.twin = Latchd(certified_by, on, is_secure=True, aliases=aliases) if certified_by else None
 
     def prepare(self) -> None:
         if self.twin:

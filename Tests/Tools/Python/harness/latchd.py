@@ -24,7 +24,7 @@ class Latchd(Servers):
     """`settings` are more lines of the configuration.
 
     With `is_secure`, the folder has the certificates of `admin` and of the client `app`. `rights` are the words of a rule
-    for `app`, as in `latchctl access allow`.
+    for `app`, as in `latchctl access allow`. `aliases` are further names in the nodes' certificates.
     """
 
     # The released backup belongs to a cluster of this name.
@@ -32,11 +32,11 @@ class Latchd(Servers):
 
     def __init__(
         self, programs: str, on: int | Sequence[Host] = 3, *, settings: str = "", is_secure: bool = False,
-        rights: Sequence[str] = (), has_sites: bool = True, has_links: bool = False,
+        rights: Sequence[str] = (), aliases: Sequence[str] = (), has_sites: bool = True, has_links: bool = False,
     ) -> None:
         super().__init__(on, has_links)
         self.programs, self.settings, self.has_sites = os.path.abspath(programs), settings, has_sites
-        self.is_secure, self.rights = is_secure, rights
+        self.is_secure, self.rights, self.aliases = is_secure, rights, aliases
 
     def file(self, node: int) -> str:
         return f"{self.folder}/node{node}.yaml"
@@ -54,7 +54,7 @@ class Latchd(Servers):
             Path(self.file(node)).write_text(
                 f"cluster: {self.name}\nnode: {node}\ndata: data{node}\n{tls}{more}members:\n{members}")
         if self.is_secure:
-            self.run("latchctl", "cert", "cluster", self.file(1))
+            self.run("latchctl", "cert", "cluster", self.file(1), *(f"--host={name}" for name in self.aliases))
             self.run("latchctl", "cert", "client", "app")
 
     def start(self, node: int, *flags: str) -> None:
@@ -88,6 +88,12 @@ class Latchd(Servers):
         until("all voters", self.patience, lambda: voters() == len(self.ids))
 
     # Questions
+
+    def visit(self, node: int, path: str, seconds: float = 3) -> tuple[int, str]:
+        """Beyond loopback the site asks for a certificate."""
+        if self.machines and self.is_secure:
+            return get(f"https://{self.site[node]}/{path}", seconds, f"{self.folder}/admin")
+        return super().visit(node, path, seconds)
 
     def is_ready(self, node: int) -> bool:
         return get(self.url(node, "readyz"))[0] == 200 if self.has_sites else bool(self.status(node)[READY])

@@ -178,16 +178,19 @@ class Servers:
     def url(self, node: int, path: str = "") -> str:
         return f"http://{self.site[node]}/{path}"
 
+    def visit(self, node: int, path: str, seconds: float = 3) -> tuple[int, str]:
+        return get(self.url(node, path), seconds)
+
     def page(self, node: int, path: str, seconds: float = 3) -> str:
         """Raises `NoAnswer` unless the status is 200."""
-        status, text = get(self.url(node, path), seconds)
+        status, text = self.visit(node, path, seconds)
         if status != 200:
             raise NoAnswer(f"{self.url(node, path)} gives {status or 'no answer'}")
         return text
 
     def metric(self, node: int, name: str) -> float | None:
         """`name` includes the labels. None if the node does not answer, or does not have the metric."""
-        found = re.search(rf"(?m)^{re.escape(name)} (\S+)$", get(self.url(node, "metrics"))[1])
+        found = re.search(rf"(?m)^{re.escape(name)} (\S+)$", self.visit(node, "metrics")[1])
         return float(found[1]) if found else None
 
     def leader(self) -> int:

@@ -1,0 +1,93 @@
+"""Many clients on a cluster that is healthy, then slow, then overloaded. The nodes count what they get."""
+import contextlib
+import json
+import math
+import subprocess
+import time
+
+from harness import expect
+from harness.servers import CLIENT_PORT
+from jobs import COMMANDS, Job
+from scene import expect_health, start, verdict
+from stage import RENEWAL, Stage
+
+# The length of a phase, in periods of renewal.
+PERIODS = 6
+# More clients would wait for each other in one interpreter of Python.
+IN_A_PROCESS = 50
+
+
+@contextlib.contextmanager
+def healthy(stage, seconds):
+    yield
+
+
+@contextlib.contextmanager
+def slow(stage, seconds):
+    """Each sync alone takes longer than a client waits before its second try."""
+    for machine in stage.nodes.machines.values():
+        machine.delay_syncs(stage.ttl * 0.06)
+    yield
+    for machine in stage.nodes.machines.values():
+        expect(f"the disk of {machine.address} was slow", machine.delayed_syncs() >= PERIODS)
+        machine.mend_disk()
+
+
+@contextlib.contextmanager
+def overloaded(stage, seconds):
+    """The benchmark's flood sends more than the nodes can do. It has no certificate."""
+    stage.nodes.latchctl("access", "allow", "anonymous", "hold", "*", "--namespace", "bench")
+    flood = stage.nodes.clients["flood"] = subprocess.Popen(
+        [stage.options.flood, f"-endpoints={stage.nodes.endpoints}", "-connections=192", "-rate=1000000", "-ttl=1h",
+         f"-duration={seconds}s", "flood"], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True)
+    expect("the flood begins", flood.stdout.readline())
+    yield
+    report = flood.stdout.readline()
+    stage.tell("flood", report)
+    expect(f"the nodes refuse a part of the flood: {report}", report and json.loads(report)["outcomes"].get("overloaded"))
+
+
+# The most that a phase may bring for each renewal that is due: renewals in the log, and new streams or connections.
+# A phase cuts a period in two at each end, and that explains the 5 %.
+LIMITS = {healthy: (1.05, 0), slow: (2, 1), overloaded: (2, 1)}
+
+
+def counts(stage):
+    """A node may merge two renewals of a lease. But each further try is a new stream, so none is missed."""
+    nodes = stage.nodes
+    renewals, at = stage.total([1], "latchd_renewals_total"), time.monotonic()
+    streams = sum(stage.total(nodes.ids, f"latchd_grpc_{name}{{{RENEWAL}") for name in ("open_calls", "calls_total"))
+    return at, renewals, streams, sum(machine.packets("dials") for machine in nodes.machines.values())
+
+
+def play(options, way):
+    with Stage(options, 3, has_faulty_disks=True) as stage:
+        period, phases, failures = stage.ttl / 3, [], []
+        for machine in stage.nodes.machines.values():
+            machine.set_rules("dials", f"""chain in {{
+                type filter hook input priority 0; ip saddr != 10.0.0.0/24 tcp dport {CLIENT_PORT} tcp flags == syn counter
+            }}""")
+        kinds = [kind for kind in options.kinds if kind not in COMMANDS]
+        programs = stage.programs(way, kinds * math.ceil(options.crowd / IN_A_PROCESS / len(kinds)), stage.nodes.ids)
+        holders = [Job(programs[number % len(programs)], "holder") for number in range(options.crowd)]
+        start(stage, holders, PERIODS * period)
+        # Each client renews before the count begins.
+        time.sleep(2 * period)
+        expect_health(stage, holders)
+        stage.begin("all hold")
+        for phase, (most_renewals, most_tries) in LIMITS.items():
+            stage.tell("-", phase.__name__)
+            with phase(stage, PERIODS * period):
+                before = counts(stage)
+                time.sleep(PERIODS * period)
+            seconds, renewals, streams, dials = (new - old for new, old in zip(counts(stage), before))
+            due = round(len(holders) * seconds / period)
+            if renewals > most_renewals * due or max(streams, dials) > most_tries * due:
+                failures.append(f"the {phase.__name__} cluster gets too much")
+            if renewals < due / 2:
+                failures.append(f"the {phase.__name__} cluster has counted too few renewals")
+            # A loss may come late, and the clients forget the slow round trips.
+            time.sleep(0 if phase is healthy else stage.ttl)
+            phases.append([f"{way}, {phase.__name__}", due, renewals, streams, dials, sum(job.has_failed for job in holders)])
+        return {"verdicts": [verdict(stage, "crowd", job, not job.has_failed) for job in holders],
+                "stall": stage.stall, "phases": phases, "failure": "; ".join(failures)}

@@ -1,0 +1,133 @@
+"""A cluster on its network, and the ways by which clients reach it."""
+import contextlib
+import json
+import os
+import random
+import re
+import shutil
+import time
+from pathlib import Path
+
+from harness import CALM_RAFT, PATIENCE, Etcd, Latchd, balancers
+from harness.network import Machine, Network, must
+from harness.relay import in_thread
+from harness.servers import CLIENT_PORT
+from jobs import COMMANDS, Library
+
+BALANCERS = {"dnat": "10.0.1.1", "haproxy": "10.0.1.2", "nginx": "10.0.1.3"}
+NAMES = {"name": "all.latchd.test", "moving": "moving.latchd.test"}
+WAYS = ("list", *NAMES, *BALANCERS)
+RENEWAL = 'method="/latchd.v1.LatchService/KeepAlive"'
+
+
+class Stage(contextlib.ExitStack):
+    """At its end the logs and `story.txt` are in `options.logs`."""
+
+    def __init__(self, options, size, has_faulty_disks):
+        super().__init__()
+        self.options, self.ttl, self.dice = options, options.ttl, random.Random(f"{options.seed} {options.title}")
+        self.network = None if options.on_loopback else Network()
+        machines = [Machine(self.network, f"10.0.0.{11 + number}") for number in range(size)] if self.network else []
+        for machine in machines if has_faulty_disks else ():
+            machine.add_faulty_disk()
+        aliases = [*NAMES.values(), *BALANCERS.values()]
+        if options.etcd:
+            self.nodes = Etcd(on=machines, certified_by=options.bin, aliases=aliases)
+        else:
+            self.nodes = Latchd(options.bin, machines or size, settings=CALM_RAFT if options.short else "",
+                                is_secure=True, rights=("hold", "*"), aliases=aliases)
+        self.balancers, self.story, self.began, self.stall = {}, [], time.monotonic(), 0
+
+    def __enter__(self):
+        self.enter_context(self.nodes)
+        self.callback(self.keep_logs)
+        in_thread(self.watch_stalls)
+        return self
+
+    def watch_stalls(self):
+        while True:
+            due = time.monotonic() + 0.1
+            time.sleep(0.1)
+            self.stall = max(self.stall, time.monotonic() - due)
+
+    def tell(self, who, text):
+        self.story.append((time.monotonic(), who, text))
+
+    def begin(self, text):
+        """The times of the story count from here."""
+        self.began, self.stall = time.monotonic(), 0
+        self.tell("-", f"{text}, at {time.strftime('%T')}")
+
+    def told(self, who=None):
+        return [f"{at - self.began:+.2f} {name} {text}" for at, name, text in self.story if who in (None, name)]
+
+    def keep_logs(self):
+        os.makedirs(self.options.logs, exist_ok=True)
+        Path(self.options.logs, "story.txt").write_text("\n".join(self.told()) + "\n")
+        for log in Path(self.nodes.folder).glob("*.log"):
+            shutil.copy(log, self.options.logs)
+
+    def spread(self, deeds, seconds):
+        """Does each deed at a random moment of the next seconds."""
+        start = time.monotonic()
+        for at, number in sorted((self.dice.uniform(0, seconds), number) for number in range(len(deeds))):
+            time.sleep(max(0, start + at - time.monotonic()))
+            deeds[number]()
+
+    # Ways
+
+    def hosts(self, nodes):
+        return [self.nodes.host[node] for node in nodes]
+
+    def point_name_at(self, nodes):
+        if self.network:
+            self.network.names[NAMES["moving"]] = self.hosts(nodes)
+
+    def point_dnat_at(self, nodes):
+        if "dnat" in self.balancers:
+            balancers.dnat(self.balancers["dnat"], self.hosts(nodes))
+
+    def open_way(self, way, first):
+        """Returns the endpoints. They lead to the nodes `first`, as far as the way has a choice."""
+        order = sorted(self.nodes.ids, key=lambda node: node not in first)
+        if way == "list":
+            return ",".join(self.nodes.addresses[node] for node in order)
+        if way in NAMES:
+            self.network.names[NAMES[way]] = self.hosts(order if way == "name" else first)
+            return f"{NAMES[way]}:{CLIENT_PORT}"
+        self.balancers[way] = Machine(self.network, BALANCERS[way])
+        if way == "dnat":
+            self.point_dnat_at(first)
+        else:
+            getattr(balancers, way)(self.balancers[way], self.nodes)
+        return f"{BALANCERS[way]}:{CLIENT_PORT}"
+
+    def programs(self, way, kinds, first):
+        """Makes a client machine that uses this way. Returns its programs."""
+        endpoints, enter = self.open_way(way, first), []
+        if self.network:
+            machine = Machine(self.network, f"10.0.2.{1 + WAYS.index(way)}")
+            enter = machine.enter
+            if way in BALANCERS:
+                machine.drop(self.hosts(self.nodes.ids))
+        return [COMMANDS.get(kind, Library)(self, way, kind, enter, endpoints) for kind in kinds]
+
+    # What the cluster says
+
+    def etcdctl(self, endpoints):
+        app, urls = f"{self.nodes.folder}/app", ",".join(f"https://{one}" for one in endpoints.split(","))
+        return ["etcdctl", f"--endpoints={urls}", f"--cacert={app}/ca.crt", f"--cert={app}/tls.crt", f"--key={app}/tls.key"]
+
+    def latch(self, node, name):
+        return json.loads(self.nodes.page(node, f"api/latch?namespace=default&name={name}", PATIENCE))
+
+    def queue_lengths(self, node, names):
+        if not self.options.etcd:
+            return [len(self.latch(node, name).get("participants", ())) for name in names]
+        keys = must(*self.etcdctl(self.nodes.addresses[node]), "get", "", "--prefix", "--keys-only", "--consistency=s")
+        return [keys.count(f"{name}/") for name in names]
+
+    def total(self, nodes, start):
+        """Adds up all metrics of these nodes whose lines begin so."""
+        pages = "".join(self.nodes.page(node, "metrics", PATIENCE) for node in nodes)
+        return round(sum(map(float, re.findall(rf"(?m)^{re.escape(start)}\S* (\S+)$", pages))))

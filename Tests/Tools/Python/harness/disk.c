@@ -1,0 +1,53 @@
+// Runs a program whose disk can be slow or hang: disk ORDERS PROGRAM [ARGUMENT...]
+//
+// While the file ORDERS exists, each sync takes the milliseconds that stand in it, and adds a line to it.
+// The kernel hands the calls over, so this also works for programs in Go, which LD_PRELOAD does not reach.
+#include <errno.h>
+#include <linux/filter.h>
+#include <linux/seccomp.h>
+#include <signal.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <sys/ioctl.h>
+#include <sys/prctl.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+static void hinder(const char *orders) {
+    long left = 0;
+    FILE *file = fopen(orders, "r+");
+    if (!file) return;
+    if (fscanf(file, "%ld", &left) == 1 && fseek(file, 0, SEEK_END) == 0) fputs("sync\n", file);
+    fclose(file);
+    for (; left > 0 && access(orders, F_OK) == 0; left -= 50) usleep(1000 * (left < 50 ? left : 50));
+}
+
+int main(int count, char **words) {
+    struct sock_filter steps[] = {
+        BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_fsync, 2, 0),
+        BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_fdatasync, 1, 0),
+        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
+        BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_USER_NOTIF),
+    };
+    struct sock_fprog filter = {sizeof steps / sizeof *steps, steps};
+    if (count < 3) return fputs("usage: disk ORDERS PROGRAM [ARGUMENT...]\n", stderr), 2;
+    prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
+    int calls = syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, SECCOMP_FILTER_FLAG_NEW_LISTENER, &filter);
+    pid_t program = getpid(), child = calls < 0 ? -1 : fork();
+    // The program keeps the pid, so signals reach it.
+    if (child > 0) execvp(words[2], words + 2);
+    if (child != 0) return perror("disk"), 1;
+
+    prctl(PR_SET_PDEATHSIG, SIGKILL);
+    while (getppid() == program) {
+        struct seccomp_notif call = {0};
+        if (ioctl(calls, SECCOMP_IOCTL_NOTIF_RECV, &call) != 0) {
+            if (errno == ENOENT || errno == EINTR) continue;
+            return perror("disk"), 1;
+        }
+        hinder(words[1]);
+        struct seccomp_notif_resp answer = {.id = call.id, .flags = SECCOMP_USER_NOTIF_FLAG_CONTINUE};
+        ioctl(calls, SECCOMP_IOCTL_NOTIF_SEND, &answer);
+    }
+}
