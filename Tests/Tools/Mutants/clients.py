@@ -29,7 +29,8 @@ SWIFT = '"$bin/latchdPackageTests.xctest" --testing-library swift-testing --filt
 CHECKS = {
     "Clients/python": {
         "histories": HISTORIES,
-        **{name: f'"$python" {TOOLS}/python/{name}.py -f' for name in ("test_parts", "test_rules", "test_modes")},
+        **{name: f'"$python" {TOOLS}/python/{name}.py -f'
+           for name in ("test_parts", "test_certificates", "test_races", "test_rules", "test_modes")},
         **{name: f'"$python" {TOOLS}/python/{name}.py "$bin" -f' for name in ("test_contract", "test_process")},
         "test_hosts": f'"$python" {TOOLS}/python/test_hosts.py "$bin" -f',
         "scenarios": SCENARIOS + "".join(

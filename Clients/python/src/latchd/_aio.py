@@ -140,7 +140,7 @@ class AsyncLock(BaseLock[AsyncGrant]):
     async def acquire(self, blocking: bool = True, timeout: Seconds | None = None) -> bool:
         """As `Lock.acquire`. A loss cancels only a block, so ask `grant` between the steps of the work."""
         try:
-            self._entries.append(Entry(caller(), await self._take(self._wish(blocking, timeout).unheard()), None))
+            self._entries.append(Entry(caller(), await self._take(self._wish(blocking, timeout)), None))
         except Busy:
             return False
         return True

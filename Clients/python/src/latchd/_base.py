@@ -1,6 +1,7 @@
 """What the clients and grants for threads and for asyncio have in common."""
 
 import asyncio
+import copy
 import logging
 import os
 import time
@@ -9,7 +10,7 @@ from typing import Any
 
 from . import _runtime
 from ._core import Core
-from ._errors import Closed
+from ._errors import Closed, LatchError
 from ._jobs import Job, finale
 from ._participant import LOSS, Participant
 from ._runtime import now
@@ -121,27 +122,30 @@ class BaseGrant:
     @property
     def remaining(self) -> float:
         """The seconds until the deadline. 0 if the grant is over."""
-        left = self._one.deadline - now()
-        return 0.0 if self._one.fault() else left
+        return 0.0 if self._fault() else max(self._one.deadline - now(), 0.0)
 
     @property
     def valid(self) -> bool:
         """Whether the latch is held now, by the clock and without the network. Once false, it stays false."""
-        self._core.runtime.loop.way.give()
-        return self._one.fault() is None
+        return self._fault() is None
 
     @property
     def in_jeopardy(self) -> bool:
         """Whether the grant is valid, but the cluster does not confirm it. Finish the work, or prepare to stop."""
-        return self.valid and (bool(self._one.member.doubt) or self._one.lease.rules.is_in_doubt(now()))
+        return not self._fault() and (bool(self._one.member.doubt) or self._one.lease.rules.is_in_doubt(now()))
 
     def check(self) -> None:
         """Raises `GrantLost` unless the grant is valid."""
+        if error := self._fault():
+            raise copy.copy(error)
+
+    def _fault(self) -> LatchError | None:
         self._core.runtime.loop.way.give()
-        self._one.check()
+        return self._one.fault()
 
     def __repr__(self) -> str:
-        return f"<{type(self).__name__} of {self._one.wish.latch.name!r}, token {self.token}, valid {self.valid}>"
+        name = self._one.wish.latch.name
+        return f"<{type(self).__name__} of {name!r}, token {self.token}, valid {not self._fault()}>"
 
     def __reduce__(self) -> str:
         raise TypeError("a grant cannot be copied, or sent to another process; pass its token")

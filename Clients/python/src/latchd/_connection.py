@@ -5,6 +5,7 @@ import asyncio
 import collections
 import contextlib
 import encodings.idna  # noqa: F401 (TLS would import it in the package's thread)
+import re
 import ssl
 from collections.abc import Callable
 from typing import Any, Generic, NamedTuple, Self, TypeVar, cast
@@ -35,6 +36,7 @@ _ADDRESS_TIME = 0.5
 _SHORTEST_USE = 0.25
 # The gRPC status for an HTTP status from a proxy.
 _HTTP_STATUSES = {b"401": 16, b"403": 7, b"404": 12}
+_CLIENT_NAME = re.compile("spiffe://[^/]*/client/")
 
 
 class Method(NamedTuple, Generic[Response]):
@@ -113,6 +115,10 @@ class Connection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
+        # A company's CA may give each certificate a host name, and allow it every use.
+        for _, name in (transport.get_extra_info("peercert") or {}).get("subjectAltName", ()):
+            if _CLIENT_NAME.match(str(name)):
+                return self.close(f"CERTIFICATE_VERIFY_FAILED: the server shows the certificate of a client, {name!r}")
         self._flush()
 
     def connection_lost(self, error: Exception | None) -> None:

@@ -93,8 +93,7 @@ class Participant:
     def note_exit(self, raised: object) -> None:
         """`raised` ends a block. The cluster sees a crash loop of a preferred participant only by its exit status."""
         has_failed = raised.code not in (None, 0) if isinstance(raised, SystemExit) else isinstance(raised, Exception)
-        mode = self.wish.mode
-        if has_failed and (mode.priority or mode.preempt) and not self.fault() and not self.must_step_down:
+        if has_failed and self.wish.is_ranked and not self.fault() and not self.must_step_down:
             self.exit_status = 1
 
     def note(self, told: wire.AcquireResponse) -> None:

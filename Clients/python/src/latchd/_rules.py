@@ -18,7 +18,7 @@ _LONGEST_PAUSE = 10.0
 _CAPACITY = 50_000
 # These failures promise that the request had no effect.
 _NOTHING_DONE = ("no-leader", "overloaded", "other-cluster")
-_DRAIN_ENDS = {"hand-over": "handed-over", "eviction": "evicted", "preemption": "preempted"}
+DRAIN_ENDS = {"hand-over": "handed-over", "eviction": "evicted", "preemption": "preempted"}
 # After these the cluster has no such participant.
 _GONE = ("evicted", "deleted")
 
@@ -297,8 +297,8 @@ class LeaseRules:
                 if member.drain != before:
                     self.changed.append(member)
                 # A group that still waits has no work, so it gives way at once.
-                if member.is_group and member.is_placed and not member.has_begun and drain.kind in _DRAIN_ENDS:
-                    self._put_out(member, _DRAIN_ENDS[drain.kind], is_gone=False)
+                if member.is_group and member.is_placed and not member.has_begun and drain.kind in DRAIN_ENDS:
+                    self._put_out(member, DRAIN_ENDS[drain.kind], is_gone=False)
         unknown = count - self.known_losses
         if unknown <= 0:
             return

@@ -1,10 +1,12 @@
 """Reads and checks what the caller gives: endpoints, certificates, names and times."""
 
+import contextlib
 import math
 import os
 import re
 import socket
 import ssl
+import tempfile
 from collections.abc import Iterable
 from datetime import timedelta
 from pathlib import Path
@@ -16,6 +18,7 @@ from .v1 import latch_pb2 as wire
 
 _DEFAULT_ENDPOINTS = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403"
 _ENDPOINT = re.compile(r"(?:(?:https?|grpc|tcp)://|dns:///)?((?:[\w.-]+|\[[\w:.%]+\]):(\d{1,5}))/?", re.ASCII)
+_PEM = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----")
 _DAY = 86_400
 
 Seconds = float | timedelta
@@ -50,11 +53,11 @@ def certificate_in(folder: Path, known: Certificate | None = None) -> Certificat
         files = [path.read_bytes() for path in paths]
         if known and files == known.files:
             return known
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context = _context_in_any_order(chain, key)
         context.set_alpn_protocols(["h2"])
         context.load_verify_locations(paths[0])
-        # Without a password, OpenSSL would ask for one at the terminal.
-        context.load_cert_chain(chain, key, password=lambda: b"")
+        # An intermediate CA is trusted without its root.
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         if files != [path.read_bytes() for path in paths]:
             raise OSError("they are being changed")
     except OSError as error:
@@ -62,6 +65,27 @@ def certificate_in(folder: Path, known: Certificate | None = None) -> Certificat
             f"{str(folder)!r} must have ca.crt, tls.crt and its tls.key, as PEM and without a passphrase: {error}"
         ) from None
     return Certificate(folder, files, context)
+
+
+def _context_in_any_order(chain: Path, key: Path) -> ssl.SSLContext:
+    """OpenSSL wants the key's own certificate first, and Python passes it only files. The key is never copied."""
+    try:
+        return _context(chain, key)
+    except ssl.SSLError:
+        parts = _PEM.findall(chain.read_bytes())
+        for first in range(1, len(parts)):
+            with tempfile.TemporaryDirectory() as folder, contextlib.suppress(ssl.SSLError):
+                turned = Path(folder, chain.name)
+                turned.write_bytes(b"\n".join(parts[first:] + parts[:first]))
+                return _context(turned, key)
+        raise
+
+
+def _context(chain: Path, key: Path) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    # Without a password, OpenSSL would ask for one at the terminal.
+    context.load_cert_chain(chain, key, password=lambda: b"")
+    return context
 
 
 class Settings(NamedTuple):
@@ -146,11 +170,11 @@ class Wish:
         self.site, self.caller, self.holder = call_site(), id(caller()), ""
         self.mode, self.names = mode, (latch.name, *mode.also)
         self.has_mode = bool(mode.shared or mode.priority or mode.preempt or mode.also)
+        self.is_ranked = bool(mode.priority or mode.preempt)
         drain = seconds("drain", 30 if mode.drain is None else mode.drain, 0.001, _DAY)
         self.drain_ms = math.ceil(drain * 1000) if mode.preempt else None
         #: The latch that `holder` holds, and whether a drain ends the work, as in an election.
         self.awaited, self.steps_down = latch.name, False
-        self.hears_drain = True
         if self.has_mode:
             self._check_combination()
 
@@ -173,11 +197,6 @@ class Wish:
         if twice := next((name for name in self.names if self.names.count(name) > 1), None):
             raise Invalid(f"the latch {twice!r} is named twice")
 
-    def unheard(self) -> "Wish":
-        """For work that may have no grant to look at, and that no loss can stop. Only a priority exposes it."""
-        self.hears_drain = bool(self.mode.priority or self.mode.preempt)
-        return self
-
     def request(self, lease_id: int, number: int, left: float) -> wire.AcquireRequest:
         """`left` is the rest of the wait. The cluster refuses a preemptor that only tries, even in a repetition."""
         return wire.AcquireRequest(
@@ -193,5 +212,6 @@ class Wish:
             priority=self.mode.priority,
             preempt_drain_ms=self.drain_ms,
             also=[wire.LatchName(namespace=self.latch.namespace, name=name) for name in self.mode.also],
-            hears_drain=self.hears_drain,
+            # The package cannot end work for certain, so no preemptor may take a plain grant.
+            hears_drain=self.is_ranked or self.steps_down,
         )

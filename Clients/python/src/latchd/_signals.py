@@ -21,7 +21,7 @@ class Lost(threading.Event):
         self._grant, self._is_set, self._alarms = grant, False, grant._one.alarms
 
     def is_set(self) -> bool:
-        return self._is_set or not self._grant.valid or self._grant._one.must_step_down
+        return self._is_set or not self._grant.valid
 
     def set(self) -> None:
         self._is_set = True

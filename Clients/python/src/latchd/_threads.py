@@ -12,12 +12,12 @@ from typing import Any, NoReturn, ParamSpec, Self, TypeVar, cast
 
 from ._base import BaseClient, BaseGrant
 from ._core import LONG_WAIT, Core, Observer, give_back
-from ._errors import Busy, Closed, GrantLost
+from ._errors import Busy, Closed, GrantLost, LatchError
 from ._hosts import caller, has_ended
 from ._jobs import Job, finale
 from ._locks import BaseLock, Entry
 from ._participant import Participant
-from ._rules import Rejoin
+from ._rules import DRAIN_ENDS, Rejoin
 from ._settings import Seconds, Wish, modes
 from ._signals import Draining, Lost
 from ._state import LatchState
@@ -38,13 +38,25 @@ class Grant(BaseGrant):
     def __init__(self, core: Core, one: Participant) -> None:
         super().__init__(core, one)
         self._entry = [None]
+        self._step_down: GrantLost | None = None
+
+    @property
+    def valid(self) -> bool:
+        """Whether the work may go on, by the clock and without the network. Once false, it stays false.
+
+        A drain ends the grant of an election when the program asks this or `lost`. So `check` lets a step finish.
+        """
+        if self._one.must_step_down and not self._fault():
+            reason = DRAIN_ENDS.get(self._one.member.drain, "ended")
+            self._step_down = GrantLost("somebody has asked for the latch, so the election steps down", reason)
+        return super().valid
+
+    def _fault(self) -> LatchError | None:
+        return super()._fault() or self._step_down
 
     @property
     def lost(self) -> threading.Event:
-        """Set when the grant is over, for any reason, and before the deadline at the latest.
-
-        An election also sets it at a drain, while the grant is still valid.
-        """
+        """Set when the grant is no longer `valid`, for any reason, and before the deadline at the latest."""
         lost: threading.Event = vars(self).get("_lost") or vars(self).setdefault("_lost", Lost(self))
         return lost
 
@@ -69,7 +81,7 @@ class Grant(BaseGrant):
         except IndexError:
             self.check()
             raise RuntimeError("the grant is in use; for a lock that many blocks share, call client.lock()") from None
-        if not self.valid:
+        if self._fault():
             self.release()
             self.check()
         return self
@@ -135,7 +147,7 @@ class Lock(BaseLock[Grant]):
 
     def _enter(self, wish: Wish, frame: FrameType | None) -> Grant:
         core = self._client._core
-        job = core.take_job(wish.unheard())
+        job = core.take_job(wish)
         try:
             grant = self._held_again() or Grant(core, job.wait()).__enter__()
             self._entries.append(Entry(caller(), grant, frame))
@@ -279,8 +291,7 @@ class Client(BaseClient):
     ) -> Lock:
         """Makes a lock for `with`, for decorating functions, and for `acquire` and `release`. It takes nothing yet.
 
-        A block gets the grant, and raises `GrantLost` at its end if the latch was lost meanwhile. Nobody
-        can preempt the lock, unless it has `priority` or `preempt`.
+        A block gets the grant, and raises `GrantLost` at its end if the latch was lost meanwhile.
 
         reentrant: whether the holder may take the lock again. The other arguments are those of `latch`.
         """

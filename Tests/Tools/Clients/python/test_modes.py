@@ -108,14 +108,14 @@ class Modes(unittest.IsolatedAsyncioTestCase):
             self.assertEqual(hears(), is_ranked)
             lock.release()
             with self.client.latch("a", **options):
-                self.assertTrue(hears())
+                self.assertEqual(hears(), is_ranked)
             self.node.seen.clear()
             lock = self.tasks.lock("a", **options)
             await lock.acquire()
             self.assertEqual(hears(), is_ranked)
             await lock.release()
             async with lock:
-                self.assertTrue(hears())
+                self.assertEqual(hears(), is_ranked)
 
     async def test_a_drain_cancels_no_block(self):
         async with asyncio.timeout(PATIENCE), self.tasks.lock("a", ttl=RENEWED) as grant:
@@ -128,8 +128,14 @@ class Modes(unittest.IsolatedAsyncioTestCase):
         with self.client.elect("a", ttl=RENEWED) as election:
             grant = next(election)
             self.drain(1)
-            self.assertTrue(grant.lost.wait(PATIENCE))
-            self.assertEqual((grant.valid, grant.draining.is_set(), self.released), (True, True, []))
+            self.assertTrue(grant.draining.wait(PATIENCE))
+            # The running step may finish.
+            grant.check()
+            self.assertEqual((grant.valid, grant.lost.is_set(), grant.remaining), (False, True, 0))
+            self.assertRaisesRegex(latchd.GrantLost, "steps down", grant.check)
+            self.node.on_publish = lambda *_: wire.PublishResponse()
+            grant.publish("the last word")
+            self.assertEqual(self.released, [])
             grant = next(election)
             self.assertEqual((grant.token, grant.lost.is_set(), self.released), (2, False, [1]))
 

@@ -166,6 +166,27 @@ class Threads(Case):
                 until("a renewal", PATIENCE, lambda: grant.deadline > first + 0.1)
                 grant.check()
 
+    def test_renewals_get_through_between_calls_that_keep_the_interpreters_lock(self):
+        # One renewal is due in each call. With a turn for each of its system calls, it would take five calls or more.
+        self.python("""if True:
+            import ctypes, latchd, patient, sys
+            from concurrent.futures import ThreadPoolExecutor
+            patient.change(latchd._way, "_SHARE", 1000)
+            patient.change(latchd._way, "_LONGEST_WAIT", patient.LIMIT)
+
+            def work(look):
+                seen = []
+                while len(set(seen[-4:])) < 4:
+                    assert len(seen) < 40, seen
+                    ctypes.PyDLL(None).usleep(350_000)
+                    look()
+                    seen.append(grant._one.deadline)
+
+            with latchd.Client() as client, client.latch(sys.argv[1], ttl=patient.RENEWED) as grant:
+                work(lambda: None)
+                ThreadPoolExecutor().submit(work, grant.check).result()
+        """)
+
     def test_a_dropped_client_closes_its_connections(self):
         def sockets():
             return len(os.listdir("/proc/self/fd"))

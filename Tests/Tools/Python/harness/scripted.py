@@ -24,7 +24,7 @@ def holding(token, index=None):
 class Node(latch_pb2_grpc.LatchServiceServicer, cluster_pb2_grpc.ClusterServicer):
     """Grants everything, and reports losses only with renewals. A test replaces the functions `on_…`."""
 
-    def __init__(self, name="test", options=()):
+    def __init__(self, name="test", options=(), credentials=None):
         self.name, self.life, self.has_leases, self.members = name, 1, True, []
         self.on_join = lambda: wire.JoinResponse(state=wire.JOIN_STATE_HOLDING, fencing_token=5, index=5)
         self.role = cluster_pb2.ROLE_UNSPECIFIED
@@ -38,7 +38,9 @@ class Node(latch_pb2_grpc.LatchServiceServicer, cluster_pb2_grpc.ClusterServicer
         self.server = grpc.server(ThreadPoolExecutor(64), options=options)
         latch_pb2_grpc.add_LatchServiceServicer_to_server(self, self.server)
         cluster_pb2_grpc.add_ClusterServicer_to_server(self, self.server)
-        self.address = f"127.0.0.1:{self.server.add_insecure_port('127.0.0.1:0')}"
+        free = "127.0.0.1:0"
+        port = self.server.add_secure_port(free, credentials) if credentials else self.server.add_insecure_port(free)
+        self.address = f"127.0.0.1:{port}"
         self.server.start()
 
     def stay(self, context):

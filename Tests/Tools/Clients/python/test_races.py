@@ -1,0 +1,103 @@
+"""How the Python package finds a way that works. ../renewals.py has the scenarios for all libraries."""
+import asyncio
+import collections
+import socket
+import time
+import unittest
+from unittest import mock
+
+import grpc
+import latchd
+from harness import PATIENCE, Relay, until
+from harness.scripted import Node, holding, refuse, wire
+from patient import RENEWED
+
+
+class Proxied(Node):
+    """Counts the streams of renewals, and refuses new ones while it is full."""
+
+    is_full, shift = False, 0
+
+    def KeepAlive(self, requests, context):
+        if self.is_full:
+            self.seen["refusal"].append(context)
+            context.abort(grpc.StatusCode.UNAVAILABLE, "full")
+        self.seen["stream"].append(context)
+        for answer in super().KeepAlive(requests, context):
+            answer.sequence += self.shift
+            yield answer
+
+
+class Races(unittest.TestCase):
+    def setUp(self):
+        self.node = Proxied()
+        self.addCleanup(self.node.server.stop, 0)
+
+    def client(self, endpoint=None):
+        client = latchd.Client(endpoint or self.node.address, tls="")
+        self.addCleanup(mock.patch("latchd._core._CLOSE_TIME", 0.1)(client.close))
+        return client
+
+    def relay(self):
+        relay = Relay([int(self.node.address.split(":")[1])])
+        self.addCleanup(relay.close)
+        return relay
+
+    def renewed(self, grant):
+        asked = time.monotonic()
+        until("a renewal", PATIENCE, lambda: grant.deadline > asked + RENEWED * 0.999)
+
+    def test_renewals_keep_their_stream_in_a_full_proxy_also_after_jeopardy(self):
+        client = self.client()
+        with client.latch("a"), client.latch("b", ttl=RENEWED) as grant:
+            until("a stream before the first renewal", PATIENCE, lambda: len(self.node.seen["stream"]) >= 2)
+            self.node.is_full = True
+            self.renewed(grant)
+            self.node.news = {"state": wire.SESSION_STATE_JEOPARDY}
+            until("a further try", PATIENCE, lambda: self.node.seen["refusal"])
+            self.node.news = {}
+            self.renewed(grant)
+
+    def test_the_answer_to_another_renewal_confirms_nothing(self):
+        self.node.shift = -1
+        with self.client().latch("a", ttl=RENEWED) as grant:
+            deadline = grant._one.deadline
+            until("three tries", PATIENCE, lambda: len(self.node.seen["beat"]) >= 3)
+            self.assertEqual(grant._one.deadline, deadline)
+
+    def test_a_release_follows_the_renewals_to_a_new_address_of_the_name(self):
+        def look_up(*arguments):
+            if arguments[0] != b"localhost":
+                return usual(*arguments)
+            if len(arguments) > 5:
+                raise socket.gaierror
+            return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", one.listeners[0].getsockname()) for one in named]
+
+        usual, (old, dead, new) = socket._socket.getaddrinfo, (self.relay() for _ in range(3))
+        named = [old, dead]
+        self.enterContext(mock.patch("_socket.getaddrinfo", look_up))
+        self.enterContext(mock.patch("latchd._retry.ATTEMPT", 3600))
+        with self.client("localhost:1").latch("a", ttl=RENEWED):
+            named.append(new)
+            for relay in (old, dead):
+                relay.requests.clear()
+        self.assertEqual(self.node.seen["release"], [1])
+
+    def test_a_crowd_that_finds_no_leader_shares_its_new_connections(self):
+        def answer(request, context):
+            peers[context.peer()] += 1
+            if context.peer() in list(peers)[:4]:
+                refuse(context, grpc.StatusCode.UNAVAILABLE, "no-leader")
+            return [holding(request.request_id)]
+
+        async def crowd():
+            async with latchd.AsyncClient(self.node.address, tls="") as client:
+                await asyncio.gather(*(client.lock("a")(asyncio.sleep)(0) for _ in range(100)))
+
+        peers, self.node.on_acquire = collections.Counter(), answer
+        asyncio.run(crowd())
+        self.assertLess(len(peers), 12)
+
+
+if __name__ == "__main__":
+    unittest.main()
