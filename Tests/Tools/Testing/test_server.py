@@ -1,6 +1,7 @@
 """`latchd --dev` and `latchd.testing`, under pytest. LATCHD_PROGRAM names the program."""
 import json
 import os
+import pickle
 import socket
 import subprocess
 import sys
@@ -10,6 +11,27 @@ import pytest
 from latchd.testing import Server
 
 LATCHD = os.environ["LATCHD_PROGRAM"]
+
+
+@pytest.fixture(scope="module")
+def early_lock():
+    """Its own endpoint never answers."""
+    with socket.create_server(("127.0.0.1", 0)) as real:
+        yield latchd.Client(f"127.0.0.1:{real.getsockname()[1]}", cluster="real", namespace="shop").lock("a", ttl=60)
+
+
+@pytest.mark.parametrize("send", [lambda lock: lock, lambda lock: pickle.loads(pickle.dumps(lock))])
+def test_a_client_from_before_the_test_uses_its_node(early_lock, latchd_server, send):
+    with send(early_lock) as grant:
+        assert latchd_server.holder("a", namespace="shop").token == grant.token
+
+
+def test_the_client_of_another_server_keeps_it(request):
+    with Server() as other:
+        client = other.client()
+        with client.latch("a", ttl=60) as grant:
+            request.getfixturevalue("latchd_server")
+            assert client.get("a").holder.token == grant.token
 
 
 def test_a_drain_leaves_the_grant_valid_until_its_time_is_over(latchd_server):

@@ -4,7 +4,6 @@ import asyncio
 import functools
 import inspect
 import sys
-import weakref
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Iterable
 from contextlib import AbstractAsyncContextManager
 from types import FrameType
@@ -13,11 +12,12 @@ from typing import Any, ParamSpec, Self, TypeVar
 from ._base import BaseClient, BaseGrant
 from ._core import Core, Observer
 from ._errors import Busy, GrantLost
+from ._executors import Steps, after
+from ._guard import Guard
 from ._hosts import caller
 from ._locks import BaseLock, Entry
-from ._participant import Participant
+from ._participant import Participant, loss
 from ._rules import Rejoin
-from ._runtime import call_in
 from ._settings import Seconds, Wish, modes
 from ._signals import AsyncDraining
 from ._state import LatchState
@@ -32,6 +32,7 @@ class AsyncGrant(BaseGrant):
     def __init__(self, core: Core, one: Participant) -> None:
         super().__init__(core, one)
         self._loop = asyncio.get_running_loop()
+        self._steps = Steps(self._loop)
 
     @functools.cached_property
     def draining(self) -> asyncio.Event:
@@ -49,58 +50,18 @@ class AsyncGrant(BaseGrant):
             self.check()
 
     async def _release(self, kind: type[BaseException] | None) -> None:
-        job = self._releasing()
-        if job and kind is GeneratorExit:
+        one, job, steps = self._one, self._releasing(), self._steps.close()
+        # A block that has given a step up, and has come to its own end, does not want to wait for it.
+        if steps and (kind is asyncio.CancelledError or one.must_step_down or one.fault()):
+            one.signal(one.fault() or loss("released"))
+            text = "the release of the latch %r, taken at %s, waits for a step in an executor"
+            self._core.runtime.log.warning(text, one.wish.latch.name, one.wish.site)
+            after(steps, self._abandon)
+        elif job and kind is GeneratorExit:
             # A coroutine that is being closed can await nothing.
             self._abandon()
         elif job:
             await job.wait_async()
-
-
-class _Guard:
-    """Cancels the present task at the loss of a grant, as `asyncio.timeout` does. An election's drain does so too."""
-
-    def __init__(self, one: Participant) -> None:
-        task = asyncio.current_task()
-        assert task
-        # A task that has died must not keep its grant from the warning.
-        self._one, self._task, self._loop = one, weakref.ref(task), task.get_loop()
-        self._cancellations, self._is_on, self._has_cancelled = task.cancelling(), True, False
-        self._has_stepped_down = False
-        self._alarm = functools.partial(call_in, self._loop, self._look)
-        self._timer: asyncio.TimerHandle | None = None
-        one.alarms.append(self._alarm)
-        self._look()
-
-    def _look(self) -> None:
-        if self._timer:
-            self._timer.cancel()
-        if not self._is_on or self._has_cancelled or not (task := self._task()):
-            return
-        is_lost = bool(self._one.fault())
-        if not is_lost and (self._has_stepped_down or not self._one.must_step_down):
-            # After a pause of the process, this timer cancels the task before that takes another step.
-            self._timer = self._loop.call_later(self._one.time_left, self._look)
-        elif task is asyncio.current_task():
-            self._loop.call_soon(self._look)
-        elif is_lost:
-            self._has_cancelled = True
-            task.cancel()
-        else:
-            # The work may take its time to end, so a loss cancels it again.
-            self._has_stepped_down = True
-            task.cancel()
-            self._look()
-
-    def end(self, kind: type[BaseException] | None) -> bool:
-        """Returns whether the block ends with this guard's cancellation alone."""
-        self._is_on = False
-        self._look()
-        self._one.alarms.remove(self._alarm)
-        task = self._task() if self._has_cancelled or self._has_stepped_down else None
-        if task and self._has_cancelled and self._has_stepped_down:
-            task.uncancel()
-        return task is not None and task.uncancel() <= self._cancellations and kind is asyncio.CancelledError
 
 
 class _Hold:
@@ -122,7 +83,7 @@ class _Hold:
         finally:
             self._is_used = self.grant is not None
         await grant._begin()
-        self._guard = _Guard(grant._one)
+        self._guard = Guard(grant._one)
         return grant
 
     async def __aexit__(self, kind: type[BaseException] | None, raised: object = None, *_: object) -> None:
@@ -152,7 +113,7 @@ class AsyncLock(BaseLock[AsyncGrant]):
     async def __aenter__(self) -> AsyncGrant:
         frame = sys._getframe(1)
         grant = await self._take(self._wish(True, None))
-        self._entries.append(Entry(caller(), grant, frame, _Guard(grant._one)))
+        self._entries.append(Entry(caller(), grant, frame, Guard(grant._one)))
         return grant
 
     async def __aexit__(self, kind: type[BaseException] | None, raised: object = None, *_: object) -> None:
@@ -162,10 +123,11 @@ class AsyncLock(BaseLock[AsyncGrant]):
         """Runs each call of a coroutine function under the lock."""
         if inspect.isasyncgenfunction(function) or inspect.isgeneratorfunction(function):
             raise TypeError(f"{function!r} is a generator; use `async with` around its loop")
+        lock = self._around(function)
 
         @functools.wraps(function)
         async def run(*arguments: P.args, **keywords: P.kwargs) -> T:
-            async with self:
+            async with lock:
                 return await function(*arguments, **keywords)
 
         return run
@@ -185,6 +147,7 @@ class AsyncLock(BaseLock[AsyncGrant]):
             entry.grant._one.note_exit(raised)
         # A cancellation may come during the wait, so the others go first.
         for grant in grants[1:]:
+            grant._steps.close()
             grant._abandon()
         for grant in grants[:1]:
             await grant._release(kind)
@@ -210,10 +173,11 @@ class AsyncClient(BaseClient):
         preempt: bool = False,
         drain: Seconds | None = None,
         also: Iterable[str] = (),
+        preemptible: bool = True,
         reentrant: bool = False,
     ) -> AsyncLock:
         """Makes a lock for `async with` and for decorating coroutine functions. `Client.lock` describes it."""
-        mode = modes(shared, priority, preempt, drain, also)
+        mode = modes(shared, priority, preempt, drain, also, preemptible)
         return AsyncLock(self, name, reentrant, timeout, (ttl, slots, min_interval, participant, value, mode))
 
     def latch(
@@ -231,12 +195,13 @@ class AsyncClient(BaseClient):
         preempt: bool = False,
         drain: Seconds | None = None,
         also: Iterable[str] = (),
+        preemptible: bool = True,
     ) -> AbstractAsyncContextManager[AsyncGrant, None]:
         """Holds a latch within an `async with` block. `Client.latch` describes the arguments.
 
         A loss cancels the block, which then raises `GrantLost`. A task that is cancelled leaves the queue.
         """
-        mode = modes(shared, priority, preempt, drain, also)
+        mode = modes(shared, priority, preempt, drain, also, preemptible)
         _, wish = self._core, Wish(self._latch(name), timeout, ttl, slots, min_interval, participant, value, mode)
         return _Hold(self, wish)
 
@@ -255,13 +220,17 @@ class AsyncClient(BaseClient):
         preempt: bool = False,
         drain: Seconds | None = None,
         also: Iterable[str] = (),
+        preemptible: bool = True,
     ) -> T:
         """Runs `work` under each grant, and cancels it at a loss or a drain. It goes on through those and outages.
 
         When `work` raises, or returns under a valid grant without a drain, the latch is released, and this call does
         the same.
         """
-        mode = modes(shared, priority, preempt, drain, also)
+        # Work that cannot start must disturb no holder.
+        if not callable(work):
+            raise TypeError(f"work must be a function that takes the grant, not {work!r}")
+        mode = modes(shared, priority, preempt, drain, also, preemptible)
         wish = Wish(self._latch(name), None, ttl, slots, min_interval, participant, value, mode)
         rejoin, last = Rejoin(), None
         while True:

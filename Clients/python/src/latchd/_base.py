@@ -5,6 +5,7 @@ import copy
 import logging
 import os
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -17,8 +18,12 @@ from ._runtime import now
 from ._settings import Seconds, Settings, certificate_in, endpoints_of, seconds, text
 from .v1 import latch_pb2 as wire
 
+#: During a test of `latchd.testing`, these give the client that works in place of another.
+stand_ins: list[Callable[["BaseClient"], "BaseClient | None"]] = []
+
 
 class BaseClient:
+    _made = 0.0
     _own_core: Core | None = None
 
     def __init__(
@@ -48,11 +53,11 @@ class BaseClient:
             seconds("call_timeout", call_timeout, 0.01),
         )
         self._namespace = text("namespace", namespace, may_be_empty=True)
-        self._is_closed = False
+        self._is_closed, self._made = False, now()
 
     def __getstate__(self) -> dict[str, Any]:
         """Another process gets the settings, and makes connections of its own."""
-        settings = self._settings
+        settings = (self._stand_in() or self)._settings
         folder = settings.certificate and settings.certificate.folder
         return vars(self) | {"_own_core": None, "_settings": (settings._replace(certificate=None), folder)}
 
@@ -67,6 +72,8 @@ class BaseClient:
     @property
     def _core(self) -> Core:
         """A forked child gets its own."""
+        if not self._is_closed and (other := self._stand_in()):
+            return other._core
         core = self._own_core
         if core and not core.runtime.is_inherited and not self._is_closed:
             return core
@@ -77,12 +84,17 @@ class BaseClient:
                 self._own_core = Core(_runtime.current(), self._settings)
             return self._own_core
 
+    def _stand_in(self) -> "BaseClient | None":
+        return next((find(self) for find in stand_ins[-1:]), None)
+
     def _latch(self, name: str) -> wire.LatchName:
         return wire.LatchName(namespace=self._namespace, name=text("name of the latch", name))
 
     def _closing(self) -> Job[None] | None:
         with _runtime.lock():
             self._is_closed = True
+        if (other := self._stand_in()) and (core := other._own_core):
+            core.runtime.post(None, core.runtime.spawn, core.close())
         core = self._own_core
         return finale(core.runtime, lambda: core.runtime.spawn(core.close())) if core else None
 

@@ -89,7 +89,7 @@ def has_ended(one: Any) -> bool:
 def call_site() -> str:
     """The file and line of the program that has called the package."""
     frame = sys._getframe(1)
-    while frame.f_back and frame.f_globals.get("__package__") == __package__:
+    while frame.f_back and str(frame.f_globals.get("__name__")).startswith((f"{__package__}.", "contextlib")):
         frame = frame.f_back
     return f"{frame.f_code.co_filename}:{frame.f_lineno}"
 

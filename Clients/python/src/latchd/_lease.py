@@ -331,6 +331,9 @@ class Lease:
         losses = [Loss(one.request_id, one.fencing_token, CAUSES.get(one.cause, "")) for one in news.losses]
         drains = [Drain(one.request_id, one.fencing_token, DRAINS.get(one.kind, "unknown")) for one in news.drains]
         self.rules.news(now(), news.loss_count, news.index, losses, drains)
+        for drain in news.drains:
+            if member := self.rules.living(drain.request_id):
+                self.participants[member.number].is_drain_over = not drain.remaining_ms
 
     # The end
 

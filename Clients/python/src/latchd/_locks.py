@@ -3,8 +3,10 @@
 import contextlib
 import copy
 import dataclasses
+import inspect
+from collections.abc import Callable
 from types import FrameType
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, Self, TypeVar
 
 from ._base import BaseClient, BaseGrant
 from ._errors import Invalid, LatchError
@@ -39,6 +41,9 @@ class Entry(Generic[G]):
 class BaseLock(Generic[G]):
     """Each holder has a place of its own in the latch, so the cluster excludes threads as it excludes processes."""
 
+    #: The file and line of a decorated function.
+    _site = ""
+
     def __init__(self, client: BaseClient, name: str, reentrant: bool, timeout: Seconds | None, rest: Options) -> None:
         self._client, self._name, self._is_reentrant = client, name, reentrant
         self._timeout, self._options = timeout, rest
@@ -60,6 +65,13 @@ class BaseLock(Generic[G]):
         entries = self._own() or [entry for entry in self._entries.copy() if not entry.frame and entry.is_loose]
         return entries[-1].grant if len({entry.owner for entry in entries}) == 1 else None
 
+    @property
+    def own_grant(self) -> G:
+        """`grant` for code that runs under the lock. It raises `RuntimeError` in place of None."""
+        if grant := self.grant:
+            return grant
+        raise RuntimeError(f"this thread or task has not acquired the lock {self._name!r}")
+
     def locked(self) -> bool:
         """Whether any thread or task holds the latch through this object. `get` tells of other holders."""
         return any(entry.grant.valid for entry in self._entries.copy())
@@ -68,7 +80,15 @@ class BaseLock(Generic[G]):
         if not blocking and timeout not in (None, -1):
             raise Invalid("a call that does not block cannot have a timeout")
         timeout = 0 if not blocking else self._timeout if timeout is None else None if timeout == -1 else timeout
-        return Wish(self._client._latch(self._name), timeout, *self._options)
+        wish = Wish(self._client._latch(self._name), timeout, *self._options)
+        wish.site = self._site or wish.site
+        return wish
+
+    def _around(self, function: Callable[..., object]) -> Self:
+        """The same lock with the same entries, whose log names a function. Its caller is often a framework."""
+        lock, code = copy.copy(self), getattr(inspect.unwrap(function), "__code__", None)
+        vars(lock).update(vars(self), _site=f"{code.co_filename}:{code.co_firstlineno}" if code else "")
+        return lock
 
     def _own(self) -> list[Entry[G]]:
         """A task without entries works for the code that runs its loop."""

@@ -53,6 +53,8 @@ class Participant:
         self.alarms: list[Callable[[], object]] = []
         #: The same for `member.drain`.
         self.drain_alarms: list[Callable[[], object]] = []
+        #: Whether the time of the drain has run out, so that somebody waits only for the release.
+        self.is_drain_over = False
         #: What the Release reports about the work.
         self.exit_status: int | None = None
         # Only the package's thread uses the rest.

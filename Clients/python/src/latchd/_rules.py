@@ -291,7 +291,7 @@ class LeaseRules:
         """Applies each loss once, although renewals and the watch both report it. It may come before its grant."""
         self.advance(now)
         for drain in drains:
-            if member := self._living(drain.number):
+            if member := self.living(drain.number):
                 before = member.drain
                 member.drains[member.drain_key(drain.token)] = drain.kind
                 if member.drain != before:
@@ -305,7 +305,7 @@ class LeaseRules:
         self.known_losses = count
         withdrawn = []
         for loss in losses[-unknown:]:
-            member = self._living(loss.number)
+            member = self.living(loss.number)
             if member and member.is_group and loss.cause == "expired":
                 # The loss that has caused this one may follow, and it has the better reason.
                 withdrawn.append((member, loss))
@@ -323,7 +323,7 @@ class LeaseRules:
                 else:
                     self._take_token(member, "")
 
-    def _living(self, number: int) -> Member | None:
+    def living(self, number: int) -> Member | None:
         member = self.members.get(number) or self._groups.get(number)
         return member if member and not member.end else None
 

@@ -126,10 +126,14 @@ class Modes(NamedTuple):
     preempt: bool
     drain: Seconds | None
     also: tuple[str, ...]
+    #: Every version honours this. A lock that 0.3 has pickled lacks it.
+    preemptible: bool = True
 
 
-def modes(shared: bool, priority: int, preempt: bool, drain: Seconds | None, also: Iterable[str]) -> Modes:
-    for what, flag in (("shared", shared), ("preempt", preempt)):
+def modes(
+    shared: bool, priority: int, preempt: bool, drain: Seconds | None, also: Iterable[str], preemptible: bool
+) -> Modes:
+    for what, flag in (("shared", shared), ("preempt", preempt), ("preemptible", preemptible)):
         if not isinstance(flag, bool):
             raise Invalid(f"{what} must be True or False, not {flag!r}")
     if not isinstance(priority, int) or not -(2**31) <= priority < 2**31:
@@ -138,7 +142,7 @@ def modes(shared: bool, priority: int, preempt: bool, drain: Seconds | None, als
         raise Invalid("drain is the time that a preempted holder gets, so it needs preempt=True")
     if isinstance(also, (str, bytes)) or not isinstance(also, Iterable):
         raise Invalid(f"also must be a list of names, not {also!r}")
-    return Modes(shared, priority, preempt, drain, tuple(text("name of the latch", name) for name in also))
+    return Modes(shared, priority, preempt, drain, tuple(text("name of the latch", name) for name in also), preemptible)
 
 
 class Wish:
@@ -213,5 +217,5 @@ class Wish:
             preempt_drain_ms=self.drain_ms,
             also=[wire.LatchName(namespace=self.latch.namespace, name=name) for name in self.mode.also],
             # The package cannot end work for certain, so no preemptor may take a plain grant.
-            hears_drain=self.is_ranked or self.steps_down,
+            hears_drain=self.mode.preemptible and (self.is_ranked or self.steps_down),
         )

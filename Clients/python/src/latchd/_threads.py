@@ -129,9 +129,10 @@ class Lock(BaseLock[Grant]):
             raise TypeError(refusal)
         # A wrapper such as `contextmanager` hides the kind of its function.
         hides_generator = inspect.isgeneratorfunction(inspect.unwrap(function))
+        lock = self._around(function)
 
         def run(*arguments: P.args, **keywords: P.kwargs) -> T:
-            with self:
+            with lock:
                 result = function(*arguments, **keywords)
                 if isinstance(result, _LATER) or (hides_generator and inspect.isgenerator(result)):
                     getattr(result, "close", bool)()
@@ -139,7 +140,7 @@ class Lock(BaseLock[Grant]):
                 return result
 
         def generate(*arguments: P.args, **keywords: P.kwargs) -> Generator[Any, Any, Any]:
-            with self:
+            with lock:
                 return (yield from cast(Generator[Any, Any, Any], function(*arguments, **keywords)))
 
         wrapper = generate if inspect.isgeneratorfunction(function) else run
@@ -287,6 +288,7 @@ class Client(BaseClient):
         preempt: bool = False,
         drain: Seconds | None = None,
         also: Iterable[str] = (),
+        preemptible: bool = True,
         reentrant: bool = False,
     ) -> Lock:
         """Makes a lock for `with`, for decorating functions, and for `acquire` and `release`. It takes nothing yet.
@@ -295,7 +297,7 @@ class Client(BaseClient):
 
         reentrant: whether the holder may take the lock again. The other arguments are those of `latch`.
         """
-        mode = modes(shared, priority, preempt, drain, also)
+        mode = modes(shared, priority, preempt, drain, also, preemptible)
         return Lock(self, name, reentrant, timeout, (ttl, slots, min_interval, participant, value, mode))
 
     def latch(
@@ -313,6 +315,7 @@ class Client(BaseClient):
         preempt: bool = False,
         drain: Seconds | None = None,
         also: Iterable[str] = (),
+        preemptible: bool = True,
     ) -> Grant:
         """Waits for a latch, and returns its grant. Two calls exclude each other, also in one thread.
 
@@ -326,8 +329,9 @@ class Client(BaseClient):
         priority: wait before all of lower priority.
         preempt: also ask a holder of lower priority to drain. It gets the time `drain`, by default 30 s.
         also: further latches. The call gets all or none, and the loss of one ends all.
+        preemptible: with False, no preemptor asks this holder to drain.
         """
-        mode = modes(shared, priority, preempt, drain, also)
+        mode = modes(shared, priority, preempt, drain, also, preemptible)
         core, wish = self._core, Wish(self._latch(name), timeout, ttl, slots, min_interval, participant, value, mode)
         return Grant(core, core.take_job(wish).wait())
 
@@ -345,6 +349,7 @@ class Client(BaseClient):
         preempt: bool = False,
         drain: Seconds | None = None,
         also: Iterable[str] = (),
+        preemptible: bool = True,
     ) -> Election:
         """Takes part in a latch for good. The arguments are those of `latch`, but it waits out a `min_interval`.
 
@@ -353,7 +358,7 @@ class Client(BaseClient):
                     while not grant.lost.wait(1):
                         schedule(fence=grant.token)
         """
-        mode = modes(shared, priority, preempt, drain, also)
+        mode = modes(shared, priority, preempt, drain, also, preemptible)
         return Election(self, Wish(self._latch(name), None, ttl, slots, min_interval, participant, value, mode))
 
     def get(self, name: str) -> LatchState:

@@ -21,7 +21,9 @@ from datetime import timedelta
 from typing import Any, Self, TypeVar
 
 from . import _calls
+from ._base import BaseClient, stand_ins
 from ._relay import Relay
+from ._runtime import now
 from ._state import Holder
 from ._threads import Client
 from .v1 import latch_pb2 as wire
@@ -29,6 +31,9 @@ from .v1 import latch_pb2 as wire
 __all__ = ["Server"]
 
 T = TypeVar("T")
+
+# The endpoints of the servers that run.
+_running: set[str] = set()
 
 
 class Server:
@@ -53,6 +58,8 @@ class Server:
         with contextlib.ExitStack() as stack:
             self._relay = stack.enter_context(contextlib.closing(Relay()))
             self.endpoint = self._relay.address
+            _running.add(self.endpoint)
+            stack.callback(_running.discard, self.endpoint)
             log = stack.enter_context(tempfile.TemporaryFile())
             # In a group of its own, Ctrl-C does not reach it, and the system ends it if it is stopped and orphaned.
             self._process = stack.enter_context(subprocess.Popen(
@@ -164,11 +171,24 @@ class Server:
 
 
 def _serve(monkeypatch: Any) -> Iterator[Server]:
-    """A new node of latchd. The clients and processes that the test makes find it through LATCHCTL_ENDPOINTS."""
+    """A new node of latchd. The clients and processes that the test makes find it through LATCHCTL_ENDPOINTS.
+
+    A client from before the test, as from an import, uses it too, unless it belongs to another `Server`.
+    """
+    began = now()
+    known: dict[BaseClient, Client] = {}
+
+    def stand_in(client: BaseClient) -> Client | None:
+        if client._made >= began or _running.issuperset(client._settings.endpoints):
+            return None
+        return known.get(client) or known.setdefault(client, server.client(call_timeout=client._settings.timeout))
+
     with Server() as server:
         monkeypatch.setenv("LATCHCTL_ENDPOINTS", server.endpoint)
         monkeypatch.delenv("LATCHCTL_TLS", raising=False)
+        stand_ins.append(stand_in)
         yield server
+        stand_ins.remove(stand_in)
 
 
 with contextlib.suppress(ImportError):

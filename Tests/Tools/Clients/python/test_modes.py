@@ -1,8 +1,12 @@
 """The modes of the Python package against a scripted node. ../modes.py has the scenarios with real nodes."""
 import asyncio
+import contextlib
 import logging
 import pickle
+import threading
+import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import latchd
@@ -29,8 +33,13 @@ class Modes(unittest.IsolatedAsyncioTestCase):
     async def asyncSetUp(self):
         self.tasks = await self.enterAsyncContext(latchd.AsyncClient(self.node.address, tls=""))
 
-    def drain(self, number, kind=wire.DRAIN_KIND_HAND_OVER):
-        self.node.news = {"drains": [{"request_id": number, "fencing_token": number, "kind": kind}]}
+    def drain(self, number, kind=wire.DRAIN_KIND_HAND_OVER, left=3_600_000):
+        self.node.news = {"drains": [{"request_id": number, "fencing_token": number, "kind": kind, "remaining_ms": left}]}
+
+    async def renewals(self, count=3):
+        count += len(self.node.seen["beat"])
+        while len(self.node.seen["beat"]) < count:
+            await asyncio.sleep(0.01)
 
     def lose(self, number, cause):
         self.node.news = {"loss_count": 1, "losses": [{"request_id": number, "fencing_token": number, "cause": cause}]}
@@ -116,6 +125,109 @@ class Modes(unittest.IsolatedAsyncioTestCase):
             await lock.release()
             async with lock:
                 self.assertEqual(hears(), is_ranked)
+
+    async def test_every_call_can_refuse_preemption(self):
+        self.node.on_mode = grant_all
+        for options in ({"preemptible": False}, {"preemptible": False, "priority": 1}):
+            with self.client.latch("a", **options), self.client.lock("a", **options):
+                next(self.client.elect("a", **options)).release()
+            async with self.tasks.latch("a", **options), self.tasks.lock("a", **options):
+                await self.tasks.elect("a", lambda _: asyncio.sleep(0), **options)
+        for call in ("acquire", "mode"):
+            self.assertEqual([one.hears_drain for one in self.node.seen[call]], [False] * 6)
+
+    async def test_work_that_cannot_start_preempts_nobody(self):
+        with self.assertRaisesRegex(TypeError, "must be a function"):
+            await self.tasks.elect("a", None, preempt=True)
+        self.assertFalse(self.node.seen["mode"])
+
+    @mock.patch("latchd._guard._WORK_TIME", 0)
+    async def test_work_that_drops_its_loss_is_cancelled_again_but_may_clean_up(self):
+        @self.tasks.lock("a", ttl=RENEWED)
+        async def work():
+            self.lose(1, wire.CAUSE_EVICTED)
+            for _ in range(2):
+                with contextlib.suppress(asyncio.CancelledError):
+                    await asyncio.sleep(PATIENCE / 3)
+            try:
+                await asyncio.sleep(PATIENCE / 3)
+            finally:
+                await self.renewals()
+                seen.append("clean")
+                with mock.patch("latchd._guard._CLEAN_UP_TIME", 0):
+                    await asyncio.sleep(PATIENCE / 3)
+                seen.append("endless")
+
+        seen = []
+        with self.assertLogs("latchd") as logs, self.assertRaisesRegex(latchd.GrantLost, "operator"):
+            await work()
+        self.assertEqual((seen, asyncio.current_task().cancelling()), (["clean"], 0))
+        (line,) = (one for one in logs.output if "cancelled again" in one)
+        self.assertIn(f"test_modes.py:{work.__wrapped__.__code__.co_firstlineno},", line)
+
+    @mock.patch("latchd._guard._WORK_TIME", 0)
+    async def test_work_that_steps_down_has_the_time_of_the_drain(self):
+        async def work(grant):
+            if grant.token == 1:
+                self.drain(1)
+                with contextlib.suppress(asyncio.CancelledError):
+                    await asyncio.sleep(PATIENCE)
+                await self.renewals()
+                seen.append("in time")
+                self.drain(1, left=0)
+                await asyncio.sleep(PATIENCE)
+                seen.append("late")
+
+        seen = []
+        await self.tasks.elect("a", work, ttl=RENEWED)
+        self.assertEqual(seen, ["in time"])
+
+    @mock.patch("latchd._guard._WORK_TIME", 0)
+    async def test_a_step_down_ends_a_loop_whose_wait_for_drops_every_cancellation(self):
+        async def work(grant):
+            jobs, end = asyncio.Queue(), time.monotonic() + PATIENCE
+            self.drain(1)
+            while grant.token == 1:
+                self.assertLess(time.monotonic(), end)
+                jobs.put_nowait("job")
+                await asyncio.wait_for(jobs.get(), PATIENCE)
+
+        await self.tasks.elect("a", work, ttl=RENEWED)
+        self.assertEqual(self.released, [1, 2])
+
+    async def test_a_release_waits_for_the_threads_of_a_cancelled_block(self):
+        def step(gate):
+            begun.wait(PATIENCE)
+            gate.wait(PATIENCE)
+
+        async def work(grant):
+            if grant.token == 1:
+                own = asyncio.get_running_loop().run_in_executor(pool, step, gates[0])
+                await asyncio.gather(own, asyncio.to_thread(step, gates[1]))
+
+        pool, gates = self.enterContext(ThreadPoolExecutor()), [threading.Event(), threading.Event()]
+        begun = threading.Barrier(2, lambda: self.drain(1))
+        async with asyncio.timeout(PATIENCE):
+            await self.tasks.elect("a", work, ttl=RENEWED)
+            for gate in gates:
+                await self.renewals(2)
+                self.assertEqual(self.released, [2])
+                gate.set()
+            while self.released != [2, 1]:
+                await asyncio.sleep(0.01)
+
+    async def test_a_block_that_gives_a_thread_up_releases_at_its_end(self):
+        gate = threading.Event()
+        self.addCleanup(gate.set)
+        async with self.tasks.latch("a"):
+            with self.assertRaises(TimeoutError):
+                await asyncio.wait_for(asyncio.to_thread(gate.wait), 0.05)
+        self.assertEqual(self.released, [1])
+
+    def test_a_decorated_function_has_its_own_grant(self):
+        lock = self.client.lock("a")
+        self.assertEqual(lock(lambda: lock.own_grant.token)(), 1)
+        self.assertRaisesRegex(RuntimeError, "not acquired", getattr, lock, "own_grant")
 
     async def test_a_drain_cancels_no_block(self):
         async with asyncio.timeout(PATIENCE), self.tasks.lock("a", ttl=RENEWED) as grant:
