@@ -152,7 +152,8 @@ class BaseGrant:
             raise copy.copy(error)
 
     def _fault(self) -> LatchError | None:
-        self._core.runtime.loop.way.give()
+        if not self._one.fault():
+            self._core.runtime.loop.way.give()
         return self._one.fault()
 
     def __repr__(self) -> str:

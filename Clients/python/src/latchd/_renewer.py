@@ -47,7 +47,7 @@ class Renewer:
         await asyncio.wait([self._change], timeout=min(left, 1))
 
     def close(self) -> None:
-        self._loop.way.races.discard(self)
+        self._loop.way.awaited.discard(self)
         self._set_long(None)
         for stream in self._open:
             stream.close()
@@ -71,7 +71,7 @@ class Renewer:
         self._firsts.setdefault(stream.endpoint, sent)
         self._newest = sent
         self._open.add(stream)
-        self._loop.way.races.add(self)
+        self._loop.way.awaited.add(self)
         self._lease.spawn(self._hear(stream, number, sent), self._loop.renewals)
         stream.send(self._lease.beat(number, sent).SerializeToString())
 
@@ -108,7 +108,7 @@ class Renewer:
                 loser.connection.retire()
         self._counts.clear()
         self._firsts.clear()
-        self._loop.way.races.discard(self)
+        self._loop.way.awaited.discard(self)
 
     def _set_long(self, stream: Stream | None) -> None:
         old, self._long = self._long, stream

@@ -58,7 +58,7 @@ def _selector(way: Way) -> selectors.BaseSelector:
             way.rest(timeout)
             events = super().select(timeout)
             # An answer that has come during a stop is read before a timer calls it late.
-            if way.claim() and way.races and not events:
+            if way.claim() and way.awaited and not events:
                 events = super().select(0)
             return events
 
@@ -197,6 +197,8 @@ class Runtime:
         """Runs a function that may block, such as the reading of a file, in another thread."""
         done: asyncio.Future[T] = self.loop.create_future()
         done.add_done_callback(has_result)
+        self.loop.way.awaited.add(done)
+        done.add_done_callback(self.loop.way.awaited.discard)
 
         def run() -> None:
             try:

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from ._errors import Invalid
 from ._hosts import call_site, caller
+from ._way import TLSObject
 from .v1 import latch_pb2 as wire
 
 _DEFAULT_ENDPOINTS = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403"
@@ -54,6 +55,7 @@ def certificate_in(folder: Path, known: Certificate | None = None) -> Certificat
         if known and files == known.files:
             return known
         context = _context_in_any_order(chain, key)
+        context.sslobject_class = TLSObject
         context.set_alpn_protocols(["h2"])
         context.load_verify_locations(paths[0])
         # An intermediate CA is trusted without its root.

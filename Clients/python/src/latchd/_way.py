@@ -5,23 +5,26 @@ at its next system call, and a renewal with TLS needs half a dozen. So after suc
 until the renewals are done, as it would for any thread that has the lock.
 """
 
+import asyncio
 import contextlib
 import functools
 import math
+import ssl
 from collections.abc import Callable
+from typing import Any
 
 from ._hosts import native
 
 _SHORTEST_STOP = 0.05
 # The program waits for this part of the stop, and for this long at most.
-_SHARE, _LONGEST_WAIT = 0.2, 0.25
+_SHARE, _LONGEST_WAIT = 0.2, 0.5
 
 
 class Way:
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock, self._sleep = clock, native("time", "sleep")
-        #: Those that wait for the answer to a renewal.
-        self.races: set[object] = set()
+        #: What the program waits for: renewals, and helping threads, which would take the turns of the renewals.
+        self.awaited: set[object] = set()
         #: When the package's thread should have run again, and until when the program waits.
         self._expected, self._until = math.inf, 0.0
         self._is_asked = False
@@ -37,11 +40,9 @@ class Way:
 
     def claim(self) -> bool:
         """The package's thread calls this between system calls. Returns whether it was stopped."""
-        moment = self._clock()
-        stop, self._expected = moment - self._expected, moment
-        if stop < _SHORTEST_STOP:
+        was_stopped, self._expected = self._notice_stop(), self._clock()
+        if not was_stopped:
             return False
-        self._until = max(self._until, moment + min(stop * _SHARE, _LONGEST_WAIT))
         if not self._is_asked:
             self._is_asked = True
             if self._ask_main_thread():
@@ -52,16 +53,33 @@ class Way:
         """The package's thread is about to wait for its sockets."""
         self.claim()
         self._expected += math.inf if timeout is None else timeout
-        if timeout != 0 and not self.races:
+        if timeout != 0 and not self.awaited:
             self._until = 0.0
 
     def give(self) -> None:
-        """For a thread of the program."""
+        """For a thread of the program. A third thread may have taken the turn of the package's."""
+        if self._notice_stop():
+            self._expected = math.inf
         end = self._until
         while self._until and self._clock() < end:
             self._sleep(0.001)
+
+    def _notice_stop(self) -> bool:
+        moment = self._clock()
+        if (stop := moment - self._expected) >= _SHORTEST_STOP:
+            self._until = max(self._until, moment + min(stop * _SHARE, _LONGEST_WAIT))
+        return stop >= _SHORTEST_STOP
 
     def __bool__(self) -> bool:
         self._is_asked = False
         self.give()
         return True
+
+
+class TLSObject(ssl.SSLObject):
+    """Each record costs the interpreter's lock too."""
+
+    def read(self, *arguments: Any, **keywords: Any) -> Any:
+        loop: Any = asyncio.get_running_loop()
+        loop.way.claim()
+        return super().read(*arguments, **keywords)
