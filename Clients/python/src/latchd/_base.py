@@ -1,23 +1,29 @@
 """What the clients and grants for threads and for asyncio have in common."""
 
 import asyncio
+import copy
 import logging
 import os
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 from . import _runtime
 from ._core import Core
-from ._errors import Closed
+from ._errors import Closed, LatchError
 from ._jobs import Job, finale
 from ._participant import LOSS, Participant
 from ._runtime import now
 from ._settings import Seconds, Settings, certificate_in, endpoints_of, seconds, text
 from .v1 import latch_pb2 as wire
 
+#: During a test of `latchd.testing`, these give the client that works in place of another.
+stand_ins: list[Callable[["BaseClient"], "BaseClient | None"]] = []
+
 
 class BaseClient:
+    _made = 0.0
     _own_core: Core | None = None
 
     def __init__(
@@ -47,11 +53,11 @@ class BaseClient:
             seconds("call_timeout", call_timeout, 0.01),
         )
         self._namespace = text("namespace", namespace, may_be_empty=True)
-        self._is_closed = False
+        self._is_closed, self._made = False, now()
 
     def __getstate__(self) -> dict[str, Any]:
         """Another process gets the settings, and makes connections of its own."""
-        settings = self._settings
+        settings = (self._stand_in() or self)._settings
         folder = settings.certificate and settings.certificate.folder
         return vars(self) | {"_own_core": None, "_settings": (settings._replace(certificate=None), folder)}
 
@@ -66,6 +72,8 @@ class BaseClient:
     @property
     def _core(self) -> Core:
         """A forked child gets its own."""
+        if not self._is_closed and (other := self._stand_in()):
+            return other._core
         core = self._own_core
         if core and not core.runtime.is_inherited and not self._is_closed:
             return core
@@ -76,12 +84,17 @@ class BaseClient:
                 self._own_core = Core(_runtime.current(), self._settings)
             return self._own_core
 
+    def _stand_in(self) -> "BaseClient | None":
+        return next((find(self) for find in stand_ins[-1:]), None)
+
     def _latch(self, name: str) -> wire.LatchName:
         return wire.LatchName(namespace=self._namespace, name=text("name of the latch", name))
 
     def _closing(self) -> Job[None] | None:
         with _runtime.lock():
             self._is_closed = True
+        if (other := self._stand_in()) and (core := other._own_core):
+            core.runtime.post(None, core.runtime.spawn, core.close())
         core = self._own_core
         return finale(core.runtime, lambda: core.runtime.spawn(core.close())) if core else None
 
@@ -121,31 +134,37 @@ class BaseGrant:
     @property
     def remaining(self) -> float:
         """The seconds until the deadline. 0 if the grant is over."""
-        left = self._one.deadline - now()
-        return 0.0 if self._one.fault() else left
+        return 0.0 if self._fault() else max(self._one.deadline - now(), 0.0)
 
     @property
     def valid(self) -> bool:
         """Whether the latch is held now, by the clock and without the network. Once false, it stays false."""
-        return self._one.fault() is None
+        return self._fault() is None
 
     @property
     def in_jeopardy(self) -> bool:
         """Whether the grant is valid, but the cluster does not confirm it. Finish the work, or prepare to stop."""
-        return self.valid and (bool(self._one.member.doubt) or self._one.lease.rules.is_in_doubt(now()))
+        return not self._fault() and (bool(self._one.member.doubt) or self._one.lease.rules.is_in_doubt(now()))
 
     def check(self) -> None:
         """Raises `GrantLost` unless the grant is valid."""
-        self._one.check()
+        if error := self._fault():
+            raise copy.copy(error)
+
+    def _fault(self) -> LatchError | None:
+        if not self._one.fault():
+            self._core.runtime.loop.way.give()
+        return self._one.fault()
 
     def __repr__(self) -> str:
-        return f"<{type(self).__name__} of {self._one.wish.latch.name!r}, token {self.token}, valid {self.valid}>"
+        name = self._one.wish.latch.name
+        return f"<{type(self).__name__} of {name!r}, token {self.token}, valid {not self._fault()}>"
 
     def __reduce__(self) -> str:
         raise TypeError("a grant cannot be copied, or sent to another process; pass its token")
 
     def __del__(self) -> None:
-        if not self._core.runtime.is_finalizing() and self.valid:
+        if not self._core.runtime.is_finalizing() and not self._one.fault():
             text = "nothing refers to the grant of the latch %r, taken at %s. It stays held until the client is closed"
             self._core.runtime.log.warning(text, self._one.wish.latch.name, self._one.wish.site)
 
