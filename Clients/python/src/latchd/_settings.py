@@ -219,5 +219,6 @@ class Wish:
             preempt_drain_ms=self.drain_ms,
             also=[wire.LatchName(namespace=self.latch.namespace, name=name) for name in self.mode.also],
             # The package cannot end work for certain, so no preemptor may take a plain grant.
-            hears_drain=self.mode.preemptible and (self.is_ranked or self.steps_down),
+            hears_drain=self.mode.preemptible and self.is_ranked,
+            keeps_grant=self.mode.preemptible and not self.is_ranked,
         )

@@ -41,7 +41,7 @@ class LatchState:
     waiting: tuple[str, ...] = ()
     #: The mode of each of `waiting`. Empty if all are ordinary.
     waiting_modes: tuple[Mode, ...] = ()
-    #: Whether the cluster ignores priorities for a while, because preferred holders failed again and again.
+    #: Whether the cluster suspends preemption after a crash loop. At version 3 it ignores priorities too.
     priorities_paused: bool = False
 
     @property

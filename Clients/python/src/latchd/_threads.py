@@ -38,21 +38,25 @@ class Grant(BaseGrant):
     def __init__(self, core: Core, one: Participant) -> None:
         super().__init__(core, one)
         self._entry = [None]
-        self._step_down: GrantLost | None = None
+        self._knows_drain = False
 
     @property
     def valid(self) -> bool:
         """Whether the work may go on, by the clock and without the network. Once false, it stays false.
 
-        A drain ends the grant of an election when the program asks this or `lost`. So `check` lets a step finish.
+        A drain ends the grant of an election when the program asks this or `lost`. Until then `check` lets a step
+        finish within the time of the drain.
         """
-        if self._one.must_step_down and not self._fault():
-            reason = DRAIN_ENDS.get(self._one.member.drain, "ended")
-            self._step_down = GrantLost("somebody has asked for the latch, so the election steps down", reason)
+        if self._one.must_step_down:
+            self._knows_drain = True
         return super().valid
 
     def _fault(self) -> LatchError | None:
-        return super()._fault() or self._step_down
+        one, error = self._one, super()._fault()
+        if error or not one.must_step_down or not (self._knows_drain or one.is_drain_over):
+            return error
+        self._knows_drain, reason = True, DRAIN_ENDS.get(one.member.drain, "ended")
+        return GrantLost("somebody has asked for the latch, so the election steps down", reason)
 
     @property
     def lost(self) -> threading.Event:

@@ -105,7 +105,9 @@ class Modes(unittest.IsolatedAsyncioTestCase):
 
     async def test_work_that_nothing_can_stop_is_preempted_only_with_a_priority(self):
         def hears():
-            return max(self.node.seen["acquire"] + self.node.seen["mode"], key=lambda one: one.request_id).hears_drain
+            last = max(self.node.seen["acquire"] + self.node.seen["mode"], key=lambda one: one.request_id)
+            self.assertNotEqual(last.hears_drain, last.keeps_grant)
+            return last.hears_drain
 
         self.node.on_mode = grant_all
         for options in ({}, {"shared": True}, {"also": ["b"]}, {"priority": -1}, {"preempt": True}):
@@ -116,6 +118,8 @@ class Modes(unittest.IsolatedAsyncioTestCase):
             lock.acquire()
             self.assertEqual(hears(), is_ranked)
             lock.release()
+            with self.client.elect("a", **options) as election, next(election):
+                self.assertEqual(hears(), is_ranked)
             with self.client.latch("a", **options):
                 self.assertEqual(hears(), is_ranked)
             self.node.seen.clear()
@@ -134,7 +138,7 @@ class Modes(unittest.IsolatedAsyncioTestCase):
             async with self.tasks.latch("a", **options), self.tasks.lock("a", **options):
                 await self.tasks.elect("a", lambda _: asyncio.sleep(0), **options)
         for call in ("acquire", "mode"):
-            self.assertEqual([one.hears_drain for one in self.node.seen[call]], [False] * 6)
+            self.assertEqual([one.hears_drain or one.keeps_grant for one in self.node.seen[call]], [False] * 6)
 
     async def test_work_that_cannot_start_preempts_nobody(self):
         with self.assertRaisesRegex(TypeError, "must be a function"):
@@ -250,6 +254,17 @@ class Modes(unittest.IsolatedAsyncioTestCase):
             self.assertEqual(self.released, [])
             grant = next(election)
             self.assertEqual((grant.token, grant.lost.is_set(), self.released), (2, False, [1]))
+
+    async def test_an_election_that_only_checks_steps_down_after_the_time_of_the_drain(self):
+        with self.client.elect("a", ttl=RENEWED) as election:
+            grant = next(election)
+            self.drain(1, wire.DRAIN_KIND_PREEMPTION, left=0)
+            with self.assertRaises(latchd.GrantLost) as caught:
+                async with asyncio.timeout(PATIENCE):
+                    while True:
+                        await asyncio.sleep(0.01)
+                        grant.check()
+            self.assertEqual((caught.exception.reason, self.released), ("preempted", []))
 
     async def test_an_election_of_tasks_steps_down_however_its_work_ends(self):
         seen = []
