@@ -18,7 +18,7 @@ _LONGEST_PAUSE = 10.0
 _CAPACITY = 50_000
 # These failures promise that the request had no effect.
 _NOTHING_DONE = ("no-leader", "overloaded", "other-cluster")
-_DRAIN_ENDS = {"hand-over": "handed-over", "eviction": "evicted", "preemption": "preempted"}
+DRAIN_ENDS = {"hand-over": "handed-over", "eviction": "evicted", "preemption": "preempted"}
 # After these the cluster has no such participant.
 _GONE = ("evicted", "deleted")
 
@@ -291,21 +291,21 @@ class LeaseRules:
         """Applies each loss once, although renewals and the watch both report it. It may come before its grant."""
         self.advance(now)
         for drain in drains:
-            if member := self._living(drain.number):
+            if member := self.living(drain.number):
                 before = member.drain
                 member.drains[member.drain_key(drain.token)] = drain.kind
                 if member.drain != before:
                     self.changed.append(member)
                 # A group that still waits has no work, so it gives way at once.
-                if member.is_group and member.is_placed and not member.has_begun and drain.kind in _DRAIN_ENDS:
-                    self._put_out(member, _DRAIN_ENDS[drain.kind], is_gone=False)
+                if member.is_group and member.is_placed and not member.has_begun and drain.kind in DRAIN_ENDS:
+                    self._put_out(member, DRAIN_ENDS[drain.kind], is_gone=False)
         unknown = count - self.known_losses
         if unknown <= 0:
             return
         self.known_losses = count
         withdrawn = []
         for loss in losses[-unknown:]:
-            member = self._living(loss.number)
+            member = self.living(loss.number)
             if member and member.is_group and loss.cause == "expired":
                 # The loss that has caused this one may follow, and it has the better reason.
                 withdrawn.append((member, loss))
@@ -323,7 +323,7 @@ class LeaseRules:
                 else:
                     self._take_token(member, "")
 
-    def _living(self, number: int) -> Member | None:
+    def living(self, number: int) -> Member | None:
         member = self.members.get(number) or self._groups.get(number)
         return member if member and not member.end else None
 
