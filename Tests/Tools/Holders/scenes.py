@@ -140,7 +140,7 @@ class Round:
             if time.monotonic() > end or self.has_crash:
                 raise TimeoutError(what)
             self.mix.advance() if self.mix else self.drive_traffic()
-            time.sleep(0.05 if self.options.short else 0.02)
+            time.sleep(0.05 if self.options.short or self.mix else 0.02)
 
     def expect(self, words, jobs):
         """Waits until each job has recorded one of the words."""

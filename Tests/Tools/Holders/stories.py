@@ -116,7 +116,7 @@ class Story:
 
     def state(self):
         """None if the last question was a moment ago, or if the cluster does not answer."""
-        if time.monotonic() > self.looked + 0.1:
+        if time.monotonic() > self.looked + 0.3:
             self.looked = time.monotonic()
             with contextlib.suppress(latchd.Unavailable):
                 return self.round.client.get(self.latch)
@@ -183,6 +183,14 @@ class Story:
         if process.returncode:
             self.round.record("-", f"{'refused' if process.returncode in (1, 4) else 'crash'} {self.latch} {text}")
         return "" if process.returncode else text
+
+    def read(self, *words):
+        """Asks again after an outage, which is recorded and says nothing about the latch."""
+        while True:
+            with self.latchctl(*words) as command:
+                text = yield from self.answer(command)
+            if command.returncode != 1:
+                return text
 
     # Acts of an operator
 
@@ -306,15 +314,13 @@ class Story:
                 self.round.cancel(*serving() or services)
         yield from self.ended(self.cast)
         yield from until(f"the release of {self.latch}", lambda: (state := self.state()) and not state.holders)
-        with self.latchctl("history", self.latch, "--json") as command:
-            terms = json.loads((yield from self.answer(command)) or "{}").get("terms", [])
+        terms = json.loads((yield from self.read("history", self.latch, "--json")) or "{}").get("terms", [])
         for term in terms:
             causes = [term.get("ended", {}).get("cause", "open"), *(drain["kind"] for drain in term.get("drains", []))]
             causes += ["preemption" if term.get("preempted") else "drain"] * ("drain_end" in term)
             self.round.record(term["holder"], f"told {self.latch} {term['fencing_token']} {' '.join(causes)}")
         if terms and not any(term.get("slot") for term in terms):
-            with self.latchctl("why", self.latch) as command:
-                text = yield from self.answer(command)
+            text = yield from self.read("why", self.latch)
             self.round.record(terms[-1]["holder"], f"why {self.latch} {terms[-1]['fencing_token']} {text}")
 
 
@@ -328,7 +334,7 @@ class Mix:
         # The timing decides how many numbers a story draws, so each has its own generator.
         self.deck = [self.tell(round, random.Random(round.random.random()), *card) for card in cards]
         round.wanted += [card[:2] for card in cards]
-        self.round, self.waits = round, {}
+        self.round, self.waits, self.next_start = round, {}, 0
 
     @staticmethod
     def tell(round, dice, act, kind, is_service):
@@ -337,11 +343,23 @@ class Mix:
             if (yield from Story(round, dice, f"story{next(round.numbers)}").play(act, kind, is_service)):
                 return round.record(kind, f"met {act}")
 
+    def has_room(self):
+        """A further story begins only after a quick answer, so that the scene does not starve its own nodes."""
+        began = time.monotonic()
+        if len(self.waits) >= min(AT_ONCE, len(self.deck)) or began < self.next_start:
+            return False
+        with contextlib.suppress(latchd.Unavailable):
+            self.round.client.get("story")
+        took = time.monotonic() - began
+        self.next_start = began + min(20 * took, 10) + 0.2
+        return took < 0.05 or not self.waits
+
     def advance(self):
-        for story in self.deck[:AT_ONCE]:
-            what, since = self.waits.get(story, (None, 0))
+        for story in self.deck[:len(self.waits) + self.has_room()]:
+            what, since = self.waits.setdefault(story, (None, 0))
             if not (new := next(story, None)):
                 self.deck.remove(story)
+                del self.waits[story]
             elif new != what:
                 self.waits[story] = new, time.monotonic()
             elif time.monotonic() > since + self.round.options.patience:
