@@ -98,7 +98,7 @@ extension LatchTerm.DrainRecord {
         ]
     }
 
-    /// Who has asked, for people.
+    /// The one that has asked, for people.
     var asker: String {
         guard kind == .preemption else {
             return by.map { "the operator \(printable($0))" } ?? "an operator"

@@ -25,19 +25,26 @@ struct DrillTests {
         #expect(Self.rareStates.subtracting(reached) == [])
     }
 
-    @Test("the drills with modes agree with the model, and reach each mode and mix (I54-I56)")
-    func modes() {
+    @Test(
+        "the drills with modes agree with the model, and reach each mode and mix (I54-I56)",
+        arguments: [false, true])
+    func modes(isRevised: Bool) {
         var reached: Set<Mark> = []
         for seed in 0..<effort(short: 24, long: 400) as Range<UInt64> {
             let themes = seed.isMultiple(of: 4) ? [Theme.priorities] : Theme.allCases
-            var drill = MachineDrill(seed: 1_000 + seed, themes: themes)
+            var drill = MachineDrill(
+                seed: 1_000 + seed, themes: themes, revisedFrom: isRevised ? seed % 3 * 60 : .max)
             do {
                 try drill.run(entries: 300) { reached.formUnion($2.model.marks) }
             } catch {
                 Issue.record("seed \(seed): \(error)")
             }
         }
-        #expect(Mark.ofModes.filter { !reached.contains($0) } == [])
+        let new: [Mark] = [.groupNeverWorked, .onlyAsked, .movedDeadline, .askedByBoth]
+        let wanted =
+            isRevised
+            ? new + [.pausedPriorities, .pauseEnded] : Mark.ofModes.filter { !new.contains($0) }
+        #expect(wanted.filter { !reached.contains($0) } == [])
     }
 
     @Test(

@@ -43,7 +43,11 @@ extension LatchMachine {
             && latch.queue.ticket(of: key).map(latch.concernsPreemption) == true
         let asking: Int = min(latch.queue.preemptorCount, latch.mostAsking)
         let paired: Int = pairs ? (latch.queue.holderCount + asking) / 2 : 0
-        return (wakes ? readers : 0) + paired + passed(by: key, in: latch)
+        // The end of a preemptor's term looks for the reader before it.
+        let looks: Bool =
+            state.isRevised && latch.queue.holder.map { $0.key == key && $0.mode.preempts } == true
+        let ledgers: Int = looks ? latch.ledgerCount / limits.participantsPerWork : 0
+        return (wakes ? readers : 0) + paired + ledgers + passed(by: key, in: latch)
     }
 
     private func passed(by key: ParticipantKey, in latch: Primitive) -> Int {

@@ -18,6 +18,11 @@ extension MachineDrill {
             return .grantLease(timeoutMilliseconds: generator.draw(from: 40...600))
         }
         let id = generator.pick(leases)
+        if revisedFrom < .max, themes.contains(.priorities), generator.happens(permille: 350),
+            let command = rivalry(under: id)
+        {
+            return command
+        }
         let held = model.sessions[id]?.stays.keys.sorted() ?? []
         switch generator.below(10) {
         case 0, 1: return themes.contains(.drains) ? drain() : nil
@@ -32,6 +37,21 @@ extension MachineDrill {
                 exitStatus: generator.pick([nil, 0, 1, 1]))
         default: return .acquire(acquisition(under: id))  // default: open set (a draw)
         }
+    }
+
+    /// Lets preemptors come and go in one latch, so that several ask at once, and some fail.
+    private mutating func rivalry(under id: LeaseID) -> Command? {
+        guard let latch = model.latches[Self.names[0]], !latch.isEmpty else { return nil }
+        let rivals = latch.queue.filter(\.mode.preempts).map(\.key)
+        if generator.below(3) < rivals.count { return .release(generator.pick(rivals)) }
+        let mode = Mode(
+            priority: generator.pick([1, 2, 3]), preemptMilliseconds: generator.pick([4, 30, 200]),
+            hearsDrain: true)
+        let newest = model.sessions[id]?.usedRequestIDs.max() ?? 0
+        return .acquire(
+            Acquisition(
+                Self.names[0], lease: id, requestID: newest + 1,
+                participant: generator.pick(["p", "q", "r"]), slots: latch.slotCount, mode: mode))
     }
 
     private mutating func acquisition(under id: LeaseID) -> Acquisition {

@@ -51,7 +51,7 @@ package struct MachineDrill {
     /// Begins with an empty machine. Each limit is small in some seeds.
     ///
     /// - Parameter themes: The modes to use. Nil: the seed draws them.
-    package init(seed: UInt64, themes: [Theme]? = nil) {
+    package init(seed: UInt64, themes: [Theme]? = nil, revisedFrom: UInt64? = nil) {
         var generator = SeededGenerator(seed: seed)
         var limits = Limits()
         let small: [(WritableKeyPath<Limits, Int>, ClosedRange<UInt64>)] = [
@@ -88,7 +88,7 @@ package struct MachineDrill {
         self.themes =
             themes ?? Theme.allCases.filter { _ in isDrawn && modes.happens(permille: 650) }
         guard !self.themes.isEmpty else { return }
-        revisedFrom = modes.pick([0, 0, 100, 200, .max])
+        self.revisedFrom = revisedFrom ?? modes.pick([0, 0, 100, 200, 1_000, .max])
         // A node uses portions at the level of the modes.
         (entriesAtLevelOne, usesPortions) = (min(entriesAtLevelOne, 40), true)
     }

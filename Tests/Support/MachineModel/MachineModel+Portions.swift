@@ -53,7 +53,9 @@ extension MachineModel {
             own.map { !isReader || !$0.mode.mayBeAsked || holders.count == 1 }
             ?? latch.waiters.contains { $0.key == key && $0.mode.preempts }
         let paired = isRevised && asking > 0 && matters ? (holders.count + asking) / 2 : 0
-        return streams + woken + paired
+        let looks = isRevised && own?.mode.preempts == true && own == latch.slots[0].holder
+        let ledgers = looks ? latch.slots.count / limits.participantsPerWork : 0
+        return streams + woken + paired + ledgers
             + (counts ? latch.queue.count / limits.participantsPerWork : 0)
     }
 
