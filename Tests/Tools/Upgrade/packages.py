@@ -8,42 +8,49 @@ from harness import ROOT
 from harness.team import Runner
 from mixed_cluster import PATIENCE, expect, until
 
-# The newest release. f88f290 has no packages.
-RELEASE = "25dce99e"
+# 0.1 has no packages, so those of 0.2 meet its nodes.
+PACKAGES_OF = {"f88f290": "25dce99e"}
 TTL_MS = 10_000
 
 
-def released_tree():
+def released_tree(commit):
     """Unpacks the packages and their runners from the history."""
-    tree = ROOT / f".build-{RELEASE}" / "packages"
+    commit = PACKAGES_OF.get(commit[:7], commit)
+    tree = ROOT / f".build-{commit}" / "packages"
     tree.mkdir(parents=True, exist_ok=True)
-    archive = subprocess.check_output(["git", "archive", RELEASE, "Clients", "Tests/Tools"], cwd=ROOT)
+    archive = subprocess.check_output(["git", "archive", commit, "Clients", "Tests/Tools"], cwd=ROOT)
     subprocess.run(["tar", "-x", "-C", tree], input=archive, check=True)
     return tree
 
 
-def build_runners():
+def build_runners(commit):
     """Installs and compiles the packages. Returns the command of each runner, by its kind and language."""
     commands = {}
-    for kind, tree in (("old", released_tree()), ("new", ROOT)):
+    for kind, tree in (("old", released_tree(commit)), ("new", ROOT)):
         tools, go = tree / "Tests" / "Tools", tree / ".build" / "upgrade-go-runner"
         python = subprocess.check_output([tools / "Python" / "environment", "upgrade", "latchd"], text=True).strip()
         subprocess.run([tools / "Clients" / "go" / "build", go], check=True)
         commands[kind, "go"] = [go]
+        script = "Workers/worker.py" if tree == ROOT else "Clients/python/runner.py"
         for way in ("threads", "asyncio"):
-            commands[kind, way] = [python, tools / "Clients" / "python" / "runner.py", way]
+            commands[kind, way] = [python, tools / script, way]
     return commands
 
 
 class Package(Runner):
-    """One process with one client, from the first step to the last. Tests/Tools/Clients/README.md has its commands."""
+    """One process with one client, from the first step to the last. Tests/Tools/Workers/README.md has its commands."""
 
     def __init__(self, cluster, name, command):
         # PYTHONPATH could put one package in the place of the other.
         environment = {key: value for key, value in os.environ.items() if key != "PYTHONPATH"}
+        # The runners of 0.2 and 0.3 have other words for `take` and `cancel`, and write events.
+        self.is_released = not name.startswith("new")
         super().__init__(name, command, environment | {"LATCHCTL_ENDPOINTS": cluster.endpoints})
         cluster.clients[name] = self.process
         self.numbers = itertools.count(1)
+
+    def event(self, line):
+        return line.split() if self.is_released else super().event(line)
 
     def begin(self, verb, *words):
         """Sends a command, and returns its id. That is also the name of its participant."""
@@ -52,7 +59,10 @@ class Package(Runner):
         return tag
 
     def take(self, latch, wait_ms=-1, slots=1, interval_ms=0):
-        return self.begin("take", latch, TTL_MS, wait_ms, slots, interval_ms)
+        if self.is_released:
+            return self.begin("take", latch, TTL_MS, wait_ms, slots, interval_ms)
+        limit = f"wait={wait_ms}" if wait_ms >= 0 else ""
+        return self.begin("take", latch, TTL_MS, limit, f"slots={slots}", f"interval={interval_ms}")
 
     def says(self, tag, *start, is_answer=False):
         """Requires that the next event begins with these words, and returns the others."""
@@ -68,7 +78,7 @@ class Package(Runner):
         self.says(tag, answer, is_answer=True)
 
     def release(self, tag):
-        self.ask("release", tag, answer="released")
+        self.ask("release" if self.is_released else "cancel", tag, answer="released")
 
     def is_quiet(self, tag):
         return self.events(tag).empty()

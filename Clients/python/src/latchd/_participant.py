@@ -53,6 +53,8 @@ class Participant:
         self.alarms: list[Callable[[], object]] = []
         #: The same for `member.drain`.
         self.drain_alarms: list[Callable[[], object]] = []
+        #: Whether the time of the drain has run out, so that somebody waits only for the release.
+        self.is_drain_over = False
         #: What the Release reports about the work.
         self.exit_status: int | None = None
         # Only the package's thread uses the rest.
@@ -93,8 +95,7 @@ class Participant:
     def note_exit(self, raised: object) -> None:
         """`raised` ends a block. The cluster sees a crash loop of a preferred participant only by its exit status."""
         has_failed = raised.code not in (None, 0) if isinstance(raised, SystemExit) else isinstance(raised, Exception)
-        mode = self.wish.mode
-        if has_failed and (mode.priority or mode.preempt) and not self.fault() and not self.must_step_down:
+        if has_failed and self.wish.is_ranked and not self.fault() and not self.must_step_down:
             self.exit_status = 1
 
     def note(self, told: wire.AcquireResponse) -> None:
