@@ -130,8 +130,6 @@ private func slotText(
                 + "(\(readable(history.length(of: last)))), "
                 + "token \(last.fencingToken), because \(why).")
     }
-    if last.ended == nil, let before { sentences += termSentences(before) }
-    sentences += termSentences(last)
     if before != nil, last.gap > .zero {
         sentences.append(
             "Before that, nobody held it for \(readable(last.gap)) of the cluster's time.")
@@ -150,6 +148,8 @@ private func slotText(
             "While \(printable(before.holder)) held it, the cluster elected a new leader"
                 + (changes == 1 ? "." : " (the Raft term rose by \(changes))."))
     }
+    if last.ended == nil, let before { sentences += termSentences(before) }
+    sentences += termSentences(last)
     return sentences.joined(separator: "\n")
 }
 
