@@ -93,7 +93,7 @@ struct HandshakeTests {
     func outdated() async throws {
         try await withPair { one, two in
             let known = try await one.onLoop { $0.level(of: ServerID(2)) }
-            #expect(known == 3)
+            #expect(known == 4)
             try await one.onLoop { $0.connect(to: $0.peers, level: 5) }
             let objection =
                 "node 2 knows only cluster version 4, and cluster test is at version 5. Install the newer latchd there"

@@ -41,6 +41,19 @@ struct SimulationTests {
         #expect(missing.count * share <= Mark.allCases.count, "the generator grew soft")
     }
 
+    @Test("the modes keep their promises while a cluster goes from version 3 to 4 (I37, I54–I56)")
+    func upgradeUnderModes() throws {
+        let count = min(max(1, Int(Wish.seedCount / 8)), 20)
+        var found = 0
+        for seed: UInt64 in 1...10_000 where found < count {
+            let simulation = Simulation(seed: seed)
+            guard simulation.options.members.olderLevel == 3 else { continue }
+            found += 1
+            try simulation.run()
+        }
+        #expect(found == count)
+    }
+
     @Test(
         "the same seed twice is the same run (I21)",
         arguments: effort(short: [2], long: [1, 2, 3, 5, 8, 13, 21, 34]) as [UInt64])
