@@ -50,15 +50,15 @@ static inline int latchd_signal_at_parents_death(int signal) {
 #endif
 }
 
-// Asks the kernel to kill a process group when this process ends, also if the group's processes have changed their
+// Asks the kernel to kill a process, or the group -`target`, when this process ends, also after a change of the
 // user. Only this process has the two ends of a pipe. When the first one closes, the kernel signals the owner of the
-// other one, with the rights that this process has now. The owner is never a later group with the same number.
-static inline int latchd_kill_group_at_own_end(pid_t group) {
+// other one, with the rights that this process has now. The owner is never a later one with the same number.
+static inline int latchd_kill_at_own_end(pid_t target) {
 #ifdef __linux__
     int ends[2];
     if (syscall(SYS_pipe2, ends, O_CLOEXEC) != 0) return -1;
     for (int i = 0; i < 2; i++)
-        if (fcntl(ends[i], F_SETOWN, -group) != 0 || fcntl(ends[i], F_SETSIG, SIGKILL) != 0
+        if (fcntl(ends[i], F_SETOWN, target) != 0 || fcntl(ends[i], F_SETSIG, SIGKILL) != 0
             || fcntl(ends[i], F_SETFL, O_ASYNC) != 0)
             return -1;
     return 0;
@@ -66,6 +66,25 @@ static inline int latchd_kill_group_at_own_end(pid_t group) {
     errno = ENOSYS;
     return -1;
 #endif
+}
+
+// Only a process with one thread may call this.
+static inline pid_t latchd_fork(void) { return fork(); }
+
+// Returns the process that sent a signal, or -1 if the kernel sent it, as it does for a terminal.
+static inline pid_t latchd_signal_sender(const siginfo_t *info) { return info->si_code > 0 ? -1 : info->si_pid; }
+
+// Ends this process by a signal, without a core file. Returns in process 1, which the kernel protects.
+static inline void latchd_die_by(int number) {
+#ifdef __linux__
+    prctl(PR_SET_DUMPABLE, 0UL, 0UL, 0UL, 0UL);
+#endif
+    sigset_t only;
+    sigemptyset(&only);
+    sigaddset(&only, number);
+    signal(number, SIG_DFL);
+    pthread_sigmask(SIG_UNBLOCK, &only, NULL);
+    raise(number);
 }
 
 // Sets the name that ps shows for this process (at most 15 bytes).

@@ -55,6 +55,17 @@ enum Children {
         }
     }
 
+    /// Kills the descendants that one search finds.
+    ///
+    /// - Throws: ``Descendants/Unreadable``.
+    static func killDescendants(
+        _ collected: (Int32) -> Void = { _ in }
+    ) throws(Descendants.Unreadable) {
+        try kill(but: 0, collected)
+        try Descendants.signal([SIGKILL])
+        try kill(but: 0, collected)
+    }
+
     /// Returns all children, also those that have ended and are not collected. A child may be
     /// missing if another one ends during the call.
     private static func all() throws(Descendants.Unreadable) -> [Int32] {

@@ -85,6 +85,11 @@ final class DeadlineFile: Sendable {
         }
     }
 
+    /// Removes the file of this process's environment, in place of a latchctl that is gone.
+    static func removeInherited() {
+        if let path = getenv(variable) { remove(String(cString: path)) }
+    }
+
     /// Removes the file and its folder.
     static func remove(_ path: String) {
         unlink(path)

@@ -32,7 +32,7 @@ struct Descendants {
 
     let entries: [Entry]
 
-    /// How often ``signal(_:until:unless:)`` reads `/proc` again while it finds new processes.
+    /// How often ``signal(_:until:onceIn:unless:)`` reads `/proc` while it finds new processes.
     static let mostLooks = 8
 
     /// Finds all living descendants of `root`.
@@ -58,15 +58,19 @@ struct Descendants {
     /// Sends the signals once to every descendant of this process that is not spared. Repeats the
     /// search, because a process that is just starting may be missing in the first one.
     ///
-    /// - Parameter end: The moment to stop. Nil: no limit.
+    /// - Parameters:
+    ///   - end: The moment to stop. Nil: no limit.
+    ///   - group: A process group that only the first search covers, as `killpg` would. Its later
+    ///     processes may be the clean-up after the signal.
     /// - Throws: ``Unreadable``.
     static func signal(
-        _ numbers: [Int32], until end: BootTime? = nil,
+        _ numbers: [Int32], until end: BootTime? = nil, onceIn group: Int32? = nil,
         unless isSpared: (Entry) -> Bool = { _ in false }
     ) throws(Unreadable) {
         var seen: Set<Identity> = []
-        for _ in 0..<mostLooks {
+        for look in 0..<mostLooks {
             let new = try Descendants(of: getpid(), until: end).entries
+                .filter { look == 0 || $0.group != group }
                 .filter { !isSpared($0) && seen.insert($0.identity).inserted }
             if new.isEmpty { return }
             for entry in new {
@@ -96,9 +100,13 @@ struct Descendants {
 
     private static func processes(until end: BootTime?) throws(Unreadable) -> [Entry] {
         var entries: [Entry] = []
-        for pid in try numbers(in: "/proc") {
-            if let end, BootTime.now >= end { return entries }
-            if let entry = try entry(of: pid) { entries.append(entry) }
+        var seen: Set<Int32> = []
+        // The short second round finds the processes that began during the first.
+        for _ in 0..<2 {
+            for pid in try numbers(in: "/proc") where seen.insert(pid).inserted {
+                if let end, BootTime.now >= end { return entries }
+                if let entry = try entry(of: pid) { entries.append(entry) }
+            }
         }
         return entries
     }

@@ -32,7 +32,7 @@ struct Entrant: Sendable {
     /// Joins the latch, and reports every state until the participation ends.
     func takePart() async {
         do {
-            while try await follow(try await join()) {}
+            while try await follow(after: RunSignals.continuations, try await join()) {}
         } catch {
             if let since = (error as? LatchError)?.sinceLastTerm {
                 return tell(.skipped(sinceLastTerm: since))
@@ -82,16 +82,19 @@ struct Entrant: Sendable {
     }
 
     private func join() async throws -> LatchHold {
+        var isAsked: Bool = false
         do {
             let hold = try await cluster.hold(
                 name, namespace: namespace, participant: participant, ttl: rules.budget.ttl,
                 isOnlyIfFree: rules.isOnlyIfFree, slots: rules.slots,
                 minimumInterval: replaced == nil ? rules.minimumInterval : .zero, value: value,
-                mode: rules.mode)
+                mode: rules.mode, isForOneGrant: true, onRequest: { isAsked = true })
             held.set(hold)
             return hold
         } catch {
-            if (error as? LatchError)?.isWorthAnotherAttempt != false { held.noteUnanswered() }
+            if isAsked, (error as? LatchError)?.isWorthAnotherAttempt != false {
+                held.noteUnanswered()
+            }
             throw error
         }
     }
@@ -108,7 +111,9 @@ struct Entrant: Sendable {
     }
 
     /// Reports the states of `hold`. Returns whether to join again.
-    private func follow(_ hold: LatchHold) async throws(Refused) -> Bool {
+    ///
+    /// - Parameter continuations: ``RunSignals/continuations`` before the request.
+    private func follow(after continuations: Int, _ hold: LatchHold) async throws(Refused) -> Bool {
         if hold.isBusy {
             tell(.queued(position: rules.slots + 1, holder: await hold.holderName()))
             return false
@@ -132,6 +137,10 @@ struct Entrant: Sendable {
                 listening = listening ?? Task { await grant.followDrains(report) }
             // A skip that came while the stream was broken has no cause. A new request shows it.
             case .lost(.removed) where !hasHeld && rules.minimumInterval > .zero && replaced == nil:
+                return true
+            // Ctrl-Z has cost a waiter its lease.
+            case .lost(.sessionEnded)
+            where !hasHeld && replaced == nil && RunSignals.continuations != continuations:
                 return true
             case .lost(let reason):
                 if !hasHeld, await cluster.hasMadeWay(hold, also: rules.mode.also) {

@@ -6,27 +6,26 @@ final class GuardLink {
     /// The reports of the guard. The sequence ends with the guard or with this link.
     let reports: AsyncStream<GuardReport>
 
+    /// The child of this process: the guard, or its ``Keeper``.
     let pid: Int32
     private let control: Int32
     private let output: AsyncStream<GuardReport>.Continuation
-    private let terminalGroup: Int32
+    private let sharesGroup: Bool
     private var isCollected = false
 
     /// Starts a guard, which starts the command.
     ///
     /// - Parameters:
-    ///   - terminalGroup: The process group that gets the terminal back. 0: the command gets no
-    ///     terminal.
+    ///   - sharesGroup: Whether the command runs in the process group of this process.
     ///   - environment: The variables to add to the environment of this process.
-    ///   - defaultSignals: The signals that this process handles or ignores, but the command must
-    ///     not.
+    ///   - signals: The state in which the command starts.
     ///   - isRehearsal: Whether the guard only checks the command. See ``Rehearsal``.
     ///   - program: The path of latchctl.
     /// - Throws: ``RunFailure``. No process was started then.
     init(
-        timing: GuardTiming, deadline: BootTime, terminalGroup: Int32, jeopardyCommand: [String],
+        timing: GuardTiming, deadline: BootTime, sharesGroup: Bool, jeopardyCommand: [String],
         command: [UnsafeMutablePointer<CChar>], environment: [String: String],
-        defaultSignals: [Int32], isRehearsal: Bool = false, program: String = ownProgram
+        signals: SignalState, isRehearsal: Bool = false, program: String = ownProgram
     ) throws(RunFailure) {
         let orders = try Self.pipe()
         defer { close(orders.read) }
@@ -40,13 +39,15 @@ final class GuardLink {
         defer { close(answers.write) }
         let arguments = GuardProcess.Setup(
             control: orders.read, report: answers.write, timing: timing, deadline: deadline,
-            terminalGroup: terminalGroup, jeopardyCommand: jeopardyCommand.map(cString),
+            sharesGroup: sharesGroup, signals: signals,
+            jeopardyCommand: jeopardyCommand.map(cString),
             command: command, isRehearsal: isRehearsal
         ).arguments
         defer { for text in arguments.dropLast(command.count) { text.deallocate() } }
         let (pid, error) = Spawn(
             path: program, arguments: arguments, kept: [orders.read, answers.write],
-            defaultSignals: defaultSignals, environment: environment
+            signals: SignalState(ignored: signals.ignored, blocked: .max),
+            leadsGroup: !sharesGroup, environment: environment
         ).start()
         guard error == 0 else {
             close(orders.write)
@@ -55,7 +56,7 @@ final class GuardLink {
                 "cannot start the guard of the command (\(program))", errno: error)
         }
         self.pid = pid
-        self.terminalGroup = terminalGroup
+        self.sharesGroup = sharesGroup
         control = orders.write
         // If the guard is stopped, a full pipe must not block latchctl.
         _ = fcntl(control, F_SETFL, O_NONBLOCK)
@@ -87,9 +88,7 @@ final class GuardLink {
         func note(_ collected: Int32) { if collected == pid { isCollected = true } }
         var blindness: Descendants.Unreadable?
         do {
-            try Children.kill(but: 0, note)
-            try Descendants.signal([SIGKILL])
-            try Children.kill(but: 0, note)
+            try Children.killDescendants(note)
         } catch {
             blindness = error
         }
@@ -101,12 +100,14 @@ final class GuardLink {
     func end() {
         close(control)
         if !isCollected {
+            // A keeper collects its guard first, which would otherwise be left to process 1.
+            var state: siginfo_t = siginfo_t()
+            if sharesGroup { waitid(P_PID, id_t(pid), &state, WEXITED | WSTOPPED | WNOWAIT) }
             kill(pid, SIGKILL)
             var status: Int32 = 0
             while waitpid(pid, &status, 0) < 0, errno == EINTR {}
             isCollected = true
         }
-        if terminalGroup != 0 { Terminal.give(to: terminalGroup) }
         output.finish()
     }
 

@@ -11,6 +11,8 @@ import Foundation
 package final class GuardProcess {
     /// The first argument of this mode. ``Setup`` reads the others.
     package static let mode = "__guard"
+    /// The name under a ``Keeper``. One of the two has to outlive `pkill -9 latchctl`.
+    fileprivate static let keptName: String = "latch-guard"
 
     /// The settings from latchctl, passed as arguments.
     struct Setup {
@@ -18,8 +20,9 @@ package final class GuardProcess {
         var report: Int32
         var timing: GuardTiming
         var deadline: BootTime
-        /// The process group that gets the terminal back. 0: the command gets no terminal.
-        var terminalGroup: Int32
+        /// Whether guard and command stay in the process group of latchctl, under a ``Keeper``.
+        var sharesGroup: Bool
+        var signals: SignalState
         /// The words of the command to run in jeopardy. May be empty.
         var jeopardyCommand: [UnsafeMutablePointer<CChar>]
         var command: [UnsafeMutablePointer<CChar>]
@@ -30,7 +33,10 @@ package final class GuardProcess {
     private let setup: Setup
     private let timer: Int32
     private let signals: Int32
+    /// The pipe from the ``Keeper``. Negative: there is none.
+    private var keeper: Int32 = -1
     private var core: GuardCore
+    private var relay: SignalRelay = SignalRelay()
     private var lines = LineBuffer()
     /// The pid of the command. 0: not started, or already collected.
     private var command: Int32 = 0
@@ -74,10 +80,9 @@ package final class GuardProcess {
         sigprocmask(SIG_SETMASK, &all, nil)
         // If the guard is stopped when latchctl dies, SIGCONT lets it continue.
         _ = latchd_signal_at_parents_death(SIGCONT)
-        var children = sigset_t()
-        sigemptyset(&children)
-        sigaddset(&children, SIGCHLD)
-        signals = latchd_signal_descriptor(&children)
+        let heard: [Int32] = [SIGCHLD] + (setup.sharesGroup ? RunSignals.passed : [])
+        var set: sigset_t = SignalState.set(heard.map(SignalState.bit).reduce(0, |))
+        signals = latchd_signal_descriptor(&set)
         guard signals >= 0 else { throw .failed(.signals, errno: errno) }
         timer = latchd_boot_timer()
         guard timer >= 0 else { throw .failed(.timer, errno: errno) }
@@ -93,16 +98,24 @@ package final class GuardProcess {
     }
 
     private func run() throws(GuardReport) {
+        if setup.sharesGroup {
+            keeper = try Keeper.split(setup, signals: signals)
+            _ = latchd_set_name(Self.keptName)
+            _ = latchd_signal_at_parents_death(SIGCONT)
+            guard latchd_become_subreaper() == 0 else { throw .failed(.orphans, errno: errno) }
+        }
         try start()
         while !isFinished {
-            let wake = core.wake(after: .now)
+            let due: BootTime = core.wake(after: .now)
+            let wake: BootTime = min(due, relay.wake ?? due)
             _ = latchd_set_boot_timer(timer, UInt64(max(1, wake.nanoseconds)))
             wait()
             if isControlOpen { readControl() }
             reap()
             step(.tick)
+            for number in relay.takeDue(at: .now) { signalSharedGroup(number) }
         }
-        removeDeadlineFile()
+        if !isControlOpen { DeadlineFile.removeInherited() }
     }
 
     private func start() throws(GuardReport) {
@@ -112,34 +125,48 @@ package final class GuardProcess {
             isFinished = true
             return
         }
+        // The command has missed the signals so far, so they must be passed on.
+        while latchd_next_signal(signals) != 0 {}
         let (pid, error) = spawn(
-            setup.command, report: setup.report, takesTerminal: setup.terminalGroup != 0)
+            setup.command, report: setup.report, leadsGroup: !setup.sharesGroup)
         guard error == 0 else { throw .failed(.command, errno: error) }
         command = pid
         // If this fails, the trampoline's request to the kernel remains.
-        _ = latchd_kill_group_at_own_end(pid)
+        _ = latchd_kill_at_own_end(-pid)
+        if setup.sharesGroup { _ = latchd_kill_at_own_end(pid) }
         tell(.started(pid))
     }
 
     private func spawn(
-        _ words: [UnsafeMutablePointer<CChar>], report: Int32 = -1, takesTerminal: Bool = false
+        _ words: [UnsafeMutablePointer<CChar>], report: Int32 = -1, leadsGroup: Bool = true
     ) -> (pid: Int32, error: Int32) {
         let trampoline = Trampoline(
             guardID: getpid(), latestStart: core.latestStart, report: report,
-            takesTerminal: takesTerminal, command: words, isRehearsal: setup.isRehearsal)
+            command: words, isRehearsal: setup.isRehearsal)
         let kept = report >= 0 ? [report] : []
-        return Spawn(path: ownProgram, arguments: trampoline.arguments, kept: kept).start()
+        return Spawn(
+            path: ownProgram, arguments: trampoline.arguments, kept: kept, signals: setup.signals,
+            leadsGroup: leadsGroup
+        ).start()
     }
 
-    /// Waits until the timer fires, a child changes, or latchctl sends something.
+    /// Waits until the timer fires, a signal comes, or latchctl or the keeper sends something.
     private func wait() {
         var sources = [
             pollfd(fd: timer, events: Int16(POLLIN), revents: 0),
             pollfd(fd: signals, events: Int16(POLLIN), revents: 0),
+            pollfd(fd: keeper, events: Int16(POLLIN), revents: 0),
             pollfd(fd: setup.control, events: Int16(POLLIN), revents: 0),
         ]
-        poll(&sources, nfds_t(isControlOpen ? 3 : 2), -1)
-        while latchd_next_signal(signals) != 0 {}
+        poll(&sources, nfds_t(isControlOpen ? 4 : 3), -1)
+        while case let number = latchd_next_signal(signals), number != 0 {
+            relay.guardGot(number, at: .now)
+        }
+        var number: UInt8 = 0
+        while keeper >= 0, case let count = read(keeper, &number, 1), count >= 0 {
+            if count == 0 { Keeper.killAllAndExit(setup) }
+            relay.keeperGot(Int32(number), at: .now)
+        }
     }
 
     private func readControl() {
@@ -162,14 +189,6 @@ package final class GuardProcess {
     /// get its number. All other children are orphans, and are collected.
     private func reap() {
         guard command != 0 else { return }
-        var stopped = siginfo_t()
-        if setup.terminalGroup != 0,
-            waitid(P_PID, id_t(command), &stopped, WSTOPPED | WNOHANG) == 0,
-            stopped.si_signo == SIGCHLD
-        {
-            // No shell waits on this terminal that could continue the command.
-            step(.order(.signal(SIGCONT)))
-        }
         while true {
             var child = siginfo_t()
             guard waitid(P_ALL, 0, &child, WEXITED | WNOHANG | WNOWAIT) == 0,
@@ -192,7 +211,9 @@ package final class GuardProcess {
 
     private func perform(_ action: GuardCore.Action) {
         switch action {
-        case .signalGroup(let number): signalGroup(number)
+        case .signalGroup(let number):
+            signalGroup(number)
+            if setup.sharesGroup { relay.latchctlGot(number, at: .now) }
         case .signalAll(SIGKILL): killAll()
         case .signalAll(let number): signalAll(number)
         case .lookForLeft: step(.left(isAnyLeft()))
@@ -202,9 +223,20 @@ package final class GuardProcess {
         }
     }
 
-    /// Signals the command's group. The number is valid only until the command is collected.
+    /// Signals the group that the command leads, if any. The number is valid only until the command
+    /// is collected.
     private func signalGroup(_ number: Int32) {
         if command != 0 { killpg(command, number) }
+    }
+
+    /// Signals the command's processes in the caller's group, and none of the caller's.
+    private func signalSharedGroup(_ number: Int32) {
+        let group: Int32 = getpgrp()
+        look { [core] () throws(Descendants.Unreadable) in
+            try Descendants.signal([number], until: core.latestKill, onceIn: group) {
+                $0.group != group
+            }
+        }
     }
 
     /// Signals each process of the command once. Many programs give up their clean-up on a second
@@ -215,12 +247,15 @@ package final class GuardProcess {
         for number in numbers { signalGroup(number) }
         look { [command, core] () throws(Descendants.Unreadable) in
             // The search of `/proc` may take too long, so it has a limit.
-            try Descendants.signal(numbers, until: core.latestKill) { $0.group == command }
+            try Descendants.signal(numbers, until: core.latestKill, onceIn: getpgrp()) {
+                $0.group == command
+            }
         }
     }
 
     private func killAll() {
         signalGroup(SIGKILL)
+        if command != 0 { kill(command, SIGKILL) }
         look { [command] () throws(Descendants.Unreadable) in
             try Children.kill(but: command)
         }
@@ -269,23 +304,12 @@ package final class GuardProcess {
         unsetenv("LATCHD_EVENT")
     }
 
-    private func tell(_ report: GuardReport) {
-        // Give the terminal back first: after this report latchctl uses the terminal and ends the
-        // guard.
-        if report == .gone, setup.terminalGroup != 0 { Terminal.give(to: setup.terminalGroup) }
-        report.write(to: setup.report)
-    }
-
-    /// Removes the file in place of latchctl, if latchctl is gone.
-    private func removeDeadlineFile() {
-        guard !isControlOpen, let path = getenv(DeadlineFile.variable) else { return }
-        DeadlineFile.remove(String(cString: path))
-    }
+    private func tell(_ report: GuardReport) { report.write(to: setup.report) }
 }
 
 extension GuardProcess.Setup {
     /// The positions of the numbers. The words of the two commands follow them.
-    private static let numbers = 2..<11
+    private static let numbers = 2..<13
 
     init?(_ arguments: [UnsafeMutablePointer<CChar>]) {
         let texts = arguments.map { String(cString: $0) }
@@ -294,15 +318,16 @@ extension GuardProcess.Setup {
         guard values.count == Self.numbers.count else { return nil }
         let words = Array(arguments[Self.numbers.upperBound...])
         guard let count = Int(exactly: values[7]), (0..<words.count).contains(count),
-            let control = Int32(exactly: values[0]), let report = Int32(exactly: values[1]),
-            let terminal = Int32(exactly: values[6])
+            let control = Int32(exactly: values[0]), let report = Int32(exactly: values[1])
         else { return nil }
         self.init(
             control: control, report: report,
             timing: GuardTiming(
                 killGrace: .nanoseconds(values[3]), margin: .nanoseconds(values[4]),
                 jeopardyLead: .nanoseconds(values[5])),
-            deadline: BootTime(nanoseconds: values[2]), terminalGroup: terminal,
+            deadline: BootTime(nanoseconds: values[2]), sharesGroup: values[6] != 0,
+            signals: SignalState(
+                ignored: UInt64(bitPattern: values[9]), blocked: UInt64(bitPattern: values[10])),
             jeopardyCommand: Array(words[..<count]), command: Array(words[count...]),
             isRehearsal: values[8] != 0)
     }
@@ -311,10 +336,12 @@ extension GuardProcess.Setup {
     var arguments: [UnsafeMutablePointer<CChar>] {
         let values: [Int64] = [
             Int64(control), Int64(report), deadline.nanoseconds, timing.killGrace.nanoseconds,
-            timing.margin.nanoseconds, timing.jeopardyLead.nanoseconds, Int64(terminalGroup),
-            Int64(jeopardyCommand.count), isRehearsal ? 1 : 0,
+            timing.margin.nanoseconds, timing.jeopardyLead.nanoseconds, sharesGroup ? 1 : 0,
+            Int64(jeopardyCommand.count), isRehearsal ? 1 : 0, Int64(bitPattern: signals.ignored),
+            Int64(bitPattern: signals.blocked),
         ]
-        return [cString("latchctl"), cString(GuardProcess.mode)] + values.map { cString("\($0)") }
+        let name: String = sharesGroup ? GuardProcess.keptName : "latchctl"
+        return [cString(name), cString(GuardProcess.mode)] + values.map { cString("\($0)") }
             + jeopardyCommand + command
     }
 }

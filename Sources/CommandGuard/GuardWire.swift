@@ -72,6 +72,8 @@ enum GuardNeed: String, CaseIterable, Sendable {
     case descriptors
     /// Start the command.
     case command
+    /// Start the ``Keeper``.
+    case keeper
 
     /// The end of the sentence "the guard of the command cannot …".
     var words: String {
@@ -82,6 +84,7 @@ enum GuardNeed: String, CaseIterable, Sendable {
         case .processes: "read /proc"
         case .descriptors: "open a process (pidfd_open)"
         case .command: "start a process (posix_spawn)"
+        case .keeper: "start a process (fork)"
         }
     }
 
@@ -94,7 +97,7 @@ enum GuardNeed: String, CaseIterable, Sendable {
 /// A message from the guard to latchctl: one line in a pipe. If the pipe ends without
 /// ``GuardReport/gone``, the guard has died.
 enum GuardReport: Error, Hashable {
-    /// The command runs. The number is its pid and that of its process group.
+    /// The command runs. The number is its pid.
     case started(Int32)
     /// The command could not be started, because this feature failed.
     case failed(GuardNeed, errno: Int32)

@@ -305,8 +305,11 @@ struct RunCore {
         case .ending(.told), .ending(.orphaned): return []
         case .exited(let how):
             end = how
-            // A command that has outlived the time of such a drain has not ended because of it.
-            if isCalledOff, let moment = drainEnd, moment <= now { drainEnd = nil }
+            // A command that has outlived the time of such a drain keeps its own code. But it may
+            // have ended because of the SIGTERM, so a service starts again.
+            if isCalledOff, !rules.isRetried, let moment = drainEnd, moment <= now {
+                drainEnd = nil
+            }
             lingeringAt = max(now, drainEnd ?? now) + rules.budget.killGrace + Silence.patience
             return []
         case .gone: return finish(conclusion)
@@ -315,7 +318,10 @@ struct RunCore {
 
     /// The result of the attempt, once no process is left.
     private var conclusion: RunEnd {
-        if let failure { return .failed(failure) }
+        if let failure {
+            let isCutShort: Bool = isStarted && (end == nil || loss != nil || drainEnd != nil)
+            return rules.isRetried && isCutShort ? .lost(failure) : .failed(failure)
+        }
         if let obstacle { return .notExecuted(obstacle) }
         if let loss { return .lost(loss) }
         // latchctl killed the command itself, after the guard was late.

@@ -74,6 +74,14 @@ package struct RunRules: Sendable {
         self.isRetried = isRetried
     }
 
+    /// Whether to wait for a holder that may make a missing command. A preemptor would end that
+    /// holder, and a term would use up the interval.
+    var waitsForCommand: Bool { minimumInterval == .zero && mode.preempt == nil }
+
+    /// Whether that wait may be in the queue. A waiting group holds latches, and a waiting service
+    /// gets hand-overs.
+    var queuesWithoutCommand: Bool { isOnlyIfFree || mode.also.isEmpty && !isRetried }
+
     /// Returns the pause before the next attempt. Nil: there is no further attempt.
     ///
     /// - Parameters:

@@ -23,12 +23,12 @@ package final class RunSession {
     private let cluster: LatchCluster
     private let inputs: Inputs
     private let output: Inputs.Continuation
-    private let signals: RunSignals
     /// Nil if no folder takes it.
     private var file: DeadlineFile?
     private var attempt = 0
     private var core: RunCore
     private var link: GuardLink?
+    private var terminal: Terminal?
     private var isBlind = false
     /// The result of the last attempt, if the cluster refused it.
     private var refusal: RunEnd?
@@ -47,7 +47,7 @@ package final class RunSession {
         self.cluster = cluster
         let (inputs, output) = Inputs.makeStream()
         (self.inputs, self.output) = (inputs, output)
-        signals = RunSignals { output.yield(Event(attempt: Self.anyAttempt, input: .signal($0))) }
+        try RunSignals.listen { output.yield(Event(attempt: Self.anyAttempt, input: .signal($0))) }
         core = RunCore(rules: plan.rules, waitUntil: nil)
         // If the guard is killed, its children become children of this process.
         guard latchd_become_subreaper() == 0 else {
@@ -72,9 +72,10 @@ package final class RunSession {
         var course = makeCourse()
         let end: RunEnd
         do {
-            let obstacle = try await findObstacle()
-            // `--wait` counts from the first request.
-            if obstacle == nil { course = makeCourse() }
+            let found: RunEnd? = try await rehearse()
+            // `--wait` does not count the rehearsal.
+            course = makeCourse()
+            let obstacle: RunEnd? = try await outwait(found, in: course)
             end = try await repeatAttempts(&course, obstacle: obstacle)
         } catch {
             end = .interrupted(error.number)
@@ -105,7 +106,7 @@ package final class RunSession {
                 plan.tell(end, "trying again")
                 if case .refused = end { refusal = end } else { refusal = nil }
                 try await wait { _ = try? await Task.sleep(for: pause) }
-                let obstacle = try await findObstacle()
+                let obstacle = try await outwait(try await rehearse(), in: course)
                 step = obstacle.map { course.ended(.init(end: $0), at: .now) } ?? .attempt(.usual)
             case .readHistory(let pause):
                 let history = try await wait { [reader] in
@@ -129,7 +130,7 @@ package final class RunSession {
             return await work()
         }
         defer { task.cancel() }
-        for await event in inputs {
+        for await event in inputs where !collectsOrphans(at: event) {
             if case .signal(let signal) = event.input, RunCore.endingSignals.contains(signal) {
                 throw Interruption(number: signal)
             }
@@ -138,21 +139,44 @@ package final class RunSession {
         return await task.value
     }
 
+    /// Collects ended children other than the guard, as process 1 of a container has to. Returns
+    /// whether the event was only the signal for that.
+    private func collectsOrphans(at event: Event) -> Bool {
+        guard event.input == .signal(SIGCHLD) else { return false }
+        _ = try? Children.living(but: link?.pid ?? 0)
+        return true
+    }
+
     // MARK: Before a request
 
     private var reader: Entrant {
         Entrant(plan, rules: plan.rules, cluster: cluster, held: held) { _ in }
     }
 
-    /// Returns the reason not to ask for the latch, or nil.
-    private func findObstacle() async throws(Interruption) -> RunEnd? {
-        guard let obstacle = try await rehearse() else { return nil }
-        guard plan.rules.minimumInterval == .zero else { return obstacle }
-        // A holder may still make the command, or may have just made it.
-        switch try await wait(for: { [reader] in await reader.isFree() }) {
-        case .success(let isFree): return isFree ? try await rehearse() : nil
-        case .failure(let refused): return refused.isWorthRetrying ? refused.end : nil
-        }
+    /// Returns the reason not to ask for the latch, or nil. A holder may still make the command, so
+    /// the finding of a rehearsal is final only when the latch is free.
+    private func outwait(
+        _ finding: RunEnd?, in course: RunCourse
+    ) async throws(Interruption) -> RunEnd? {
+        guard let finding, plan.rules.waitsForCommand else { return finding }
+        var isTold: Bool = false
+        repeat {
+            switch try await wait(for: { [reader] in await reader.isFree() }) {
+            case .success(true): return try await rehearse()
+            case .failure(let refused) where refused.isWorthRetrying: return refused.end
+            case .failure: return plan.rules.queuesWithoutCommand ? nil : finding
+            case .success(false): if plan.rules.queuesWithoutCommand { return nil }
+            }
+            if !isTold {
+                plan.tell(finding, nil)
+                plan.say("waiting outside the queue until the command can start")
+            }
+            isTold = true
+            let left: Duration = course.waitUntil(at: .now).map { $0 - .now } ?? .seconds(1)
+            guard left > .zero else { return .notInTime }
+            try await wait { _ = try? await Task.sleep(for: min(left, .seconds(1))) }
+        } while try await rehearse() != nil
+        return nil
     }
 
     private func rehearse() async throws(Interruption) -> RunEnd? {
@@ -162,14 +186,15 @@ package final class RunSession {
         do {
             plan.inherited.closeOthersOnExec()
             link = try GuardLink(
-                timing: Rehearsal.timing, deadline: grant.deadline, terminalGroup: 0,
+                timing: Rehearsal.timing, deadline: grant.deadline, sharesGroup: false,
                 jeopardyCommand: [], command: plan.command,
                 environment: plan.variables(grant, deadlineFile: file?.path),
-                defaultSignals: signals.defaults, isRehearsal: true)
+                signals: .inherited, isRehearsal: true)
         } catch {
             return .failed(error.message)
         }
-        defer { link.end() }
+        self.link = link
+        defer { self.link.take()?.end() }
         return try await wait { [reports = link.reports] in await Rehearsal.obstacle(in: reports) }
     }
 
@@ -192,8 +217,8 @@ package final class RunSession {
         var end = await follow()
         ticking.cancel()
         joining.cancel()
-        link?.end()
-        link = nil
+        link.take()?.end()
+        terminal.take()?.reclaim()
         if end == .notInTime {
             end = await endWait(joining)
         } else {
@@ -257,6 +282,8 @@ package final class RunSession {
         for await event in inputs
         where event.attempt == attempt || event.attempt == Self.anyAttempt {
             link?.keepRunning()
+            if collectsOrphans(at: event) { continue }
+            if case .report(.exited) = event.input { RunSignals.noteAnswer() }
             var open = core.handle(event.input, at: .now)[...]
             while let action = open.popFirst() {
                 if case .finish(let end) = action { return end }
@@ -291,13 +318,15 @@ package final class RunSession {
             return [.report(.late), .report(.gone)]
         }
         plan.say(holdingText(grant.parts, mode: plan.rules.mode, slots: plan.rules.slots))
+        // A terminal knows a job by its process group, so there the command stays in the caller's.
+        terminal = Terminal()
         do {
             plan.inherited.closeOthersOnExec()
             let link = try GuardLink(
                 timing: timing, deadline: grant.deadline,
-                terminalGroup: Self.ownTerminalGroup(), jeopardyCommand: plan.jeopardyCommand,
+                sharesGroup: terminal != nil, jeopardyCommand: plan.jeopardyCommand,
                 command: plan.command, environment: plan.variables(grant, deadlineFile: file?.path),
-                defaultSignals: signals.defaults)
+                signals: .inherited)
             self.link = link
             let number = attempt
             Task { [output, reports = link.reports] in
@@ -312,12 +341,6 @@ package final class RunSession {
         } catch {
             return [.notStarted(error.message)]
         }
-    }
-
-    /// Returns the process group of latchctl if it owns the terminal, else 0.
-    private static func ownTerminalGroup() -> Int32 {
-        let group = getpgrp()
-        return isatty(0) == 1 && tcgetpgrp(0) == group ? group : 0
     }
 
     private func publish(_ grant: RunGrant) {

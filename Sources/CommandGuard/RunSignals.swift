@@ -1,24 +1,90 @@
+import CProcess
 import Dispatch
 import Foundation
+import Synchronization
 
-/// The signals that `latchctl run` passes on to its command.
-package struct RunSignals {
+/// The signals that `latchctl run` gets.
+package enum RunSignals {
+    /// latchctl passes these on to its command.
     static let passed = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH]
 
-    /// The signals that get their default action in the command: SIGPIPE, and those of ``passed``
-    /// that the parent process did not ignore. The command then starts as under a shell, and
-    /// `nohup` still works.
-    let defaults: [Int32]
+    /// The handler's end of a pipe.
+    private static let pipe: Atomic<Int32> = Atomic(-1)
+    /// The signals that the caller has probably got too.
+    private static let shared: Atomic<UInt64> = Atomic(0)
+    /// The signals of ``shared`` that no command has answered.
+    private static let unanswered: Atomic<UInt64> = Atomic(0)
+    /// Whether Ctrl-C has reached the caller too, such as a script.
+    private static let isCallerInterrupted: Atomic<Bool> = Atomic(false)
+    private static let continued: Atomic<Int> = Atomic(0)
 
-    /// Handles the signals, and passes each to `output`. Ignores SIGPIPE, so that latchctl
-    /// continues when the reader of standard error is gone. Resets SIGCHLD, so that latchctl hears
-    /// the end of its children.
-    init(_ output: @escaping @Sendable (Int32) -> Void) {
+    /// How often this process was continued after a stop.
+    static var continuations: Int { continued.load(ordering: .relaxed) }
+
+    /// Gives `output` each SIGCHLD, and those of ``passed`` that are not ignored. Ignores
+    /// SIGPIPE, so that latchctl continues when the reader of standard error is gone.
+    static func listen(_ output: @escaping @Sendable (Int32) -> Void) throws(RunFailure) {
+        let ends: (read: Int32, write: Int32) = try GuardLink.pipe()
+        _ = fcntl(ends.write, F_SETFL, O_NONBLOCK)
+        // The handler must not be the first to use a variable, because that takes a lock.
+        pipe.store(ends.write, ordering: .relaxed)
+        shared.store(0, ordering: .relaxed)
+        unanswered.store(0, ordering: .relaxed)
+        isCallerInterrupted.store(false, ordering: .relaxed)
+        continued.store(0, ordering: .relaxed)
         signal(SIGPIPE, SIG_IGN)
-        signal(SIGCHLD, SIG_DFL)
-        let heard = Self.passed.filter { !Self.isIgnored($0) }
-        defaults = heard + [SIGPIPE]
-        for number in heard { Self.handle(number) { output(number) } }
+        var action: sigaction = sigaction()
+        action.sa_flags = SA_SIGINFO | SA_RESTART
+        action.__sigaction_handler.sa_sigaction = { number, info, _ in
+            RunSignals.note(number, from: latchd_signal_sender(info))
+        }
+        let heard: [Int32] = (passed + [SIGCONT]).filter { !isIgnored($0) } + [SIGCHLD]
+        for number in heard { sigaction(number, &action, nil) }
+        Thread.detachNewThread {
+            // All other threads may block them.
+            var set: sigset_t = SignalState.set(heard.map(SignalState.bit).reduce(0, |))
+            pthread_sigmask(SIG_UNBLOCK, &set, nil)
+            var number: Int32 = 0
+            while read(ends.read, &number, 4) == 4 { output(number) }
+        }
+    }
+
+    /// Runs in the handler. A parent that has sent the signal itself expects an exit code.
+    private static func note(_ number: Int32, from sender: Int32) {
+        if number == SIGCONT {
+            continued.add(1, ordering: .relaxed)
+            return
+        }
+        if sender < 0 || number == SIGINT && sender != getppid() {
+            shared.bitwiseOr(SignalState.bit(number), ordering: .relaxed)
+            unanswered.bitwiseOr(SignalState.bit(number), ordering: .relaxed)
+        }
+        let before: Int32 = errno
+        if number == SIGINT, sender < 0, getpgid(getppid()) == getpgrp(), getpgrp() != getpid() {
+            isCallerInterrupted.store(true, ordering: .relaxed)
+        }
+        var message: Int32 = number
+        _ = write(pipe.load(ordering: .relaxed), &message, 4)
+        errno = before
+    }
+
+    /// Notes that the command has ended. Its result answers all signals so far, but it does not
+    /// decide for an interrupted script.
+    static func noteAnswer() {
+        if !isCallerInterrupted.load(ordering: .relaxed) { unanswered.store(0, ordering: .relaxed) }
+    }
+
+    /// Ends this process by the signal that `code` stands for, if the caller got that signal too. A
+    /// shell goes on with its script after Ctrl-C, unless its child has died of it.
+    package static func dieIfInterrupted(code: Int32) {
+        if unanswered.load(ordering: .relaxed) & SignalState.bit(SIGINT) != 0 {
+            latchd_die_by(SIGINT)
+        }
+        let number: Int32 = code - 128
+        guard RunCore.endingSignals.contains(number),
+            shared.load(ordering: .relaxed) & SignalState.bit(number) != 0
+        else { return }
+        latchd_die_by(number)
     }
 
     /// Calls `handler` for every signal with this number, until the process ends. A signal keeps

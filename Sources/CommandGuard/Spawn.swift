@@ -4,8 +4,8 @@ import Foundation
 
 /// Starts one process with `posix_spawn`.
 ///
-/// swift-subprocess does not fit. The guard needs two more pipes beside the standard streams, an
-/// empty signal mask, and default signal actions. The code must also work in a process with one
+/// swift-subprocess does not fit. The guard needs two more pipes beside the standard streams, a
+/// signal mask, and default signal actions. The code must also work in a process with one
 /// thread and without Swift concurrency.
 struct Spawn {
     /// The path of the program. PATH is not searched.
@@ -13,13 +13,14 @@ struct Spawn {
     let arguments: [UnsafeMutablePointer<CChar>]
     /// The descriptors that stay open in the new process, with the same numbers.
     var kept: [Int32] = []
-    /// The signals that get their default action in the new process.
-    var defaultSignals: [Int32] = []
+    /// The new process ignores a signal only if this process does so too.
+    var signals: SignalState = SignalState()
+    /// Whether the new process leads a new process group.
+    var leadsGroup: Bool = true
     /// The variables to add to the environment of this process.
     var environment: [String: String] = [:]
 
-    /// Starts the process. It leads a new process group and blocks no signal. Returns its pid, and
-    /// 0 or the error.
+    /// Starts the process. Returns its pid, and 0 or the error.
     func start() -> (pid: Int32, error: Int32) {
         var attributes = posix_spawnattr_t()
         var actions = posix_spawn_file_actions_t()
@@ -33,15 +34,13 @@ struct Spawn {
         for descriptor in kept {
             posix_spawn_file_actions_adddup2(&actions, descriptor, descriptor)
         }
-        var none = sigset_t()
-        sigemptyset(&none)
-        var defaults = sigset_t()
-        sigemptyset(&defaults)
-        for signal in defaultSignals { sigaddset(&defaults, signal) }
-        posix_spawnattr_setsigmask(&attributes, &none)
+        var blocked: sigset_t = SignalState.set(signals.blocked)
+        var defaults: sigset_t = SignalState.set(~signals.ignored)
+        posix_spawnattr_setsigmask(&attributes, &blocked)
         posix_spawnattr_setsigdefault(&attributes, &defaults)
         posix_spawnattr_setpgroup(&attributes, 0)
-        let flags = POSIX_SPAWN_SETPGROUP | POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF
+        let group: Int32 = leadsGroup ? POSIX_SPAWN_SETPGROUP : 0
+        let flags = group | POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF
         posix_spawnattr_setflags(&attributes, Int16(flags))
         var pid: pid_t = 0
         let terminated: [UnsafeMutablePointer<CChar>?] = arguments + [nil]

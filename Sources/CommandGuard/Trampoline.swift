@@ -14,7 +14,6 @@ package struct Trampoline {
     var latestStart: BootTime
     /// The descriptor for the report that the command did not start. Negative: no report.
     var report: Int32
-    var takesTerminal: Bool
     var command: [UnsafeMutablePointer<CChar>]
     /// Whether to check the command instead of executing it. See ``Rehearsal``.
     var isRehearsal: Bool = false
@@ -36,7 +35,6 @@ package struct Trampoline {
             if let obstacle = Program.obstacle(to: Program.bytes(command[0])) { fail(obstacle) }
             exit(0)
         }
-        if takesTerminal { Terminal.give(to: getpid()) }
         let words: [UnsafeMutablePointer<CChar>?] = command + [nil]
         // Check this last. The process may have been stopped until now, perhaps together with its
         // guard, and the latch may be lost.
@@ -64,7 +62,7 @@ package struct Trampoline {
 
 extension Trampoline {
     /// The positions of the numbers. The command follows them.
-    private static let numbers = 2..<7
+    private static let numbers = 2..<6
 
     init?(_ arguments: [UnsafeMutablePointer<CChar>]) {
         guard arguments.count > Self.numbers.upperBound else { return nil }
@@ -74,24 +72,15 @@ extension Trampoline {
         else { return nil }
         self.init(
             guardID: guardID, latestStart: BootTime(nanoseconds: values[1]), report: report,
-            takesTerminal: values[3] == 1, command: Array(arguments[Self.numbers.upperBound...]),
-            isRehearsal: values[4] != 0)
+            command: Array(arguments[Self.numbers.upperBound...]),
+            isRehearsal: values[3] != 0)
     }
 
     /// The arguments that ``init(_:)`` reads.
     var arguments: [UnsafeMutablePointer<CChar>] {
         let values: [Int64] = [
-            Int64(guardID), latestStart.nanoseconds, Int64(report), takesTerminal ? 1 : 0,
-            isRehearsal ? 1 : 0,
+            Int64(guardID), latestStart.nanoseconds, Int64(report), isRehearsal ? 1 : 0,
         ]
         return [cString("latchctl"), cString(Self.mode)] + values.map { cString("\($0)") } + command
-    }
-}
-
-/// The terminal at standard input.
-enum Terminal {
-    /// Makes a process group the foreground group of the terminal.
-    static func give(to group: Int32) {
-        Console.withoutStopping { tcsetpgrp(0, group) }
     }
 }

@@ -13,10 +13,12 @@ struct Hold: AsyncParsableCommand {
             holder gets a larger token: send the token to the protected resource, which must refuse smaller ones.
 
             With --http, latchctl answers HTTP requests. / tells as JSON who holds the latch, and the token and \
-            remaining time of its own grant. /leader gives 200 only while this process certainly holds, else 503.
+            remaining time of its own grant. /leader gives 200 only while this process certainly holds, else 503. \
+            After a signal it answers 503, and leaves when the reported time is over, or at a second signal.
 
             At a drain, latchctl prints DRAINING: stop the work, and then end latchctl. With --http it answers 503, \
-            releases the latch within a TTL, and waits again unless it was evicted.
+            releases the latch within a TTL, and waits again unless it was evicted. A preemptor takes the latch only \
+            from a hold with --http, --priority or --preempt.
 
             Examples:
               latchctl hold nightly-report
@@ -65,13 +67,63 @@ struct Hold: AsyncParsableCommand {
     }
 
     func run() async throws {
-        let interrupts = Interrupts()
+        let interrupts = Interrupts(tolerating: http == nil ? 1 : 2)
         let participant = participant.makeName()
         // A port that is in use must not cost another participant the latch, so listen first.
         let site = try await listen()
         defer { Console.finishMentions(within: 1) }
         try await cluster.withCluster { cluster in
-            while try await takePart(in: cluster, as: participant, site, interrupts) {}
+            while interrupts.seen == 0,
+                try await takePart(in: cluster, as: participant, site, interrupts)
+            {}
+        }
+        if interrupts.seen > 1 { throw ExitCode(Exit.interrupted) }
+    }
+
+    /// Only `--http` ends the user's work.
+    var mode: ParticipationMode {
+        var mode: ParticipationMode = modes.mode
+        mode.endsWork = http != nil
+        return mode
+    }
+
+    /// Returns the place. Nil if a signal came first: a program that is leaving asks for nothing.
+    private func join(
+        _ cluster: LatchCluster, as participant: String, _ interrupts: Interrupts
+    ) async throws -> LatchHold? {
+        let joining: Task<LatchHold, any Error> = Task {
+            try await cluster.hold(
+                latch.name, namespace: latch.namespace, participant: participant,
+                ttl: ttl.duration, isOnlyIfFree: false, slots: holding.slots, mode: mode)
+        }
+        let hold: LatchHold? = try await interrupts.run {
+            try await withTaskCancellationHandler {
+                try await joining.value
+            } onCancel: {
+                joining.cancel()
+            }
+        }
+        if hold == nil, let late = try? await joining.value { try await leave(late) }
+        return hold
+    }
+
+    /// Waits until no answer of `site` promises the latch, or until a second signal.
+    private func keepPromises(
+        of site: HoldSite?, _ hold: LatchHold, _ interrupts: Interrupts
+    ) async throws {
+        guard let end = site?.withdraw(), end > .now else { return }
+        if hold.grant != nil, !telling.quiet {
+            Console.mention(
+                "latchctl: /leader answers 503; leaving in \(readable(end - .now)), or at a second signal"
+            )
+        }
+        try await interrupts.run(beyond: 1) { () async -> Void? in
+            while .now < end, !Task.isCancelled {
+                // After a hand-over it has nothing to keep.
+                if case .queued = hold.state { break }
+                try? await Task.sleep(until: min(end, .now + .milliseconds(50)))
+            }
+            return nil
         }
     }
 
@@ -80,11 +132,10 @@ struct Hold: AsyncParsableCommand {
         in cluster: LatchCluster, as participant: String, _ site: HoldSite?,
         _ interrupts: Interrupts
     ) async throws -> Bool {
-        let hold = try await reportingSilence(of: nil) {
-            try await cluster.hold(
-                latch.name, namespace: latch.namespace, participant: participant,
-                ttl: ttl.duration, isOnlyIfFree: false, slots: holding.slots, mode: modes.mode)
+        let place: LatchHold? = try await reportingSilence(of: nil) {
+            try await join(cluster, as: participant, interrupts)
         }
+        guard let hold = place else { return false }
         let showing = site?.show(hold, on: cluster)
         defer { showing?.cancel() }
         say(
@@ -94,6 +145,7 @@ struct Hold: AsyncParsableCommand {
             try await interrupts.run { await report(hold) }
         }
         guard let (reason, grant) = end, reason != .resigned else {
+            try await keepPromises(of: site, hold, interrupts)
             try await leave(hold)
             guard let drain = end?.grant?.drain else { return false }
             guard drain.kind == .eviction else { return true }
@@ -113,6 +165,7 @@ struct Hold: AsyncParsableCommand {
         } else if grant != nil, reason == .preempted || !modes.also.isEmpty {
             // The cluster keeps these latches closed until the release, to prevent an overlap.
             try await interrupts.run { try? await Task.sleep(until: deadline) }
+            try await keepPromises(of: site, hold, interrupts)
         }
         // The lease of a lost hold ends after its TTL at the latest.
         try? await hold.leave()

@@ -12,6 +12,10 @@ import Synchronization
 final class HoldSite: Sendable {
     private struct State {
         var hold: LatchHold?
+        /// Whether the answers promise nothing more, because the hold is about to leave.
+        var isLeaving: Bool = false
+        /// No answer has promised the latch beyond this moment.
+        var promised: ContinuousClock.Instant = .now
         /// The newest observed state of the latch. Nil while no node reports it.
         var latch: LatchInfo?
         /// The error that has ended the observation. Nil after the next observed state.
@@ -66,7 +70,7 @@ final class HoldSite: Sendable {
 
     /// Shows `hold` from now on, and observes its latch until the task is cancelled.
     func show(_ hold: LatchHold, on cluster: LatchCluster) -> Task<Void, Never> {
-        state.withLock { $0.hold = hold }
+        state.withLock { ($0.hold, $0.isLeaving) = (hold, false) }
         return Task {
             repeat {
                 do {
@@ -79,6 +83,22 @@ final class HoldSite: Sendable {
                 }
                 // A missing right may come back.
             } while (try? await Task.sleep(for: .seconds(1))) != nil
+        }
+    }
+
+    /// Answers 503 from now on. Returns the moment at which all its promises are over.
+    func withdraw() -> ContinuousClock.Instant {
+        state.withLock { state in
+            state.isLeaving = true
+            return state.promised
+        }
+    }
+
+    /// Notes a promise. Returns false if it must not be made.
+    private func promise(_ remaining: Duration) -> Bool {
+        state.withLock { state in
+            if !state.isLeaving { state.promised = max(state.promised, .now + remaining) }
+            return !state.isLeaving
         }
     }
 
@@ -107,7 +127,7 @@ final class HoldSite: Sendable {
         // Read the time first: after the signal of a drain, no answer may promise a later deadline.
         let own = hold?.grant
         let remaining = own?.remaining ?? .zero
-        let grant = own?.isDraining == false ? own : nil
+        let grant = own?.isDraining == false && promise(remaining) ? own : nil
         let status: HTTPResponseStatus = path == "/" || grant != nil ? .ok : .serviceUnavailable
         guard let hold, !hasForeignHost(request) else { return (status, ["holding": grant != nil]) }
         // The observed state may still name this participant after the end of its grant.

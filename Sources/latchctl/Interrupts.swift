@@ -8,9 +8,17 @@ import Synchronization
 final class Interrupts: Sendable {
     private let output = Mutex<AsyncStream<Void>.Continuation?>(nil)
     private let count = Atomic(0)
+    /// The number of signals that do not end the process.
+    private let tolerated: Int
+
+    /// The number of signals so far.
+    var seen: Int { count.load(ordering: .relaxed) }
 
     /// The handlers keep this object alive until the process ends.
-    init() {
+    init(tolerating tolerated: Int = 1) {
+        self.tolerated = tolerated
+        // The kernel then collects the orphans that process 1 of a container inherits.
+        signal(SIGCHLD, SIG_IGN)
         // SIGTTOU would stop a background job that writes to its terminal, and it would lose its
         // latch.
         signal(SIGTTOU, SIG_IGN)
@@ -21,23 +29,23 @@ final class Interrupts: Sendable {
     }
 
     private func note(_ number: Int32) {
-        let seen = count.add(1, ordering: .relaxed).newValue
-        if seen > 1, number != SIGHUP { exit(Exit.interrupted) }
+        if number == SIGHUP, seen > 0 { return }
+        if count.add(1, ordering: .relaxed).newValue > tolerated { exit(Exit.interrupted) }
         output.withLock { $0 }?.yield()
     }
 
-    /// Runs `work` until it ends or a signal has arrived. Returns nil after a signal.
+    /// Runs `work` until it ends or more than `limit` signals have come. Signals give nil.
     @discardableResult
     func run<Result: Sendable>(
-        _ work: @escaping @Sendable () async throws -> Result?
+        beyond limit: Int = 0, _ work: @escaping @Sendable () async throws -> Result?
     ) async throws -> Result? {
         // The cancellation of its reader ends a stream, so each call has its own.
         let (stream, signals) = AsyncStream<Void>.makeStream()
         output.withLock { $0 = signals }
-        if count.load(ordering: .relaxed) > 0 { signals.yield() }
+        signals.yield()
         return try await withThrowingTaskGroup(of: Result?.self) { group in
             group.addTask {
-                for await _ in stream { break }
+                for await _ in stream where self.seen > limit { break }
                 return nil
             }
             group.addTask(operation: work)

@@ -39,6 +39,7 @@ enum Main {
         // Open the standard streams that are closed. Otherwise a connection could get one of their
         // numbers, and receive the messages for the user.
         for _ in closedStreams { _ = open("/dev/null", O_RDWR) }
+        _ = SignalState.inherited
         let isDone = DispatchSemaphore(value: 0)
         Task.detached {
             await run(words)

@@ -22,6 +22,9 @@ struct ModeOptions: ParsableArguments {
     @Flag(help: "Ask a holder of lower priority to finish its work and release the latch.")
     var preempt = false
 
+    @Flag(help: "Refuse preemption: a waiter with --preempt has to wait for the release.")
+    var noPreempt: Bool = false
+
     @Option(
         help: ArgumentHelp(
             "The time that --preempt gives the holder, 1ms to 24h. Default: 30s.",
@@ -32,7 +35,8 @@ struct ModeOptions: ParsableArguments {
     var mode: ParticipationMode {
         ParticipationMode(
             shared: shared, priority: Int(priority),
-            preempt: preempt ? drain?.duration ?? LatchCluster.defaultDrain : nil, also: also)
+            preempt: preempt ? drain?.duration ?? LatchCluster.defaultDrain : nil, also: also,
+            preemptible: !noPreempt)
     }
 
     /// Throws if the options make no sense together with the others of the verb.

@@ -9,7 +9,7 @@ struct Run: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Runs a command while it holds a latch, and never longer.",
         discussion: """
-            latchctl waits for the latch, and then runs the command without a shell, in its own process group. It \
+            latchctl waits for the latch, and then runs the command without a shell. It \
             renews its lease while the command runs, and leaves the latch at the end. If the latch is lost, all \
             processes of the command get SIGTERM and then SIGKILL. They end before another participant can hold the \
             latch. A second process, the guard, does this too, even if latchctl is stopped \
@@ -23,7 +23,7 @@ struct Run: AsyncParsableCommand {
 
             An operator (handover --drain, evict --drain) or a waiter with --preempt may ask the holder to drain. The \
             command then gets SIGTERM, and latchctl keeps the latch until the command has ended. If that takes longer \
-            than the drain, the latch is lost.
+            than the drain, the latch is lost. Give --no-preempt to a job that must finish.
 
             With --slots, that many commands run at once, each in its own slot from 0 up. Each slot has its own tokens.
 
@@ -33,20 +33,23 @@ struct Run: AsyncParsableCommand {
             waits for the end of the interval. latchctl checks the command before it asks for the latch, so a machine \
             that cannot run it leaves the interval to the others.
 
-            latchctl passes the signals HUP, INT, QUIT, TERM, USR1, USR2 and WINCH on to the command's process group. \
+            latchctl passes the signals HUP, INT, QUIT, TERM, USR1, USR2 and WINCH on to the command. \
             While it waits for the latch, the first four end latchctl. When the command ends, latchctl also ends the \
             processes that the command has left behind.
 
+            On a terminal the command is part of the caller's job, as under flock. Ctrl-Z stops the renewals too, so \
+            a job that stays stopped loses its latch. Without a terminal the command has its own process group.
+
             Examples:
-              latchctl run nightly-report -- /usr/local/bin/report --all
+              latchctl run --no-preempt nightly-report -- /usr/local/bin/report --all
               latchctl run --retry --ttl 5s worker -- ./worker --queue mail
-              latchctl run --if-free backup -- rsync -a /srv /backup
-              latchctl run --if-free --min-interval 23h --conflict-exit-code 0 --quiet report -- ./report
+              latchctl run --no-preempt --if-free backup -- rsync -a /srv /backup
+              latchctl run --no-preempt --if-free --min-interval 23h --conflict-exit-code 0 --quiet report -- ./report
               latchctl run --slots 3 shards -- sh -c './worker --shard "$LATCHD_SLOT"'
               latchctl run --retry --priority 10 --preempt worker -- ./worker
-              latchctl run accounts --also invoices -- ./settle
-              latchctl run --shared catalog -- ./export
-              latchctl run --wait 30s migrate -- sh -c './migrate --fence "$LATCHD_FENCING_TOKEN"'
+              latchctl run --no-preempt accounts --also invoices -- ./settle
+              latchctl run --no-preempt --shared catalog -- ./export
+              latchctl run --no-preempt --wait 30s migrate -- sh -c './migrate --fence "$LATCHD_FENCING_TOKEN"'
               latchctl run --on-jeopardy 'pkill -USR1 -f ./worker' worker -- ./worker
 
             Exit codes: the code of the command, or 128 plus the number of the signal that ended the command or the \
@@ -133,6 +136,7 @@ struct Run: AsyncParsableCommand {
             isOnlyIfFree: ifFree || !isWaiting, isRetried: retry)
         rules.slots = holding.slots
         rules.mode = modes.mode
+        rules.mode.endsWork = true
         rules.minimumInterval = minInterval?.duration ?? .zero
         rules.conflictCode = conflictExitCode
         return rules
@@ -168,6 +172,7 @@ struct Run: AsyncParsableCommand {
     func run() async throws {
         let code = await runCommand()
         Console.finishMentions(within: 1)
+        RunSignals.dieIfInterrupted(code: code)
         throw ExitCode(code)
     }
 

@@ -43,6 +43,7 @@ struct Server: Service {
     /// - Throws: `StartFailure` with the exit status of the process.
     func runUntilSignal() async throws {
         var server = self
+        Signals.leaveChildrenToKernel()
         if development == nil { server.hangups = Signals.ignoreAllButEnding(logger) }
         DescriptorLimit.raise(toServe: configuration.tuning.limits.clientConnections, logger)
         let group = ServiceGroup(

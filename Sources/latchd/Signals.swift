@@ -39,6 +39,12 @@ enum Signals {
         return hangups
     }
 
+    /// Lets the kernel collect ended children. The node starts none, but process 1 gets orphans.
+    static func leaveChildrenToKernel() {
+        signal(SIGCHLD, SIG_IGN)
+        while waitpid(-1, nil, WNOHANG) > 0 {}
+    }
+
     /// Calls `handler` after each signal, until the process ends.
     private static func handle(_ number: Int32, _ handler: @escaping @Sendable () -> Void) {
         let source = DispatchSource.makeSignalSource(signal: number, queue: .global())

@@ -13,6 +13,9 @@ struct AccessStoryTests {
     func story() async throws {
         try await TestCluster.withCertificates { cluster in
             try await cluster.begin(with: ["payments", "oncall"])
+            let ruleless = try await cluster.latchctl(
+                ["run", "job", "--min-interval", "4m", "--", "true"], as: "payments")
+            #expect(ruleless.text.contains("access allow payments hold"), "\(ruleless.text)")
             let allowed = try await cluster.access("allow", "payments", "hold", "payments/*")
             #expect(
                 allowed == "payments may hold payments/* (namespace default). "

@@ -78,7 +78,10 @@ struct HoldSiteTests {
         #expect(taken.output.contains("in use") && !taken.output.contains("joined"))
 
         a.send(SIGTERM)
-        try await #expect(a.exit() == 0)
+        try await a.wait(for: "second signal")
+        for port in [first, second] { try await #expect(ask(port).hasPrefix("HTTP/1.1 503 ")) }
+        a.send(SIGTERM)
+        try await #expect(a.exit() == 130 && a.output.contains("left"))
         try await withShortTime(3_000) { ttl in
             let paused = try hold("d", first, "\(ttl)ms")
             defer { paused.kill() }
@@ -103,6 +106,31 @@ struct HoldSiteTests {
     @Test("at a drain /leader gives 503, and the latch passes on only after every promise")
     func drain() async throws {
         try await withShortTime(1_500) { try await drain(ttl: $0) }
+    }
+
+    @Test("after SIGTERM the latch passes on only after every promise")
+    func terminated() async throws {
+        try await withShortTime(1_500) { ttl in
+            let tool = Tool(try await SharedCluster.get())
+            let (name, port) = ("ended-site-\(ttl)", FreePorts.takeOne())
+            let a = try tool.start([
+                "hold", name, "--ttl", "\(ttl)ms", "--http", "127.0.0.1:\(port)",
+            ])
+            defer { a.kill() }
+            try await a.waitInTime(for: "HOLDING")
+            let b = try tool.start(["hold", name, "--ttl", "10m"])
+            defer { b.kill() }
+            try await b.wait(for: "joined")
+            let sent = ContinuousClock.now
+            let answer = (try? await ask(port)) ?? ""
+            let left = answer.firstMatch(of: #/"remaining_ms":(\d+)/#).flatMap { Int($0.1) } ?? 0
+            a.send(SIGTERM)
+            try await b.wait(for: "HOLDING")
+            #expect(ContinuousClock.now >= sent + .milliseconds(left))
+            let code = try await a.exit()
+            try inTime(left > 0 && code != 3, a.output)
+            #expect(code == 0, "\(a.output)")
+        }
     }
 
     private func drain(ttl: UInt64) async throws {

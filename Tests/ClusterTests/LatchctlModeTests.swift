@@ -29,6 +29,7 @@ struct LatchctlModeTests {
             let tool = Tool(cluster)
             try await drain(tool)
             try await preempt(tool)
+            try await unmoved(tool)
             try await calledOff(tool)
             try await groupAndReaders(tool)
         }
@@ -67,6 +68,22 @@ struct LatchctlModeTests {
         main.send(SIGTERM)
         try await #expect(main.exit() == 5)
         _ = try await spare.exit()
+    }
+
+    private func unmoved(_ tool: Tool) async throws {
+        let holders = [
+            ("run firm --no-preempt", "works", 5), ("hold firm --ttl 5m", "HOLDING", 0),
+            ("hold firm --ttl 5m --priority 1 --no-preempt", "HOLDING", 0),
+        ]
+        for (line, sign, code) in holders {
+            let holder = try await start(tool, line, until: sign)
+            let rival = try await start(
+                tool, "run firm --priority 2 --preempt --drain 1ms --wait 2s", until: "latchctl")
+            try await #expect(rival.exit() == 124, "\(rival.output)")
+            holder.send(SIGTERM)
+            try await #expect(holder.exit() == Int32(code), "\(holder.output)")
+            #expect(!line.contains("--no-preempt") || !holder.output.contains("DRAINING"))
+        }
     }
 
     private func calledOff(_ tool: Tool) async throws {

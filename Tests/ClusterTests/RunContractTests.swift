@@ -120,6 +120,53 @@ struct RunContractTests {
         }
     }
 
+    @Test("a preemptor, a service and a group stay out of the queue while their command is missing")
+    func undisturbed() async throws {
+        try await withMachine { machine in
+            let holder = try await machine.client.hold("calm", ttl: .seconds(600))
+            try await machine.expect(127, #"exec "$0" run --priority 1 --preempt calm -- ./made"#)
+            try await machine.expect(124, #"exec "$0" run --retry --wait 3s calm -- ./made"#)
+            let waiters = try ["--retry", "--also calm2"].map {
+                try machine.start(#"exec "$0" run \#($0) calm -- ./made"#)
+            }
+            defer { for waiter in waiters { waiter.kill() } }
+            for waiter in waiters { try await waiter.wait(for: "outside the queue") }
+            try await #expect(machine.client.latch("calm").participants.count == 1)
+            #expect(holder.grant?.isDraining == false)
+            try await machine.expect(0, "echo exit 7 > made; chmod +x made")
+            try await machine.waitForParticipants(3, of: "calm")
+            try await holder.leave()
+            for waiter in waiters { try await #expect(waiter.exit() == 7, "\(waiter.output)") }
+        }
+    }
+
+    @Test("without a connection latchctl warns of no term", arguments: ["", "--wait 200ms"])
+    func unconnected(wait: String) async throws {
+        try await withMachine { machine in
+            let nobody = "--endpoints 127.0.0.1:\(FreePorts.takeOne()) --timeout 300ms"
+            let text = try await machine.expect(122, "\(nightly) \(nobody) \(wait) none \(job)")
+            #expect(!text.contains("may have begun"), "\(text)")
+        }
+    }
+
+    @Test(
+        "children that a program did not start are collected, as process 1 has to",
+        arguments: [
+            (#""$0" run orphans1 -- sleep 600"#, "HOLDING"), (#""$0" hold orphans2"#, "HOLDING"),
+            (#"env TMPDIR="$PWD" "${0%ctl}d" --dev --free-ports --json"#, "endpoint"),
+        ])
+    func orphans(line: String, sign: String) async throws {
+        try await withMachine { machine in
+            let process = try machine.start("sleep 600 & printf $! > child; exec \(line)")
+            defer { process.kill() }
+            try await process.wait(for: sign)
+            let child = try #require(Int32(machine.text("child")))
+            kill(child, SIGKILL)
+            try await until("the end of the zombie") { kill(child, 0) != 0 }
+            #expect(process.isRunning)
+        }
+    }
+
     @Test(
         "after a lost answer the job runs once; under a name that others may share it fails",
         arguments: [false, true])

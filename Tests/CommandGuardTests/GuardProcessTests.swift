@@ -54,9 +54,9 @@ struct GuardProcessTests {
     ) throws -> GuardLink {
         let words = ["sh", "-c", "exec 9>>\"$1/lock\"; flock -s 9; " + script, "sh"]
         return try GuardLink(
-            timing: timing, deadline: .now + life, terminalGroup: 0, jeopardyCommand: [],
+            timing: timing, deadline: .now + life, sharesGroup: false, jeopardyCommand: [],
             command: (words + [place.folder.path]).map(cString), environment: [:],
-            defaultSignals: [], program: program)
+            signals: SignalState(), program: program)
     }
 
     private static let timing = GuardTiming(
@@ -262,9 +262,9 @@ struct GuardProcessTests {
         func message(program: String, _ argument: String) -> String {
             let error = #expect(throws: RunFailure.self) {
                 try GuardLink(
-                    timing: Self.timing, deadline: .now + .seconds(10), terminalGroup: 0,
+                    timing: Self.timing, deadline: .now + .seconds(10), sharesGroup: false,
                     jeopardyCommand: [], command: ["true", argument].map(cString),
-                    environment: [:], defaultSignals: [], program: program)
+                    environment: [:], signals: SignalState(), program: program)
             }
             return error?.message ?? ""
         }
@@ -286,7 +286,7 @@ struct GuardProcessTests {
     ) throws -> (code: Int32, report: String) {
         let ends = try GuardLink.pipe()
         let trampoline = Trampoline(
-            guardID: getpid(), latestStart: latestStart, report: ends.write, takesTerminal: false,
+            guardID: getpid(), latestStart: latestStart, report: ends.write,
             command: command.map(cString))
         let (pid, error) = Spawn(
             path: Self.program, arguments: trampoline.arguments, kept: [ends.write]

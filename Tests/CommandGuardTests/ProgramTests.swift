@@ -31,9 +31,9 @@ struct ProgramTests {
         let path = "\(folder)/other:\(folder)/bin:/usr/bin:/bin"
         let command = name.hasPrefix("./") ? folder + name.dropFirst() : name
         let link = try GuardLink(
-            timing: Rehearsal.timing, deadline: .now + Rehearsal.limit, terminalGroup: 0,
+            timing: Rehearsal.timing, deadline: .now + Rehearsal.limit, sharesGroup: false,
             jeopardyCommand: [], command: [cString(command)], environment: ["PATH": path],
-            defaultSignals: [], isRehearsal: true, program: BuiltPrograms.latchctl.path)
+            signals: SignalState(), isRehearsal: true, program: BuiltPrograms.latchctl.path)
         let obstacle = await Rehearsal.obstacle(in: link.reports)
         link.end()
         #expect(access(folder + "/job.ran", F_OK) != 0, "the rehearsal has run the command")

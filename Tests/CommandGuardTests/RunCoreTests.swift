@@ -101,6 +101,46 @@ struct RunCoreTests {
         }
     }
 
+    @Test("--retry queues again whenever latchctl has ended the command")
+    func retried() {
+        let rules = RunRules(budget: budget, isRetried: true)
+        let exit = RunCore.Input.report(.exited(.exited(0)))
+        let death: [RunCore.Input] = [.guardVanished, .killed(isAnyLeft: false)]
+        let cases: [([RunCore.Input], Bool)] = [
+            ([.draining("", until: moment(100)), .drainCalledOff, exit, .report(.gone)], true),
+            (death, true), ([exit] + death, false), ([.signal(SIGTERM)] + death, false),
+        ]
+        for (inputs, isRepeated) in cases {
+            var core = running(rules)
+            let actions = inputs.flatMap { core.handle($0, at: moment(200)) }
+            guard case .finish(let end) = actions.last else {
+                Issue.record("\(actions)")
+                continue
+            }
+            #expect((rules.pause(after: end, waited: .zero) != nil) == isRepeated, "\(inputs)")
+        }
+    }
+
+    @Test("a signal is passed on unless the command's group got it too")
+    func relayed() {
+        // One letter for each 50 ms: latchctl, the guard or the keeper gets the signal.
+        let cases = [
+            ("l", 1), ("ll", 2), ("gl", 0), ("lgl", 0), ("g........l", 0), ("gl......l", 1),
+            ("gl..gl", 0), ("gkl", 1), ("kgl", 1), ("k....gl", 0),
+        ]
+        for (story, count) in cases {
+            var (relay, passed) = (SignalRelay(), [Int32]())
+            for (place, letter) in (story + "...").enumerated() {
+                let now = moment(50 * place)
+                if letter == "l" { relay.latchctlGot(SIGTERM, at: now) }
+                if letter == "g" { relay.guardGot(SIGTERM, at: now) }
+                if letter == "k" { relay.keeperGot(SIGTERM, at: now) }
+                passed += relay.takeDue(at: now)
+            }
+            #expect(passed.count == count && relay.wake == nil, "\(story)")
+        }
+    }
+
     @Test("a grant that already drains starts no command")
     func drainBeforeStart() {
         var core = RunCore(rules: RunRules(budget: budget), waitUntil: nil)

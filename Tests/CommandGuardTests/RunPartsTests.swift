@@ -93,11 +93,13 @@ struct RunPartsTests {
             control: 5, report: 6,
             timing: GuardTiming(
                 killGrace: .milliseconds(1), margin: .milliseconds(2), jeopardyLead: .seconds(3)),
-            deadline: BootTime(nanoseconds: 99), terminalGroup: 0,
+            deadline: BootTime(nanoseconds: 99), sharesGroup: true,
+            signals: SignalState(ignored: .max, blocked: 5),
             jeopardyCommand: ["j", "k"].map(cString), command: ["c", "", "d"].map(cString))
         let read = try #require(GuardProcess.Setup(setup.arguments))
         #expect(read.control == 5 && read.report == 6 && read.timing == setup.timing)
         #expect(read.deadline == setup.deadline)
+        #expect(read.sharesGroup && read.signals.ignored == .max && read.signals.blocked == 5)
         #expect(read.jeopardyCommand.map { String(cString: $0) } == ["j", "k"])
         #expect(read.command.map { String(cString: $0) } == ["c", "", "d"])
         #expect(GuardProcess.Setup(Array(setup.arguments.prefix(9))) == nil)

@@ -48,9 +48,12 @@ struct ModeTests {
     @Test("the options become the mode of the request")
     func options() throws {
         let preferred = try Run.parse(["a", "--priority", "-3", "--preempt", "--", "true"])
-        #expect(preferred.rules.mode == ParticipationMode(priority: -3, preempt: .seconds(30)))
+        #expect(
+            preferred.rules.mode
+                == ParticipationMode(priority: -3, preempt: .seconds(30), endsWork: true))
         let group = try Run.parse(["a", "--also", "c", "--also", "b", "--shared", "--", "true"])
-        #expect(group.rules.mode == ParticipationMode(shared: true, also: ["c", "b"]))
+        #expect(
+            group.rules.mode == ParticipationMode(shared: true, also: ["c", "b"], endsWork: true))
     }
 
     private func latch(_ fill: (inout Latchd_V1_LatchState) -> Void) -> LatchInfo {

@@ -278,11 +278,12 @@ extension LatchCluster {
     ///   - isOnlyIfFree: Whether to stay out of the queue if no slot is free: see
     ///     ``LatchHold/isBusy``. On a cluster without leases the caller must leave it.
     ///   - value: See ``LatchHold/publishesValue``.
+    ///   - onRequest: Is called once a request for the latch may have left.
     package func hold(
         _ name: String, namespace: String, participant: String?, ttl: Duration, isOnlyIfFree: Bool,
         slots: Int = 1, minimumInterval: Duration = .zero, value: String = "",
         mode: ParticipationMode = ParticipationMode(), isForOneGrant: Bool = false,
-        origin: String? = nil
+        origin: String? = nil, onRequest: () -> Void = {}
     ) async throws -> LatchHold {
         var request = try ParticipationRequest(
             name, namespace: namespace, participant: participant, ttl: ttl, slots: slots,
@@ -294,7 +295,8 @@ extension LatchCluster {
         // The shared lease may have ended before this client has heard of it.
         for _ in 0..<2 {
             let hold = try await LatchHold(request, on: self, after: unseen, origin: origin)
-                .waitForPlace()
+            onRequest()
+            _ = try await hold.waitForPlace()
             if let failure = hold.failure {
                 await hold.participation.tryToLeave()
                 throw failure

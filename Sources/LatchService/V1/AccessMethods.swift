@@ -125,12 +125,18 @@ extension Denial {
     /// The refusal, with the command that changes it.
     var text: String {
         let isStranger = caller == AccessRule.anonymous
-        guard let latch else {
+        if right == .admin, latch == nil {
             return isStranger
                 ? "this needs the certificate of an administrator: latchctl --tls admin"
                 : "\(caller) needs the right admin for this. An administrator has it"
         }
         let remedy = isStranger ? " Show your certificate: latchctl --tls DIRECTORY." : ""
+        // A request for a lease names no latch.
+        guard let latch else {
+            return
+                "\(caller) may not \(right) any latch.\(remedy) An administrator can change that:"
+                + "\n  latchctl access allow \(shellWord(caller)) \(right) LATCH"
+        }
         let refused =
             "\(caller) may not \(right) \(shellWord(shortened(latch.name, to: 80))).\(remedy)"
         // A rule reads * as a pattern, so it would give more than this right.

@@ -1,0 +1,63 @@
+import CProcess
+import Foundation
+
+/// The parent of a guard that shares the caller's process group, where SIGSTOP and SIGKILL for the
+/// job reach it. The keeper continues a stopped guard, and kills what a killed guard has left.
+///
+/// It has its own session. In the caller's session it would count as a shell that can continue the
+/// job, and the kernel would stop jobs that no shell continues.
+enum Keeper {
+    /// Divides this process, which must have one thread and block all signals. Returns only in the
+    /// child, which is the guard.
+    ///
+    /// - Parameters:
+    ///   - signals: The descriptor from which each of the two reads its own signals.
+    /// - Returns: A pipe with a byte for each signal that the keeper gets. It ends with the keeper.
+    static func split(_ setup: GuardProcess.Setup, signals: Int32) throws(GuardReport) -> Int32 {
+        var ends: [Int32] = [0, 0]
+        guard latchd_pipe(&ends) == 0 else { throw .failed(.keeper, errno: errno) }
+        let child: Int32 = latchd_fork()
+        guard child >= 0 else { throw .failed(.keeper, errno: errno) }
+        close(ends[child == 0 ? 1 : 0])
+        if child > 0 { keep(child, setup, signals: signals, pipe: ends[1]) }
+        var ready: UInt8 = 0
+        guard read(ends[0], &ready, 1) == 1 else { _exit(RunExit.failure) }
+        _ = fcntl(ends[0], F_SETFL, O_NONBLOCK)
+        return ends[0]
+    }
+
+    private static func keep(
+        _ child: Int32, _ setup: GuardProcess.Setup, signals: Int32, pipe: Int32
+    ) -> Never {
+        close(setup.report)
+        guard setsid() >= 0 else { _exit(RunExit.failure) }
+        _ = fcntl(pipe, F_SETFL, O_NONBLOCK)
+        _ = write(pipe, [0] as [UInt8], 1)
+        while true {
+            var source: pollfd = pollfd(fd: signals, events: Int16(POLLIN), revents: 0)
+            poll(&source, 1, -1)
+            while case let number = latchd_next_signal(signals), number != 0 {
+                if number != SIGCHLD { _ = write(pipe, [UInt8(number)], 1) }
+            }
+            var state: siginfo_t = siginfo_t()
+            guard waitid(P_PID, id_t(child), &state, WEXITED | WSTOPPED | WNOHANG) == 0,
+                state.si_signo == SIGCHLD
+            else { continue }
+            if state.si_code == Int32(CLD_EXITED), !Children.collectEnded() { _exit(0) }
+            if state.si_code != Int32(CLD_STOPPED) { killAllAndExit(setup) }
+            kill(child, SIGCONT)
+        }
+    }
+
+    /// The reaction of keeper and guard to the death of the other one.
+    static func killAllAndExit(_ setup: GuardProcess.Setup) -> Never {
+        while Children.collectEnded() {
+            try? Children.killDescendants()
+            usleep(1_000)
+        }
+        // A latchctl that lives still needs the file.
+        var control: pollfd = pollfd(fd: setup.control, events: 0, revents: 0)
+        if poll(&control, 1, 200) > 0 { DeadlineFile.removeInherited() }
+        _exit(RunExit.failure)
+    }
+}

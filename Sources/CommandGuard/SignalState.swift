@@ -1,0 +1,33 @@
+import CProcess
+import Foundation
+
+/// The signals that a process ignores and blocks at its start. Bit 0 is signal 1.
+package struct SignalState: Sendable {
+    var ignored: UInt64 = 0
+    var blocked: UInt64 = 0
+
+    /// The state in which the caller has started this process. Read it before any library runs.
+    package static let inherited: SignalState = {
+        let status: [UInt8] = (try? Descendants.contents(of: "/proc/self/status")) ?? []
+        func mask(_ key: String) -> UInt64 {
+            let line: ArraySlice<UInt8> =
+                status.split(separator: 10).first { $0.starts(with: key.utf8) } ?? []
+            return UInt64(String(decoding: line.suffix(16), as: UTF8.self), radix: 16) ?? 0
+        }
+        // The command must hear a loss. Such a mask usually comes from a worker thread by mistake.
+        let blocked: UInt64 = mask("SigBlk:")
+        return SignalState(
+            ignored: mask("SigIgn:") & ~bit(SIGCHLD),
+            blocked: blocked & bit(SIGTERM) == 0 ? blocked : 0)
+    }()
+
+    static func bit(_ number: Int32) -> UInt64 { 1 &<< UInt64(number - 1) }
+
+    /// Unlike `sigaddset`, this also takes the C library's own signals. `posix_spawn` ignores those
+    /// in the new process unless it is told otherwise.
+    static func set(_ mask: UInt64) -> sigset_t {
+        var set: sigset_t = sigset_t()
+        withUnsafeMutableBytes(of: &set) { $0.storeBytes(of: mask, as: UInt64.self) }
+        return set
+    }
+}

@@ -1,0 +1,71 @@
+#!/usr/bin/env python3
+"""Plays each scene on a pseudo-terminal, with flock and with `latchctl run`, and compares the results.
+
+    compare.py FOLDER-OF-PROGRAMS [NUMBER-OF-A-SCENE...]
+"""
+import contextlib
+import signal
+import sys
+from pathlib import Path
+
+from harness import Failure, Latchd, expect
+from scenes import FILES, SCENES
+from terminal import Terminal
+
+
+class Flock:
+    def __init__(self, nodes, name):
+        self.file = Path(nodes.folder, name)
+        self.file.touch()
+        self.variables = {"LOCK": f"flock {self.file}", "BRIEF": f"flock {self.file}", "OTHER": "flock other"}
+
+    def has_waiter(self):
+        return any("->" in line and f":{self.file.stat().st_ino} " in line for line in Path("/proc/locks").read_text().splitlines())
+
+
+class Latchctl:
+    def __init__(self, nodes, name):
+        self.nodes, self.name = nodes, name
+        run = "latchctl run --timeout 30s --kill-grace 200ms"
+        self.variables = {
+            "LOCK": f"{run} --ttl 10m {name} --", "BRIEF": f"{run} --ttl 5s {name} --", "OTHER": f"{run} --ttl 10m {name}b --"}
+
+    def has_waiter(self):
+        return self.name in self.nodes.latchctl("list") and len(self.nodes.participants(self.name)) > 1
+
+
+def play(scene, nodes, tool):
+    """Returns the statuses of the command lines, and the sorted notes."""
+    with contextlib.closing(Terminal(nodes.folder, nodes.environment() | tool.variables, FILES)) as terminal:
+        terminal.tool = tool
+        try:
+            for step in [Terminal.await_prompt, scene.line + "\n", *scene.steps, Terminal.await_calm]:
+                terminal.press(step) if isinstance(step, str) else step(terminal)
+        except Failure as failure:
+            raise Failure(f"{type(tool).__name__}: {failure}; {terminal.lines('notes')}; {terminal.screen[-600:]}") from None
+        return " ".join(terminal.lines("prompts")[1:terminal.prompts]), ",".join(sorted(terminal.lines("notes")))
+
+
+def compare(scene, nodes, name):
+    statuses, notes = (None, scene.notes) if scene.notes else play(scene, nodes, Flock(nodes, name))
+    expect(f"flock has the statuses {statuses} too", statuses != scene.statuses)
+    expected, found = (scene.statuses or statuses, notes), play(scene, nodes, Latchctl(nodes, name))
+    expect(f"latchctl gives {found} instead of {expected}", found == expected)
+
+
+def main():
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    numbers, failed = [int(word) for word in sys.argv[2:]] or range(len(SCENES)), 0
+    with Latchd(sys.argv[1], 1) as nodes:
+        for number in numbers:
+            try:
+                compare(SCENES[number], nodes, f"scene-{number:03}")
+            except Failure as failure:
+                failed += 1
+                print(f"scene {number}, {SCENES[number].line}: {failure}", flush=True)
+    print(f"{len(numbers) - failed} passed, {failed} failed")
+    sys.exit(failed > 0)
+
+
+if __name__ == "__main__":
+    main()
