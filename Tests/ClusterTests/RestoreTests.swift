@@ -116,6 +116,22 @@ struct RestoreTests {
         }
     }
 
+    @Test("recover does not take members behind slow links for dead")
+    func slowMembers() async throws {
+        var settings = TestCluster.Settings(size: 3, timing: .patient)
+        settings.hasNet = true
+        try await TestCluster.with(settings) { cluster in
+            try await cluster.begin()
+            await cluster.kill(1)
+            let slow = LinkPolicy(delayMilliseconds: 4_500)
+            cluster.net.set(slow, on: [Direction(1, 2), Direction(1, 3)])
+            let file = cluster.configurationFile(of: 1).path
+            let refused = try await cluster.latchd(["recover", "--yes", "--config", file]).result()
+            #expect(refused.code == 64, "\(refused.text)")
+            #expect(refused.text.contains("nothing to recover"), "\(refused.text)")
+        }
+    }
+
     @Test("the last of three nodes goes on alone, and one that returns learns that it is out")
     func recover() async throws {
         try await TestCluster.withCluster(timing: .quick) { cluster in
