@@ -35,7 +35,7 @@ from .v1 import cluster_pb2
 # The time between two looks at the endpoints: while one fails, and otherwise.
 _SOON, _SELDOM = 5.0, 30.0
 # The time after which a silent balancer is asked again, on a new connection.
-_ASK_AGAIN = 0.5
+_ASK_AGAIN = 1.0
 _TLS_MISFIT = re.compile("CERTIFICATE_VERIFY_FAILED|WRONG_VERSION_NUMBER|RECORD_LAYER_FAILURE|_ALERT_")
 
 
@@ -72,11 +72,6 @@ class Nodes:
         self._next_look = math.inf
 
     # Calls
-
-    @property
-    def width(self) -> float:
-        """So many open tries of a renewal cover an old and a new connection to each node."""
-        return 2 * len(self.order) if self.direct.issuperset(self.order) else math.inf
 
     def call(
         self,

@@ -5,7 +5,7 @@ A renewal may be repeated freely. So a late one gets further tries beside it, an
 
 import math
 
-#: Each further try costs one, and each win earns one. So a cluster that stays slow gets few of them.
+#: A try beside an open one costs one, and each win earns one. So a cluster that stays slow gets few of them.
 _MOST_CREDIT = 32
 _SHORTEST = 0.02
 
@@ -14,6 +14,7 @@ class Race:
     def __init__(self, ttl: float) -> None:
         # A node may hold a renewal for a thirtieth of the TTL.
         self._shortest, self._longest = max(min(ttl / 20, 1), _SHORTEST), max(min(ttl / 5, 2), _SHORTEST)
+        self._densest = ttl / 100
         self._credit, self._last = _MOST_CREDIT, -math.inf
         self.round_trip = 0.0
         #: The number of tries since the last win, and the sending of each that has no answer.
@@ -25,16 +26,19 @@ class Race:
         """The time that the first try has for itself."""
         return min(max(2 * self.round_trip, self._shortest), self._longest)
 
-    def due(self, width: float) -> float | None:
-        """When the next try of a running race is sent. `width` open tries cover all ways to the cluster."""
+    def due(self, end: float) -> float | None:
+        """When the next try of a running race is sent. Tries get denser towards the `end` of the grants."""
         if not self.tries:
             return None
         if self.tries == 1:
             return self._last + (self.late if self.open else 0)
-        return self._last + (self.late / 3 if self._credit and len(self.open) < width else self._longest / 2)
+        gap = self._longest
+        if self._credit and self._last < end:
+            gap = min(max((end - self._last) / 5, self._densest), gap)
+        return self._last + (gap if self.open else min(gap, self.late))
 
     def sent(self, number: int, now: float) -> None:
-        if self.tries:
+        if self.open:
             self._credit = max(self._credit - 1, 0)
         self.tries += 1
         self.open[number] = self._last = now
@@ -46,6 +50,7 @@ class Race:
         """Returns whether the try wins. One of an earlier race changes nothing."""
         if number not in self.open:
             return False
-        self.round_trip = (self.round_trip + now - self.open[number]) / 2
+        took = now - self.open[number]
+        self.round_trip = max(took, (self.round_trip + took) / 2)
         self._credit, self.tries, self.open = min(self._credit + 1, _MOST_CREDIT), 0, {}
         return True

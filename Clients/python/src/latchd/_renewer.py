@@ -41,7 +41,7 @@ class Renewer:
 
     async def step(self) -> None:
         """Sends a try that is due, or waits for a second at most."""
-        if (left := self._lease.rules.renew_at(self._nodes.width) - now()) <= 0:
+        if (left := self._lease.rules.renew_at - now()) <= 0:
             return self._send(self._choose())
         self._change = self._loop.create_future()
         await asyncio.wait([self._change], timeout=min(left, 1))

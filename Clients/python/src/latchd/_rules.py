@@ -97,9 +97,10 @@ class LeaseRules:
         is_late = now >= self.deadline_of(member) - self.lead
         return member.end or ((member.doubt or self.late_reason) if is_late else "")
 
-    def renew_at(self, width: float) -> float:
-        """A renewal is due every third of the TTL. `width` is that of `Race.due`."""
-        due = self.race.due(width)
+    @property
+    def renew_at(self) -> float:
+        """A renewal is due every third of the TTL."""
+        due = self.race.due(self.confirmed + self.ttl * 19 / 20)
         return self.confirmed + self.ttl / 3 if due is None else due
 
     @property

@@ -16,7 +16,7 @@ from world import VALID, Violation, World
 # The seeds must reach these states, or they prove little.
 MARKS = {*VALID, "waiting", "pending", "deadline", "evicted", "deleted", "handed-over", "denied", "unconfirmed",
          "ended", "released", "busy", "unavailable", "limit", "used-up", "preempted", "draining", "draining group",
-         "lost group", "healthy renewal", "quick try", "try without credit", "try beyond the width"}
+         "lost group", "healthy renewal", "try before the end", "try after the end"}
 
 
 def number_or_word(text):

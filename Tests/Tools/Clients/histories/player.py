@@ -22,7 +22,6 @@ class Player:
         if do == "lease":
             self.rules = LeaseRules(event["ttl"] / 1000, event["sent"] / 1000, event["valid"] / 1000)
             self.members, self.asks, self.beats = {}, {}, {}
-            self.width = event.get("width", math.inf)
         rules, member = self.rules, self.members.get(event.get("who"))
         if do in ("renewed", "news"):
             losses = [Loss(one["who"], one["token"], one["cause"]) for one in event["losses"]]
@@ -53,8 +52,7 @@ class Player:
         rules.changed.clear()
         return {
             "lease": "over" if rules.is_over else "open" if rules.admits(now) else "late",
-            "known": rules.known_losses, "renew": milliseconds(rules.renew_at(self.width)),
-            "wake": milliseconds(rules.wake_at),
+            "known": rules.known_losses, "renew": milliseconds(rules.renew_at), "wake": milliseconds(rules.wake_at),
             "members": [self.describe(one, now) for one in self.members.values()]}
 
     def describe(self, member, now):

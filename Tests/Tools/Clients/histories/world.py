@@ -84,35 +84,39 @@ class Cluster:
 class Load:
     """Checks the renewals that a client sends: none too many, and none too late."""
 
-    def __init__(self, ttl, width, marks):
-        self.ttl, self.width, self.marks = ttl, width, marks
-        self.slow_pace = min(ttl / 10, 1000)
+    def __init__(self, ttl, marks):
+        self.ttl, self.marks, self.slow_pace = ttl, marks, min(ttl / 5, 2000)
         #: The sending of each try since the last win, and those without an answer.
         self.tries, self.open = {}, set()
-        self.confirmed, self.credit = 0, 32
+        #: The sending of all tries, and of the newest confirmed one.
+        self.all, self.confirmed = {}, 0
 
     def sent(self, n, at, is_healthy):
         if is_healthy:
             self.marks.add("healthy renewal")
         if (is_healthy or not self.tries) and (self.tries or at < self.confirmed + self.ttl / 3 - 1):
             raise Violation("a cluster that has answered in time gets an extra renewal")
-        if len(self.tries) > 1:
-            mark = ("try without credit" if not self.credit else
-                    "try beyond the width" if len(self.open) >= self.width else "quick try")
-            self.marks.add(mark)
-            if mark != "quick try" and at < max(self.tries.values()) + self.slow_pace - 1:
-                raise Violation(f"a {mark} comes too soon")
-        self.credit = max(self.credit - bool(self.tries), 0)
-        self.tries[n] = at
+        if len(self.tries) > 1 and self.open:
+            last = max(self.tries.values())
+            is_over = last > self.confirmed + self.ttl * 0.95
+            self.marks.add("try after the end" if is_over else "try before the end")
+            if is_over and at < last + self.slow_pace - 1:
+                raise Violation("the tries do not slow down after the end of the grants")
+            if sum(self.all[one] > self.confirmed + self.ttl / 3 for one in self.open) > 4 and (
+                    at < self.confirmed + self.ttl * 0.6):
+                raise Violation("a cluster that is only slow gets more than four extra renewals")
+        self.tries[n] = self.all[n] = at
         self.open.add(n)
 
     def answered(self, n, state):
-        if state == "alive" and n in self.open:
-            self.confirmed, self.credit, self.tries, self.open = self.tries[n], min(self.credit + 1, 32), {}, set()
+        if state == "alive":
+            self.confirmed = max(self.confirmed, self.all[n])
+            if n in self.open:
+                self.tries, self.open = {}, set()
         self.open.discard(n)
 
     def check(self, renew):
-        if self.tries and renew > max(self.tries.values()) + 2 * self.slow_pace + 1:
+        if self.tries and renew > max(self.tries.values()) + self.slow_pace + 1:
             raise Violation(f"a late renewal is repeated only at {renew}")
 
 
@@ -133,14 +137,13 @@ class World:
         self.is_calm = False
         #: The request id of each member, the grants whose drain the client has heard of, and what the history shows.
         self.ids, self.asked, self.marks = [], set(), set()
-        self.width = self.random.choice(({}, {}, {"width": 2}, {"width": 6}))
-        self.load = Load(self.ttl, self.width.get("width", math.inf), self.marks)
+        self.load = Load(self.ttl, self.marks)
         #: No renewal reaches the cluster in this time.
         begin = self.random.uniform(0, 4) * self.ttl if self.chance(1.5) else math.inf
         self.outage = (begin, begin + self.random.uniform(0, 1.6) * self.ttl)
 
     def run(self):
-        self.tell("lease", ttl=self.ttl, sent=0, valid=self.ttl, **self.width)
+        self.tell("lease", ttl=self.ttl, sent=0, valid=self.ttl)
         for _ in range(40):
             self.after(self.random.uniform(0, 5), self.act)
         self.after(5, self.calm_down)

@@ -13,11 +13,11 @@ def change(owner, name, value):
     setattr(owner, name, value)
 
 
-def renew_at(rules, width, usual=latchd._rules.LeaseRules.renew_at):
-    return usual(rules, width) if rules.ttl != RENEWED or rules.race.tries else rules.confirmed + 0.25
+def renew_at(rules, usual=latchd._rules.LeaseRules.renew_at.fget):
+    return usual(rules) if rules.ttl != RENEWED or rules.race.tries else rules.confirmed + 0.25
 
 
-change(latchd._rules.LeaseRules, "renew_at", renew_at)
+change(latchd._rules.LeaseRules, "renew_at", property(renew_at))
 for module in (latchd._lease, latchd._nodes, latchd._retry):
     change(module, "ATTEMPT", LIMIT)
 change(latchd._core, "_RELEASE_TIME", LIMIT)
