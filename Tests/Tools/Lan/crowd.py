@@ -13,6 +13,8 @@ from stage import RENEWAL, Stage
 
 # The length of a phase, in periods of renewal.
 PERIODS = 6
+# The clients that arrive in one period. The next ones wait until these hold.
+ARRIVALS = 100
 # More clients would wait for each other in one interpreter of Python.
 IN_A_PROCESS = 50
 
@@ -56,7 +58,7 @@ def counts(stage):
     """A node may merge two renewals of a lease. But each further try is a new stream, so none is missed."""
     nodes = stage.nodes
     renewals, at = stage.total([1], "latchd_renewals_total"), time.monotonic()
-    streams = sum(stage.total(nodes.ids, f"latchd_grpc_{name}{{{RENEWAL}") for name in ("open_calls", "calls_total"))
+    streams = stage.total(nodes.ids, f"latchd_grpc_open_calls{{{RENEWAL}", f"latchd_grpc_calls_total{{{RENEWAL}")
     return at, renewals, streams, sum(machine.packets("dials") for machine in nodes.machines.values())
 
 
@@ -70,7 +72,8 @@ def play(options, way):
         kinds = [kind for kind in options.kinds if kind not in COMMANDS]
         programs = stage.programs(way, kinds * math.ceil(options.crowd / IN_A_PROCESS / len(kinds)), stage.nodes.ids)
         holders = [Job(programs[number % len(programs)], "holder") for number in range(options.crowd)]
-        start(stage, holders, PERIODS * period)
+        for first in range(0, len(holders), ARRIVALS):
+            start(stage, holders[first:first + ARRIVALS], period)
         # Each client renews before the count begins.
         time.sleep(2 * period)
         expect_health(stage, holders)
@@ -80,7 +83,7 @@ def play(options, way):
             with phase(stage, PERIODS * period):
                 before = counts(stage)
                 time.sleep(PERIODS * period)
-            seconds, renewals, streams, dials = (new - old for new, old in zip(counts(stage), before))
+                seconds, renewals, streams, dials = (new - old for new, old in zip(counts(stage), before))
             due = round(len(holders) * seconds / period)
             if renewals > most_renewals * due or max(streams, dials) > most_tries * due:
                 failures.append(f"the {phase.__name__} cluster gets too much")

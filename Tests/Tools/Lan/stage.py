@@ -3,7 +3,6 @@ import contextlib
 import json
 import os
 import random
-import re
 import shutil
 import time
 from pathlib import Path
@@ -127,7 +126,7 @@ class Stage(contextlib.ExitStack):
         keys = must(*self.etcdctl(self.nodes.addresses[node]), "get", "", "--prefix", "--keys-only", "--consistency=s")
         return [keys.count(f"{name}/") for name in names]
 
-    def total(self, nodes, start):
+    def total(self, nodes, *starts):
         """Adds up all metrics of these nodes whose lines begin so."""
         pages = "".join(self.nodes.page(node, "metrics", PATIENCE) for node in nodes)
-        return round(sum(map(float, re.findall(rf"(?m)^{re.escape(start)}\S* (\S+)$", pages))))
+        return round(sum(float(line.split()[-1]) for line in pages.splitlines() if line.startswith(starts)))

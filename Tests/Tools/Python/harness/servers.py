@@ -76,8 +76,10 @@ class Servers:
         for node, process in self.processes.items():
             if kind and process.poll() is not None:
                 print(f"node {node} has ended:\n{self.output(node)[-2000:]}", file=sys.stderr)
-        for process in [*self.clients.values(), *self.processes.values()]:
+        everything = [*self.clients.values(), *self.processes.values()]
+        for process in everything:
             process.kill()
+        for process in everything:
             process.wait()
         if self.links:
             self.links.close()
