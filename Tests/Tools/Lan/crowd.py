@@ -2,6 +2,7 @@
 import contextlib
 import json
 import math
+import os
 import subprocess
 import time
 
@@ -63,7 +64,11 @@ def counts(stage):
 
 
 def play(options, way):
+    # The nodes and the flood get one half of the cores, and the clients the other.
+    cores = sorted(os.sched_getaffinity(0))
+    os.sched_setaffinity(0, cores[len(cores) // 2:])
     with Stage(options, 3, has_faulty_disks=True) as stage:
+        stage.client_share = ["taskset", "-c", ",".join(map(str, cores[:len(cores) // 2] or cores))]
         period, phases, failures = stage.ttl / 3, [], []
         for machine in stage.nodes.machines.values():
             machine.set_rules("dials", f"""chain in {{

@@ -18,10 +18,17 @@ class Job:
         self.latch = latch or self.name
         # The first moment of each record, and of the orders `take` and `release`.
         self.seen = {}
+        # No client can choose the node of a call behind nginx, so all attempts of one may meet the victims.
+        self.may_repeat, self.repetitions = program.way == "nginx" and role in ("request", "newcomer"), 0
 
     def hear(self, text):
-        self.seen.setdefault(text.partition(" ")[0], time.monotonic())
         self.program.stage.tell(self.name, text)
+        word = text.partition(" ")[0]
+        if not (self.may_repeat and word in ("error", "done") and "begin" not in self.seen and self.repetitions < 2):
+            self.seen.setdefault(word, time.monotonic())
+        elif word == "done" and not self.program.stage.is_over:
+            self.repetitions += 1
+            self.take()
 
     def take(self):
         self.hear("take")

@@ -25,8 +25,8 @@ TOOLS = ROOT / "Tests" / "Tools"
 DEFAULT_TTL = 10
 CHOICES = {"parts": ("table", "crowd"), "ways": WAYS, "faults": tuple(FAULTS), "roles": ("leader", "follower"),
            "sizes": ("3", "5"), "kinds": ("run", "swift", "python", "go")}
-# With this TTL a stall of some seconds costs no latch.
-SHORT = {"parts": ["table"], "ways": ["name", "dnat"], "faults": ["silent"], "roles": ["follower"], "sizes": ["3"],
+# These ways leave nothing to chance, and with this TTL a stall of some seconds costs no latch.
+SHORT = {"parts": ["table"], "ways": ["name", "moving"], "faults": ["frozen"], "roles": ["follower"], "sizes": ["3"],
          "holders": 1, "ttl": 21}
 
 
@@ -114,8 +114,8 @@ def main():
     except Failure as failure:
         if not options.short:
             raise
-        print(f"NO LAN, because {failure}\nIn its place a follower on loopback is frozen, and the clients have a list.")
-        prefix, options.on_loopback, options.ways, options.faults = [], True, ["list"], ["frozen"]
+        print(f"NO LAN, because {failure}\nThe scene plays on loopback, and the clients have a list.")
+        prefix, options.on_loopback, options.ways = [], True, ["list"]
     table = list(map("-".join, itertools.product(options.faults, options.roles, options.sizes))) * ("table" in options.parts)
     has_crowd = "crowd" in options.parts and options.kinds != ["run"]
     crowds = [f"crowd-{way}" for way in ("list", "dnat") if has_crowd and way in options.ways]

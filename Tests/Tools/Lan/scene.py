@@ -51,7 +51,7 @@ def is_released(stage, job, node):
 
 def verdict(stage, check, job, is_good, seconds=0):
     return {"check": check, "way": job.program.way, "kind": job.program.kind, "is_good": bool(is_good),
-            "seconds": seconds, "story": [] if is_good else stage.told(job.name)}
+            "seconds": seconds, "repetitions": job.repetitions, "story": [] if is_good else stage.told(job.name)}
 
 
 def arrival(stage, check, job, since):

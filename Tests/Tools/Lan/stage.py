@@ -29,6 +29,8 @@ class Stage(contextlib.ExitStack):
         machines = [Machine(self.network, f"10.0.0.{11 + number}") for number in range(size)] if self.network else []
         for machine in machines if has_faulty_disks else ():
             machine.add_faulty_disk()
+        # On machines of their own, clients could not take the nodes' processors.
+        self.client_share = [] if options.short else ["nice", "-n", "5"]
         aliases = [*NAMES.values(), *BALANCERS.values()]
         if options.etcd:
             self.nodes = Etcd(on=machines, certified_by=options.bin, aliases=aliases)
@@ -36,6 +38,7 @@ class Stage(contextlib.ExitStack):
             self.nodes = Latchd(options.bin, machines or size, settings=CALM_RAFT if options.short else "",
                                 is_secure=True, rights=("hold", "*"), aliases=aliases)
         self.balancers, self.story, self.began, self.stall = {}, [], time.monotonic(), 0
+        self.is_over = False
 
     def __enter__(self):
         self.enter_context(self.nodes)
@@ -61,6 +64,7 @@ class Stage(contextlib.ExitStack):
         return [f"{at - self.began:+.2f} {name} {text}" for at, name, text in self.story if who in (None, name)]
 
     def keep_logs(self):
+        self.is_over = True
         os.makedirs(self.options.logs, exist_ok=True)
         Path(self.options.logs, "story.txt").write_text("\n".join(self.told()) + "\n")
         for log in Path(self.nodes.folder).glob("*.log"):
@@ -106,7 +110,7 @@ class Stage(contextlib.ExitStack):
         endpoints, enter = self.open_way(way, first), []
         if self.network:
             machine = Machine(self.network, f"10.0.2.{1 + WAYS.index(way)}")
-            enter = machine.enter
+            enter = machine.enter + self.client_share
             if way in BALANCERS:
                 machine.drop(self.hosts(self.nodes.ids))
         return [COMMANDS.get(kind, Library)(self, way, kind, enter, endpoints) for kind in kinds]
