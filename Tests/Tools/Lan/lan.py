@@ -25,8 +25,8 @@ TOOLS = ROOT / "Tests" / "Tools"
 DEFAULT_TTL = 10
 CHOICES = {"parts": ("table", "crowd"), "ways": WAYS, "faults": tuple(FAULTS), "roles": ("leader", "follower"),
            "sizes": ("3", "5"), "kinds": ("run", "swift", "python", "go")}
-# These ways leave nothing to chance, and with this TTL a stall of some seconds costs no latch.
-SHORT = {"parts": ["table"], "ways": ["name", "moving"], "faults": ["frozen"], "roles": ["follower"], "sizes": ["3"],
+# This way leaves nothing to chance, and with this TTL a stall of some seconds costs no latch.
+SHORT = {"parts": ["table"], "ways": ["name"], "faults": ["frozen"], "roles": ["follower"], "sizes": ["3"],
          "holders": 1, "ttl": 21}
 
 

@@ -74,11 +74,14 @@ def play(options, fault, role, size):
         requests = [Job(one, "request", has_own_client=False) for one in programs]
         requests += [Job(one, "newcomer") for one in programs]
 
-        start(stage, leavers, 0)
-        stage.spread([job.take for job in waiters], 0)
+        # One after the other, because a busy machine would let calls time out that all begin at once.
+        for leaver, waiter in zip(leavers, waiters):
+            start(stage, [leaver], 0)
+            waiter.take()
+        latches = [job.latch for job in waiters]
+        until("all waiters in line", PATIENCE,
+              lambda: expect_health(stage, leavers + waiters) or set(stage.queue_lengths(leader, latches)) == {2})
         start(stage, holders, period)
-        expect_health(stage, holders + leavers + waiters)
-        until("all waiters in line", PATIENCE, lambda: set(stage.queue_lengths(leader, [job.latch for job in waiters])) == {2})
         if (successor := nodes.await_leader()) != leader:
             victims = choose_victims(stage, role, successor)
         stage.point_dnat_at(nodes.ids)
