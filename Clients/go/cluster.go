@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc/metadata"
-
-	"example.com/latchd/internal/rules"
 )
 
 // A cluster is what the client knows of its nodes. Two clusters would grant the same latch, so the
@@ -80,16 +78,6 @@ func (k *cluster) demote(n *node) {
 func (k *cluster) promote(n *node) {
 	k.failures++
 	n.failedAt = -k.failures
-}
-
-// width is the number of different paths to the cluster: an open and a new connection to each member.
-func (k *cluster) width() int {
-	for _, n := range k.nodes {
-		if !n.isDirect {
-			return rules.AnyWidth
-		}
-	}
-	return 2 * len(k.nodes)
 }
 
 func (k *cluster) isUnsettled() bool { return k.settled < k.doubts || k.objection != nil }

@@ -45,7 +45,7 @@ func (r *race) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		var pause time.Duration
 		r.stepFirst(func(at instant) {
-			if pause = r.core.RenewAt(r.c.cluster.width()) - at; pause <= 0 && r.over == nil {
+			if pause = r.core.RenewAt() - at; pause <= 0 && r.over == nil {
 				r.try(at)
 			}
 		})

@@ -11,7 +11,7 @@ import (
 )
 
 // askAgain is the time after which a silent endpoint gets a further question.
-const askAgain time.Duration = 500 * time.Millisecond
+const askAgain time.Duration = time.Second
 
 // A reply is the result of one Status call.
 type reply struct {
@@ -24,6 +24,7 @@ type reply struct {
 func (c *Client) reach(s *survey, n *node) reply {
 	ctx, cancel := context.WithTimeout(c.ctx, least(c.patience, c.timeout))
 	defer cancel()
+	deadline, _ := ctx.Deadline()
 	replies := make(chan reply, 1)
 	isDecided := false
 	question := func(conn *connection, isFirst bool) {
@@ -57,7 +58,7 @@ func (c *Client) reach(s *survey, n *node) reply {
 			err = errClosed()
 		case isFirst:
 			conn, err = c.connect(n, ownLane)
-		case !s.isAnswered && len(c.leases) == 0 && ctx.Err() == nil:
+		case !s.isAnswered && len(c.leases) == 0 && time.Until(deadline) > 0:
 			conn, err = c.connectAnew(n, now())
 		}
 		c.mu.Unlock()

@@ -161,7 +161,7 @@ def two_silent_of_five(stage):
         balancer.doomed_addresses, balancer.dials = 2, 0
     team.renewed("a", TTL)
     for latch, deadline in deadlines().items():
-        expect(f"{latch}: the third node was asked within half of the TTL", deadline - before[latch] < TTL / 2)
+        expect(f"{latch}: the third node was asked before jeopardy", deadline - before[latch] < TTL * 3 / 5)
     team.release("a")
     for name, node in nodes.items():
         until(f"the release of {name}", PATIENCE, lambda node=node: node.seen["release"])

@@ -17,7 +17,7 @@ type event struct {
 	At, TTL, Sent, Valid     float64
 	Wait                     *float64
 	Do, State, Cause, Reason string
-	Who, N, Size, Width      int
+	Who, N, Size             int
 	Token, Index, Count      uint64
 	Losses                   []struct {
 		Who, Token uint64
@@ -37,7 +37,6 @@ var codes = map[string]uint32{
 
 type player struct {
 	lease   *rules.Lease
-	width   int
 	members []*rules.Member
 	byID    map[int]*rules.Member
 	asks    map[int]rules.Ticket
@@ -73,9 +72,6 @@ func (p *player) play(e event, now rules.Instant) {
 	case "lease":
 		*p = player{byID: map[int]*rules.Member{}, asks: map[int]rules.Ticket{}, beats: map[int]rules.Instant{}}
 		p.lease = rules.NewLease(now, duration(e.TTL), duration(e.Sent), duration(e.Valid))
-		if p.width = e.Width; e.Width == 0 {
-			p.width = rules.AnyWidth
-		}
 	case "tick":
 		p.lease.Advance(now)
 	case "join":
@@ -131,7 +127,7 @@ func (p *player) describe(now rules.Instant) map[string]any {
 	}
 	return map[string]any{
 		"lease": lease, "known": p.lease.KnownLosses, "members": members,
-		"renew": milliseconds(p.lease.RenewAt(p.width)), "wake": milliseconds(p.lease.WakeAt()),
+		"renew": milliseconds(p.lease.RenewAt()), "wake": milliseconds(p.lease.WakeAt()),
 	}
 }
 

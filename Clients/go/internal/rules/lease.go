@@ -93,9 +93,9 @@ func (l *Lease) IsSpare(now Instant, leases int) bool {
 func (l *Lease) Pause() time.Duration { return Least(l.TTL/10, time.Second) }
 
 // RenewAt returns when the next try is due. A race begins every third of the TTL.
-func (l *Lease) RenewAt(width int) Instant {
+func (l *Lease) RenewAt() Instant {
 	if l.race.tries > 0 {
-		return l.race.due(width)
+		return l.race.due(l.confirmed + l.TTL*19/20)
 	}
 	return l.confirmed + l.Period
 }

@@ -1,13 +1,8 @@
 package rules
 
-import (
-	"math"
-	"time"
-)
+import "time"
 
 const (
-	// AnyWidth is the width of a race if an endpoint may be a balancer.
-	AnyWidth int = math.MaxInt
 	// fullCredit is the number of quick tries that a lease can save up. Each won race earns one, so a
 	// cluster that stays slow gets few.
 	fullCredit int = 32
@@ -29,7 +24,7 @@ func newRace(ttl time.Duration) race {
 }
 
 func (r *race) sent(try uint64, at Instant) {
-	if r.tries > 0 && r.credit > 0 {
+	if len(r.open) > 0 && r.credit > 0 {
 		r.credit--
 	}
 	r.tries++
@@ -47,22 +42,28 @@ func (r *race) confirmed(try uint64, at Instant) bool {
 	if r.credit < fullCredit {
 		r.credit++
 	}
-	r.roundTrip, r.tries, r.open = (r.roundTrip+at-sent)/2, 0, map[uint64]Instant{}
+	took := at - sent
+	r.roundTrip, r.tries, r.open = Most(took, (r.roundTrip+took)/2), 0, map[uint64]Instant{}
 	return true
 }
 
-// due returns the time of the next try of a running race. At most width quick tries are open at once.
-func (r *race) due(width int) Instant {
+// due returns the time of the next try of a running race. The tries get denser towards the end of the
+// grants, so a cluster that is only slow sees few.
+func (r *race) due(end Instant) Instant {
 	longest := Most(Least(r.ttl/5, Patience), shortestWait)
 	// A healthy node may hold a renewal for a thirtieth of the TTL, so that several share a log entry.
 	late := Least(Most(Most(2*r.roundTrip, Least(r.ttl/20, time.Second)), shortestWait), longest)
+	gap := longest
 	switch {
 	case r.tries == 1 && len(r.open) == 0:
-		return r.last
+		gap = 0
 	case r.tries == 1:
-		return r.last + late
-	case r.credit > 0 && len(r.open) < width:
-		return r.last + late/3
+		gap = late
+	case r.credit > 0 && r.last < end:
+		gap = Least(Most((end-r.last)/5, r.ttl/100), longest)
 	}
-	return r.last + longest/2
+	if len(r.open) == 0 {
+		gap = Least(gap, late)
+	}
+	return r.last + gap
 }

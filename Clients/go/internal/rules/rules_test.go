@@ -31,7 +31,7 @@ func stand(l *Lease, now, limit Instant, token uint64) *Member {
 func TestRulesImportNothingThatActs(t *testing.T) {
 	found, err := build.ImportDir(".", 0)
 	equal(t, err, nil)
-	equal(t, found.Imports, []string{"container/heap", "math", "time"})
+	equal(t, found.Imports, []string{"container/heap", "time"})
 }
 
 func TestWithAnIntervalASlowClusterStillEndsTheWait(t *testing.T) {
