@@ -28,7 +28,7 @@ from trial import CHECKS, Trial
 # The checks that run alone keep this order.
 PARTS = ("clients", "gateway", "shapes", "semantics", "services", "refusals", "rights", "failover", "latches")
 FAULTS = {"faults", *faults.SCENARIOS}
-SYSTEMS = {name: partial(Server, name) for name in ("etcd", "latchd")}
+SYSTEMS = ("etcd", "latchd")
 SHORT_COUNT = 2 if IS_LONG else 1
 # The end of the output repeats them, because `make test` shows only the last lines.
 FAILURES = []
@@ -118,7 +118,7 @@ def run_differential(first, second, options):
 
 def run_scenario(options, seed, name, system):
     def work():
-        broken = faults.run_scenario(SYSTEMS[system], options, one, seed)
+        broken = faults.run_scenario(system, options, one, seed)
         return f"; it breaks {', '.join(sorted(broken)) or 'no rule'}"
 
     one = faults.SCENARIOS[name]
@@ -152,8 +152,8 @@ def main():
     needs_servers = not options.names or not FAULTS.issuperset(options.names)
     for secure in {"yes": [True], "no": [False], "both": [False, True]}[certificates] if needs_servers else []:
         with ExitStack() as stack:
-            servers = [stack.enter_context(kind(options.bin, secure))
-                       for name, kind in SYSTEMS.items() if options.system in (None, name)]
+            servers = [stack.enter_context(Server(name, options.bin, secure))
+                       for name in SYSTEMS if options.system in (None, name)]
             # It comes first, because it reads all keys.
             if not secure and (not options.names or "differential" in options.names):
                 results += run_differential(servers[0], servers[-1], options)

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 import grpc
 from harness import NODES, Failure
 from scene import Scene
-from servers import SNAPSHOT_ENTRIES
+from servers import SNAPSHOT_ENTRIES, Server
 from wire import PATIENCE, put, under
 
 
@@ -176,11 +176,11 @@ class NotSetUp(Exception):
     """The machine was too slow to bring a scenario as far as its fault."""
 
 
-def play(kind, options, one, seed):
+def play(system, options, one, seed):
     """Returns the violations and the story. The seed decides the victim, the order of the clients, and TLS."""
     chance = random.Random(f"{one.run.__name__} {seed}")
     secure = {"yes": True, "no": False, None: chance.random() < 0.5}[options.certificates]
-    server = kind(options.bin, secure, one.has_links)
+    server = Server(system, options.bin, secure, one.has_links)
     if server.is_latchd:
         # The times of etcd.
         server.nodes.settings += "raft: {heartbeat: 100ms, election_timeout: 1000ms..2000ms}\n"
@@ -212,21 +212,21 @@ def names(violations):
     return {rule.__name__ for rule, _ in violations}
 
 
-def run_scenario(kind, options, one, seed):
+def run_scenario(system, options, one, seed):
     """Returns the names of the broken rules."""
     again = f"again: make etcd ETCD='{one.run.__name__} --seed {seed}'"
     # etcd gets several tries, so that an accident of its own fails no run. latchd meets the fault only once.
-    accidents = NotSetUp if kind.is_latchd else Exception
+    accidents = NotSetUp if system == "latchd" else Exception
     for _ in range(3):
         try:
-            violations, story = play(kind, options, one, seed)
+            violations, story = play(system, options, one, seed)
         except accidents:
             failure = traceback.format_exc()
             continue
-        if kind.is_latchd:
+        if system == "latchd":
             worse = [pair for pair in violations if pair[0].__name__ not in one.excuses]
             assert not worse, f"{', '.join(sorted(names(worse)))}; {again}\n\n{report(worse, story)}"
-        if kind.is_latchd or names(violations).issuperset(one.excuses):
+        if system == "latchd" or names(violations).issuperset(one.excuses):
             return names(violations)
         failure = f"etcd does not need all of the excuses {one.excuses}\n\n{report(violations, story)}"
     raise AssertionError(f"{again}\n{failure}")

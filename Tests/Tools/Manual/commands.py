@@ -143,8 +143,6 @@ def follow_readme(programs):
 class Installer(Reader):
     """Each machine's /etc/latchd is a folder. Its file has the members, as after the reader's edit."""
 
-    settings = "tls: tls\n"
-
     def file(self, node):
         return f"{self.folder}/machine{node}/latchd.yaml"
 
@@ -157,7 +155,7 @@ class Installer(Reader):
 
 
 def follow_installation(programs):
-    with Installer(programs) as installer:
+    with Installer(programs, settings="tls: tls\n") as installer:
         for block in blocks(section("## Install")):
             for node in NODES if "latchd-bootstrap" in block else NODES[:1]:
                 for line in block:
