@@ -36,13 +36,14 @@ package struct RunBudget: Hashable, Sendable {
     /// The time from the last renewal to SIGKILL.
     var untilKill: Duration { life - margin }
     /// The time from the last renewal to SIGTERM.
-    var untilTerm: Duration { untilKill - killGrace }
+    package var untilTerm: Duration { untilKill - killGrace }
     /// The time from the last renewal to the report of jeopardy. By then one renewal was due and
     /// has failed.
     var untilJeopardy: Duration { ttl / 2 }
-    /// The time from the last renewal to the second attempt of the next one, at another node. The
-    /// first node has a fifth of the certain life to answer, at most 2 s.
-    var untilSecondTry: Duration { schedule.period + schedule.attemptTimeout }
+    /// The time from the last renewal to the second attempt of the next one, if answers are slow.
+    var untilSecondTry: Duration {
+        schedule.period + min(schedule.lateness.upperBound, Lifetime.certainLife(of: ttl) / 5)
+    }
 
     /// The earliest time for SIGTERM. The second attempt gets a tenth of the TTL for its answer,
     /// and jeopardy is reported before.

@@ -72,13 +72,16 @@ struct ClusterOptions: ParsableArguments {
         return nil
     }
 
-    /// - Parameter wait: The time to wait for a latch. A silent node must not use it up.
+    /// - Parameters:
+    ///   - wait: The time to wait for a latch. A silent node must not use it up.
+    ///   - workTime: The time from the last renewal to the end of the work.
     /// - Throws: `RunFailure` if the addresses cannot be used.
-    func makeCluster(wait: Duration? = nil) throws -> LatchCluster {
+    func makeCluster(wait: Duration? = nil, workTime: Duration? = nil) throws -> LatchCluster {
         var settings = LatchSettings()
         if let wait { settings.patience = min(settings.patience, wait / 2) }
         // The commands report losses and waits themselves.
         settings.isLogged = false
+        settings.workTime = workTime
         settings.tls = tlsDirectory
         settings.timeout = timeout.duration
         settings.attemptTimeout = min(settings.attemptTimeout, timeout.duration)

@@ -195,7 +195,8 @@ struct Run: AsyncParsableCommand {
                     ClusterOptions.tlsVariable: cluster.tlsDirectory ?? "",
                 ],
                 isQuiet: quiet, inherited: inherited, explain: explain)
-            let cluster = try cluster.makeCluster(wait: rules.isOnlyIfFree ? nil : wait?.duration)
+            let cluster = try cluster.makeCluster(
+                wait: rules.isOnlyIfFree ? nil : wait?.duration, workTime: budget.untilTerm)
             let code = try await RunSession(plan, cluster: cluster).run()
             await cluster.shutdown()
             return code

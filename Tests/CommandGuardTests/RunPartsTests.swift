@@ -31,15 +31,29 @@ struct RunPartsTests {
         var book = BeatBook()
         let start = ContinuousClock.now
         book.add(1, schedule: schedule, confirmedAt: start)
-        _ = book.takeDue(at: start + schedule.period)
-        let stall = book.stallsAt ?? start + ttl
-        book.streamEnded(at: stall)
-        let second = (book.nextDue ?? start + ttl) - start
+        _ = book.takeDue(on: 1, at: start + schedule.period)
+        let second = (book.nextTry ?? start + ttl) - start
 
         let longest = RunBudget(ttl: ttl, killGrace: RunBudget(ttl: ttl).longestKillGrace)
         #expect(longest.objection == nil)
         #expect(longest.untilTerm - second >= ttl / 10, "\(longest.untilTerm), \(second)")
         #expect(longest.untilJeopardy <= longest.untilTerm)
+    }
+
+    @Test("by default a renewal has 14 tries that leave 100 ms until SIGTERM")
+    func tries() {
+        let budget = RunBudget(ttl: .seconds(10))
+        var schedule = KeepAliveSchedule(ttl: budget.ttl, longestAttempt: .seconds(2))
+        schedule.work = budget.untilTerm
+        var (book, count) = (BeatBook(), UInt64(0))
+        let start = ContinuousClock.now
+        book.add(1, schedule: schedule, confirmedAt: start)
+        let limit = start + budget.untilTerm - .milliseconds(100)
+        while let next = book.nextTry ?? book.nextDue, next <= limit {
+            count += 1
+            _ = book.takeAll(on: count, at: next)
+        }
+        #expect(count == 14)
     }
 
     @Test("a kill grace that is too long is refused with the grace and with the TTL that fit")

@@ -252,38 +252,50 @@ struct BeatBookTests {
         book.add(2, schedule: schedule(3_000), confirmedAt: at(100))
         book.add(3, schedule: schedule(30_000), confirmedAt: at(0))
         #expect(book.nextDue == at(1_000))
-        let none = book.takeDue(at: at(999))
-        #expect(none == nil)
-        let taken = book.takeDue(at: at(1_000))
+        let none = book.takeDue(on: 1, at: at(999))
+        #expect(none == [])
+        let taken = book.takeDue(on: 1, at: at(1_000)).first
         let beat = try #require(taken)
         #expect(beat.sessions == [1, 2])
         #expect(beat.sentAt == at(1_000))
         #expect(book.nextDue == at(2_000))
     }
 
-    @Test("a silent stream is probed, then stalls, and its late answer counts until it is closed")
-    func stall() throws {
+    @Test("a further stream renews all sessions, and no session waits for a stream that has lost")
+    func overtaken() {
         var book = BeatBook()
         book.add(1, schedule: schedule(3_000), confirmedAt: at(0))
-        let taken = book.takeDue(at: at(1_000))
-        let beat = try #require(taken)
-        #expect(book.stallsAt == at(1_000) + Lifetime.certainLife(of: .seconds(3)) / 5)
-        let probes = [1_299, 1_300, 1_301].map { book.takeProbe(at: at($0)) }
-        #expect(probes == [false, true, false])
-        let left = book.streamEnded(at: at(1_700))
-        #expect(left.beats == [beat] && left.ttl == .seconds(3))
-        #expect(book.stallsAt == nil)
-        #expect(book.nextDue == at(1_700))
-        var closed = book
-        closed.forget(left.beats)
-        let next = book.take([1], at: at(1_700))
-        let answers = [next, beat, beat].map { book.takeAnswered($0.sequence) }
-        let tooLate = closed.takeAnswered(beat.sequence)
-        #expect(answers == [next, beat, nil] && tooLate == nil)
+        book.add(2, schedule: schedule(30_000), confirmedAt: at(0))
+        let first = book.takeDue(on: 1, at: at(1_000))[0]
+        #expect(book.nextTry == at(1_150))
+        let second = book.takeAll(on: 2, at: at(1_150))[0]
+        book.add(3, schedule: schedule(3_000), confirmedAt: at(160))
+        let third = book.takeDue(on: 1, at: at(1_160))[0]
+        #expect([first, second, third].map(\.sessions) == [[1], [1, 2], [3]])
+        let verdicts = [second, first].map {
+            book.answer($0, decided: Set($0.sessions), at: at(1_170))
+        }
+        #expect(verdicts == [.won, .late] && book.nextTry == nil)
+        let again = book.takeDue(on: 2, at: at(1_170))
+        #expect(again.map(\.sessions) == [[3]] && book.nextDue == at(2_150))
+    }
+
+    @Test("a beat behind a confirmed one can be late too, and an undecided session comes again")
+    func pipelined() {
+        var book = BeatBook()
+        for (key, time) in [(1, 0), (2, 0), (3, 130)] {
+            book.add(UInt64(key), schedule: schedule(3_000), confirmedAt: at(time))
+        }
+        let first = book.takeDue(on: 1, at: at(1_000))[0]
+        let second = book.takeDue(on: 1, at: at(1_130))[0]
+        let verdict = book.answer(first, decided: [1], at: at(1_140))
+        #expect(verdict == .won && book.nextTry == at(1_280))
+        #expect(book.nextDue == at(1_440))
         // The answer to an old beat must not pass for that of a new one.
         book.removeAll()
-        let later = book.take([], at: at(1_800))
-        #expect(later.sequence > next.sequence)
+        book.add(4, schedule: schedule(3_000), confirmedAt: at(0))
+        let later = book.takeDue(on: 1, at: at(1_800))[0]
+        #expect(later.sequence > second.sequence)
     }
 
     @Test("more than a thousand sessions take several requests")
@@ -292,8 +304,7 @@ struct BeatBookTests {
         for key in 1...2_500 {
             book.add(UInt64(key), schedule: schedule(3_000), confirmedAt: at(0))
         }
-        var sizes: [Int] = []
-        while let beat = book.takeDue(at: at(1_000)) { sizes.append(beat.sessions.count) }
+        let sizes = book.takeDue(on: 1, at: at(1_000)).map(\.sessions.count)
         #expect(sizes == [1_000, 1_000, 500])
     }
 }

@@ -116,7 +116,7 @@ enum TargetRules {
     /// The files of `LatchClient` that hold its rules.
     static let clientRules = [
         "Lifetime", "ParticipantTracker", "MemberRules", "LeaseRules", "BeatBook",
-        "KeepAliveSchedule",
+        "KeepAliveSchedule", "Race",
     ].map { "Sources/LatchClient/Participation/\($0).swift" }
 
     /// Words that those files must not contain. They name the instants of a clock, but read none.

@@ -67,8 +67,7 @@ extension LatchCluster {
                 throw error
             }
         }
-        try await stream.run { [calls] endpoint in
-            let attempt = try await calls.attempt(at: endpoint, timeout: nil)
+        try await stream.run { attempt in
             try await attempt.cluster.backup(request, options: attempt.options) { response in
                 for try await message in response.messages {
                     stream.noteHeard()

@@ -47,6 +47,9 @@ public struct LatchSettings: Sendable {
     /// The longest delay of a shutdown by a cluster that does not answer.
     package var shutdownTime: Duration = .milliseconds(250)
 
+    /// How long the program works without a renewal, if it stops before the end of its grant.
+    package var workTime: Duration?
+
     /// The longest time between two renewals. Only tests shorten it.
     var longestPeriod: Duration = KeepAliveSchedule.longest
 
@@ -59,6 +62,9 @@ public struct LatchSettings: Sendable {
     var backoff: Backoff { Backoff(initial: initialBackoff, maximum: maximumBackoff) }
 
     func schedule(for ttl: Duration) -> KeepAliveSchedule {
-        KeepAliveSchedule(ttl: ttl, longestAttempt: attemptTimeout, longestPeriod: longestPeriod)
+        var schedule: KeepAliveSchedule = KeepAliveSchedule(
+            ttl: ttl, longestAttempt: attemptTimeout, longestPeriod: longestPeriod)
+        if let workTime { schedule.work = workTime }
+        return schedule
     }
 }

@@ -125,6 +125,7 @@ final class Acquisition: Participation, SharedTracker {
                 } catch  where self.isPlaced {
                     if self.end == nil, !Task.isCancelled {
                         self.calls.recordOutcome(of: attempt.endpoint, failed: true)
+                        self.calls.distrust(attempt)
                     }
                     // The time limit of a call does not apply to a participant that waits.
                     throw CancellationError()
@@ -142,11 +143,9 @@ final class Acquisition: Participation, SharedTracker {
     /// Repeats the Acquire of a participant that has a place, until it holds or is out.
     private func askAgain() async {
         // Each call has its own limits for silence.
-        let stream = StreamFollower(calls, patience: nil)
-        try? await stream.run(preferring: { lease.keeper.endpoint }) { endpoint in
+        let stream = StreamFollower(calls, patience: nil, isOfSession: true)
+        try? await stream.run(preferring: { lease.keeper.endpoint }) { attempt in
             do {
-                let attempt = try await self.calls.attempt(
-                    at: endpoint, timeout: nil, isOfSession: true)
                 try await self.acquire(in: attempt)
             } catch  where self.end != nil {
                 return
@@ -169,7 +168,7 @@ final class Acquisition: Participation, SharedTracker {
         }
         while isDoubted {
             try? await calls.perform(plan) { try await self.acquire(in: $0) }
-            if isDoubted { try? await rest(for: lease.schedule.backoff.maximum) }
+            if isDoubted { try? await rest(for: lease.schedule.pause) }
         }
     }
 
@@ -221,7 +220,7 @@ final class Acquisition: Participation, SharedTracker {
         return response.state != .queued
     }
 
-    /// Leaves a suspected node, if the call there began before `moment`.
+    /// Leaves an overtaken endpoint, if the call there began before `moment`.
     func leave(_ endpoint: Endpoint, before moment: ContinuousClock.Instant) {
         guard let call = state.withLock({ $0.call }), call.endpoint == endpoint, call.began < moment
         else { return }

@@ -194,10 +194,8 @@ final class JoinedSession: Participation {
     /// place is safe when the stream breaks: session, participant and request id stay the same.
     private func follow() async {
         // Prefer the node of the keep-alives, so that both streams leave a dead node together.
-        try? await stream.run(preferring: { keeper.endpoint }) { endpoint in
+        try? await stream.run(preferring: { keeper.endpoint }) { attempt in
             guard self.tracker.end == nil else { return }
-            let attempt = try await self.calls.attempt(
-                at: endpoint, timeout: nil, isOfSession: true)
             try await attempt.latches.join(
                 self.joinRequest(), options: attempt.options
             ) { response in

@@ -4,22 +4,27 @@ package struct KeepAliveSchedule: Hashable, Sendable {
     package let ttl: Duration
     /// The time between two keep-alives: a third of the TTL, so that two may be lost.
     package let period: Duration
-    /// The time limit for the answer of one node. It is a fifth of the certain life, so that all of
-    /// three nodes can be asked before the session ends.
-    package let attemptTimeout: Duration
-    /// The pauses between rounds over all nodes.
-    package let backoff: Backoff
+    /// The bounds of the time after which a keep-alive is late. The lower one is above the time for
+    /// which a node lets a keep-alive wait for others.
+    package let lateness: ClosedRange<Duration>
+    /// How long work may go on after the sending of the last confirmed keep-alive.
+    package var work: Duration
+    /// The pause before a refused request is repeated.
+    package let pause: Duration
 
     /// The limits for a TTL on the servers.
     package static let shortest: Duration = .milliseconds(10)
     package static let longest: Duration = .seconds(86_400)
 
-    /// `longestAttempt` and `longestPeriod` are the upper bounds for `attemptTimeout` and `period`.
+    /// `longestAttempt` and `longestPeriod` are the upper bounds for `lateness` and `period`.
     package init(ttl: Duration, longestAttempt: Duration, longestPeriod: Duration = longest) {
         self.ttl = ttl
         let pace: Duration = min(ttl, longestPeriod * 3)
         period = pace / 3
-        attemptTimeout = min(Lifetime.certainLife(of: ttl) / 5, longestAttempt)
-        backoff = Backoff(initial: pace / 100, maximum: pace / 10)
+        let least: Duration = .milliseconds(20)
+        let latest: Duration = max(min(ttl / 5, .seconds(2), longestAttempt), least)
+        lateness = max(min(ttl / 20, .seconds(1), latest), least)...latest
+        work = ttl * 19 / 20
+        pause = pace / 10
     }
 }

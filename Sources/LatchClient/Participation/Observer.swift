@@ -42,8 +42,7 @@ final class Observer: LogSubject {
         let start = ContinuousClock.now
         var log = AttemptLog()
         defer { endWait() }
-        try await stream.run { endpoint in
-            let attempt = try await self.calls.attempt(at: endpoint, timeout: nil)
+        try await stream.run { attempt in
             try await attempt.latches.observe(self.request, options: attempt.options) { response in
                 for try await message in response.messages {
                     self.stream.noteHeard()

@@ -3,8 +3,8 @@ import LatchAPI
 import SwiftProtobuf
 import Synchronization
 
-/// Renews all leases and sessions of a client over one stream to one node. If the node fails, it
-/// goes to another one. A late answer of the first node still counts.
+/// Renews all leases and sessions of a client over one stream. While a beat is late, further
+/// streams race with it as the ``BeatBook`` says, and all calls follow the winner.
 final class SessionKeeper: Sendable {
     /// A lease or a session. The keeper treats both alike, and calls both sessions.
     enum Renewed: Sendable {
@@ -12,26 +12,28 @@ final class SessionKeeper: Sendable {
         case session(JoinedSession)
     }
 
+    private struct Stream {
+        let endpoint: Endpoint
+        let requests: AsyncStream<Latchd_V1_KeepAliveRequest>.Continuation
+        let call: Task<Void, Never>
+        var isConnected: Bool = false
+
+        /// Sends nothing more. An answer to what was sent still counts.
+        func finish() { if isConnected { requests.finish() } else { call.cancel() } }
+    }
+
     private struct State {
         var book = BeatBook()
         var sessions: [UInt64: Renewed] = [:]
         var lastKey: UInt64 = 0
         var running: Task<Void, Never>?
-        var endpoint: Endpoint?
-        /// The number of the current stream.
-        var stream: UInt64 = 0
-        /// Nil while the current stream is open.
-        var end: End?
-        /// Whether an answer on the current stream said that the cluster could not decide.
-        var isWeak = false
-        /// Whether an answer was a decision since the current stream began.
-        var wasUseful = false
-        /// The sending of the newest beat on the current stream, or else its beginning.
-        var sentAt: ContinuousClock.Instant = .now
-        /// The nodes whose stream has failed, each with that moment of its first such stream.
-        var suspects: [Endpoint: ContinuousClock.Instant] = [:]
-        /// The sequence of the newest beat that a node has confirmed.
-        var confirmed: UInt64 = 0
+        /// The open streams, by number.
+        var streams: [UInt64: Stream] = [:]
+        var lastStream: UInt64 = 0
+        /// The stream of the regular beats. Nil after its failure.
+        var current: UInt64?
+        /// The streams of this race at each endpoint: the first one, and how many.
+        var tried: [Endpoint: (first: UInt64, count: Int)] = [:]
     }
 
     private let calls: Calls
@@ -44,7 +46,11 @@ final class SessionKeeper: Sendable {
     }
 
     /// The node that receives the beats now. Other streams should prefer it.
-    var endpoint: Endpoint? { state.withLock { $0.endpoint } }
+    var endpoint: Endpoint? {
+        state.withLock { state in state.current.flatMap { state.streams[$0]?.endpoint } }
+    }
+
+    var isIdle: Bool { state.withLock { $0.sessions.isEmpty } }
 
     var joinedSessions: [JoinedSession] {
         state.withLock {
@@ -63,6 +69,8 @@ final class SessionKeeper: Sendable {
             state.lastKey += 1
             state.book.add(state.lastKey, schedule: schedule, confirmedAt: confirmedAt)
             state.sessions[state.lastKey] = session
+            // A proxy may have no room for the stream later.
+            if state.current == nil, !state.book.race.isRunning { state.current = open(&state) }
             state.running = state.running ?? LibraryThread.renewals.start { await self.run() }
             return state.lastKey
         }
@@ -106,54 +114,46 @@ final class SessionKeeper: Sendable {
 
     // MARK: Running
 
-    /// Sends beats over one stream after the other, as long as there are sessions.
+    /// Sends each beat when it is due, as long as there are sessions.
     private func run() async {
-        var failures = 0
         while true {
-            let endpoint = state.withLock { state -> Endpoint? in
-                guard !state.sessions.isEmpty else {
-                    (state.running, state.endpoint, state.suspects) = (nil, nil, [:])
-                    calls.noteRenewal(took: .zero)
-                    return nil
-                }
-                (state.isWeak, state.wasUseful, state.end) = (false, false, nil)
-                state.sentAt = .now
-                state.endpoint = calls.order()[0]
-                return state.endpoint
-            }
-            guard let endpoint else { return }
-            let end = await sendBeats(at: endpoint)
-            let wasUseful: Bool = state.withLock { state in
-                // The streams that leave this node must not prefer it again.
-                state.endpoint = nil
-                return state.wasUseful
-            }
-            switch end {
-            case .idle: continue
-            case .hopeless(let error): abandonAll(error)
-            case .failed:
-                calls.recordOutcome(of: endpoint, failed: true)
-                failures = wasUseful ? 1 : failures + 1
-                await pause(after: failures)
-            }
+            if isIdle, await finish() { return }
+            calls.refreshKnowledge()
+            if let error = calls.cluster.wrongListError { abandonAll(error) }
+            let next: ContinuousClock.Instant = state.withLock { step(&$0, at: .now) }
+            await alarm.wait(until: next)
         }
     }
 
-    /// Pauses after all nodes have failed once. Before that, the next node is tried at once.
-    private func pause(after failures: Int) async {
-        let count = calls.order().count
-        guard failures >= count else { return }
-        let backoff = state.withLock { $0.book.backoff }
-        let pause = backoff.pause(afterRound: failures / count, random: .random(in: 0..<1))
-        try? await rest(for: pause)
+    /// Does what is due, and returns the moment of the next step.
+    private func step(_ state: inout State, at now: ContinuousClock.Instant)
+        -> ContinuousClock.Instant
+    {
+        func limit(_ beat: BeatBook.Beat) -> ContinuousClock.Instant {
+            beat.sentAt + min(beat.ttl, calls.settings.streamPatience)
+        }
+        for beat in state.book.outstanding where limit(beat) <= now { close(beat.stream, &state) }
+        guard let due = state.book.nextDue else { return now }
+        if state.current == nil, !state.book.race.isRunning, due <= now {
+            state.current = open(&state)
+        }
+        var beats: [BeatBook.Beat] = state.current.map { state.book.takeDue(on: $0, at: now) } ?? []
+        if let next = state.book.nextTry, next <= now {
+            let stream: UInt64 = open(&state)
+            beats += state.book.takeAll(on: stream, at: now)
+        }
+        for beat in beats { state.streams[beat.stream]?.requests.yield(request(beat, in: state)) }
+        let isRegular: Bool = state.current != nil || !state.book.race.isRunning
+        let moments: [ContinuousClock.Instant?] = [
+            isRegular ? state.book.nextDue : nil, state.book.nextTry,
+            state.book.outstanding.map(limit).min(),
+        ]
+        return moments.compactMap { $0 }.min() ?? now
     }
 
     private func takeAll() -> [Renewed] {
         state.withLock { state in
-            defer {
-                state.sessions = [:]
-                state.book.removeAll()
-            }
+            defer { clear(&state) }
             return Array(state.sessions.values)
         }
     }
@@ -169,101 +169,93 @@ final class SessionKeeper: Sendable {
         alarm.ring()
     }
 
-    private enum End: Sendable {
-        /// There are no sessions to renew.
-        case idle
-        case failed
-        /// No node can ever renew the sessions again.
-        case hopeless(LatchError)
+    /// Forgets all sessions, and lets the nodes end the streams.
+    private func clear(_ state: inout State) {
+        state.book.removeAll()
+        (state.sessions, state.current, state.tried) = ([:], nil, [:])
+        calls.noteRenewal(took: .zero)
+        for stream in state.streams.values {
+            stream.finish()
+            LibraryThread.renewals.start {
+                await stream.call.wait(atMost: DirectCall.grace)
+                stream.call.cancel()
+            }
+        }
     }
 
-    /// Sends beats over one stream until that is of no use. The stream then stays half-closed for
-    /// its late answers, which prove a life from the sending of their beats.
-    private func sendBeats(at endpoint: Endpoint) async -> End {
+    /// Waits for the end of the streams. Returns false as soon as there is a new session.
+    private func finish() async -> Bool {
+        state.withLock { if $0.sessions.isEmpty { clear(&$0) } }
+        var isWaiting: Bool {
+            state.withLock { $0.sessions.isEmpty && $0.current == nil && !$0.streams.isEmpty }
+        }
+        while isWaiting { await alarm.wait() }
+        return state.withLock { state in
+            if state.sessions.isEmpty, state.streams.isEmpty { state.running = nil }
+            return state.running == nil
+        }
+    }
+
+    // MARK: Streams
+
+    /// Opens a stream to the endpoint with the fewest tries in this race, and returns its number.
+    private func open(_ state: inout State) -> UInt64 {
+        if !state.book.race.isRunning { state.tried = [:] }
+        let order: [Endpoint] = calls.order()
+        let tries: [Endpoint: Int] = state.tried.mapValues(\.count)
+        let endpoint: Endpoint = order.min { (tries[$0] ?? 0) < (tries[$1] ?? 0) } ?? order[0]
+        state.lastStream += 1
+        let number: UInt64 = state.lastStream
+        let isSilent: Bool = state.book.race.open.keys.contains {
+            state.streams[$0]?.endpoint == endpoint
+        }
+        // A balancer may give a new connection another node.
+        let isNew: Bool = isSilent || (tries[endpoint] != nil && !calls.isDirect(endpoint))
         let (requests, feed) = AsyncStream<Latchd_V1_KeepAliveRequest>.makeStream()
-        let stream: UInt64 = state.withLock { $0.stream }
         let call: Task<Void, Never> = LibraryThread.renewals.start {
-            let end: End = await self.call(endpoint, with: requests, as: stream)
-            self.state.withLock { if $0.stream == stream { $0.end = end } }
+            do {
+                try await self.call(endpoint, isNew: isNew, with: requests, as: number)
+            } catch let error as LatchError where error.code == .shutDown {
+                self.abandonAll(error)
+            } catch {
+                // Another node may do better, whatever the error is.
+            }
+            self.state.withLock { self.close(number, &$0) }
             self.alarm.ring()
         }
-        let end: End = await self.feed(feed)
-        feed.finish()
-        let late: (beats: [BeatBook.Beat], ttl: Duration) = state.withLock { state in
-            state.stream += 1
-            if case .failed = end, state.suspects[endpoint] == nil {
-                state.suspects[endpoint] = state.sentAt
-            }
-            return state.book.streamEnded(at: .now)
-        }
-        LibraryThread.renewals.start {
-            await call.wait(atMost: min(late.ttl, self.calls.settings.streamPatience))
-            call.cancel()
-            self.state.withLock { $0.book.forget(late.beats) }
-        }
-        return end
+        state.streams[number] = Stream(endpoint: endpoint, requests: feed, call: call)
+        state.tried[endpoint, default: (number, 0)].count += 1
+        return number
     }
 
     private func call(
-        _ endpoint: Endpoint, with requests: AsyncStream<Latchd_V1_KeepAliveRequest>,
+        _ endpoint: Endpoint, isNew: Bool, with requests: AsyncStream<Latchd_V1_KeepAliveRequest>,
         as stream: UInt64
-    ) async -> End {
-        do {
-            let attempt = try await calls.attempt(
-                at: endpoint, timeout: nil, isOfSession: true, in: .renewals)
-            try await attempt.latches.keepAlive(options: attempt.options) { writer in
+    ) async throws {
+        try await calls.withPath(to: endpoint, isNew: isNew) { path, client in
+            state.withLock { $0.streams[stream]?.isConnected = true }
+            try await Latchd_V1_LatchService.Client(wrapping: client).keepAlive { writer in
                 for await request in requests { try await writer.write(request) }
             } onResponse: { response in
-                for try await message in response.messages { self.receive(message, on: stream) }
-            }
-        } catch let error as LatchError where error.code == .shutDown {
-            return .hopeless(error)
-        } catch {
-            // Another node may do better, whatever the error is.
-        }
-        return .failed
-    }
-
-    /// Sends each beat when it is due. Returns when there are no sessions, or when the stream is of
-    /// no use.
-    private func feed(
-        _ requests: AsyncStream<Latchd_V1_KeepAliveRequest>.Continuation
-    ) async -> End {
-        while true {
-            if let end = state.withLock({ $0.end }) { return end }
-            let now = ContinuousClock.now
-            let (due, next, isIdle, isSlow, isStalled) = state.withLock { state in
-                var due: [Latchd_V1_KeepAliveRequest] = []
-                while let beat = state.book.takeDue(at: now) {
-                    due.append(request(beat, in: state))
-                    state.sentAt = now
+                for try await message in response.messages {
+                    self.receive(message, on: stream, by: path)
                 }
-                let isSlow: Bool = state.book.takeProbe(at: now)
-                let isStalled = state.isWeak || state.book.stallsAt.map { $0 <= now } ?? false
-                let next = [state.book.wakeAt, state.book.probesAt].compactMap { $0 }.min()
-                return (due, next, state.sessions.isEmpty, isSlow, isStalled)
             }
-            if isIdle {
-                await finish(requests)
-                return .idle
-            }
-            calls.refreshKnowledge()
-            if let error = calls.cluster.wrongListError { return .hopeless(error) }
-            if isSlow { calls.channels.probeRenewals() }
-            if isStalled { return .failed }
-            for request in due { requests.yield(request) }
-            await alarm.wait(until: next)
         }
     }
 
-    /// Ends the requests, and lets the node end the stream. A new session does not wait for that.
-    private func finish(_ requests: AsyncStream<Latchd_V1_KeepAliveRequest>.Continuation) async {
-        state.withLock { $0.endpoint = nil }
-        requests.finish()
-        let limit = ContinuousClock.now + DirectCall.grace
-        while .now < limit, state.withLock({ $0.sessions.isEmpty && $0.end == nil }) {
-            await alarm.wait(until: limit)
-        }
+    private func close(_ number: UInt64, _ state: inout State) {
+        state.book.streamEnded(number)
+        giveUp(number, &state)
+        state.streams.removeValue(forKey: number)?.call.cancel()
+    }
+
+    private func giveUp(_ number: UInt64, _ state: inout State) {
+        guard let stream = state.streams[number] else { return }
+        stream.finish()
+        guard state.current == number else { return }
+        state.current = nil
+        calls.recordOutcome(of: stream.endpoint, failed: true)
     }
 
     private func request(_ beat: BeatBook.Beat, in state: State) -> Latchd_V1_KeepAliveRequest {
@@ -280,22 +272,25 @@ final class SessionKeeper: Sendable {
     }
 
     /// Passes the answers on to the leases and sessions.
-    private func receive(_ response: Latchd_V1_KeepAliveResponse, on stream: UInt64) {
+    private func receive(_ response: Latchd_V1_KeepAliveResponse, on stream: UInt64, by path: Path)
+    {
         // The answer also contains those that were removed since the request.
         let lives = Dictionary(response.sessions.map { ($0.sessionID, $0) }) { $1 }
         let leases = Dictionary(response.leases.map { ($0.leaseID, $0) }) { $1 }
         var deliveries: [() -> Void] = []
         state.withLock { state in
-            guard let beat = state.book.takeAnswered(response.sequence) else { return }
-            var isDecided: Bool = false
+            let beat: BeatBook.Beat? = state.book.outstanding.first {
+                $0.sequence == response.sequence && $0.stream == stream
+            }
+            guard let beat else { return }
+            var decided: Set<UInt64> = []
             for key in beat.sessions {
-                let answer: Lifetime.Answer?
+                let answer: Lifetime.Answer
                 switch state.sessions[key] {
                 case .lease(let lease):
                     guard let news = leases[lease.id] else {
-                        answer = nil
                         deliveries.append { lease.change { $0.noteOmission(at: $1) } }
-                        break
+                        continue
                     }
                     guard let known = Lifetime.Answer(news.state, validForMs: news.validForMs)
                     else { continue }
@@ -313,33 +308,45 @@ final class SessionKeeper: Sendable {
                     }
                 case nil: continue
                 }
-                state.book.note(answer, for: key, of: beat, at: .now)
-                if answer == nil || answer == .jeopardy {
-                    if stream == state.stream { state.isWeak = true }
-                } else {
-                    (state.wasUseful, isDecided) = (true, true)
-                }
+                if answer != .jeopardy { decided.insert(key) }
             }
-            if isDecided { deliveries += overtake(by: beat, in: &state) }
+            switch state.book.answer(beat, decided: decided, at: .now) {
+            case .won: deliveries += follow(beat, by: path, in: &state)
+            case .failed: giveUp(stream, &state)
+            case .late: break
+            }
         }
         for deliver in deliveries { deliver() }
         alarm.ring()
     }
 
-    /// Returns the steps that move the streams that a confirmed beat has overtaken away from the
-    /// suspects. A node that is only slow keeps them: its late answers keep the sessions alive, so
-    /// a waiter must hear of its grant too.
-    private func overtake(by beat: BeatBook.Beat, in state: inout State) -> [() -> Void] {
-        guard beat.sequence > state.confirmed else { return [] }
-        state.confirmed = beat.sequence
+    /// Returns the steps that move all calls away from the endpoints that the winner has overtaken.
+    /// A node that is only slow wins with the first try, and so it keeps its waiters.
+    private func follow(_ beat: BeatBook.Beat, by path: Path, in state: inout State) -> [() -> Void]
+    {
+        let winner: Endpoint = path.transport.endpoint
+        let left: [Endpoint] = state.tried.filter { $0.value.first < beat.stream }.map(\.key)
+        (state.current, state.tried) = (beat.stream, [winner: (beat.stream, 1)])
+        for (number, stream) in state.streams where number != beat.stream { stream.finish() }
         calls.noteRenewal(took: .now - beat.sentAt)
-        let left: [Endpoint] = state.suspects.filter { $0.value < beat.sentAt }.map(\.key)
-        state.suspects = state.suspects.filter { $0.value > beat.sentAt }
-        return left.flatMap { endpoint in
-            state.sessions.values.map { session -> () -> Void in
+        guard !left.isEmpty else { return [path.prefer] }
+        let sessions: [Renewed] = Array(state.sessions.values)
+        return [{ self.move(sessions, from: left, to: path) }]
+    }
+
+    private func move(_ sessions: [Renewed], from left: [Endpoint], to path: Path) {
+        let now: ContinuousClock.Instant = .now
+        for endpoint in left {
+            calls.recordOutcome(of: endpoint, failed: true)
+            calls.channels.avoid(endpoint)
+        }
+        calls.recordOutcome(of: path.transport.endpoint, failed: false)
+        path.prefer()
+        for endpoint in left {
+            for session in sessions {
                 switch session {
-                case .lease(let lease): { lease.leave(endpoint, before: beat.sentAt) }
-                case .session(let one): { one.stream.leave(endpoint, before: beat.sentAt) }
+                case .lease(let lease): lease.leave(endpoint, before: now)
+                case .session(let one): one.stream.leave(endpoint, before: now)
                 }
             }
         }

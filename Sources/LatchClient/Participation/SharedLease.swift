@@ -42,7 +42,8 @@ final class SharedLease: Sendable {
         calls = pool.calls
         keeper = pool.keeper
         schedule = calls.settings.schedule(for: lifetime.ttl)
-        stream = StreamFollower(calls, patience: calls.settings.streamPatience, on: .renewals)
+        stream = StreamFollower(
+            calls, patience: calls.settings.streamPatience, on: .renewals, isOfSession: true)
         state = Mutex(State(rules: LeaseRules(lifetime: lifetime, at: .now)))
     }
 
@@ -176,7 +177,7 @@ final class SharedLease: Sendable {
         change { $0.finish(at: $1) }
     }
 
-    /// Moves the streams that began before `moment` away from a suspected node.
+    /// Moves the streams that began before `moment` away from an overtaken endpoint.
     func leave(_ endpoint: Endpoint, before moment: Instant) {
         stream.leave(endpoint, before: moment)
         let members: [Acquisition] = state.withLock { Array($0.members.values) }
@@ -266,9 +267,7 @@ final class SharedLease: Sendable {
     /// Follows the WatchLease stream, so that a holder learns of its loss before the next renewal.
     private func watchLosses() async {
         // Prefer the node of the keep-alives, so that both streams leave a dead node together.
-        try? await stream.run(preferring: { keeper.endpoint }) { endpoint in
-            let attempt = try await self.calls.attempt(
-                at: endpoint, timeout: nil, isOfSession: true, in: .renewals)
+        try? await stream.run(preferring: { keeper.endpoint }, in: .renewals) { attempt in
             let message = Latchd_V1_WatchLeaseRequest.with {
                 $0.leaseID = self.id
                 $0.knownLosses = self.renewal.knownLosses
@@ -308,7 +307,7 @@ final class SharedLease: Sendable {
                 wait.take().map(calls.log.endWait)
                 await releaseAlarm.wait()
             } else if await !releaseAll(due.shuffled()) {
-                try? await rest(for: min(schedule.backoff.maximum, calls.settings.maximumBackoff))
+                try? await rest(for: min(schedule.pause, calls.settings.maximumBackoff))
             } else {
                 wait.take().map(calls.log.endWait)
             }

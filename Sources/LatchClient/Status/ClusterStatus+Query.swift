@@ -105,15 +105,16 @@ extension ClusterStatus {
 
 extension Calls {
     /// Asks the node at `endpoint` once for its status.
+    /// - Parameter isSpare: Whether to ask on a new connection, which the renewals then use.
     func status(
-        of endpoint: Endpoint, in lane: Lane = .calls
+        of endpoint: Endpoint, in lane: Lane = .calls, isSpare: Bool = false
     ) async throws(LatchError) -> NodeStatus {
         do {
             // Half of the time: the other half is for the members that the answers name.
             let attempt = try uncheckedAttempt(
                 at: endpoint, timeout: min(settings.attemptTimeout, settings.timeout / 2), in: lane)
             let asked = ContinuousClock.now
-            let response = try await attempt.cluster.status(.init(), options: attempt.options)
+            let response = try await askForStatus(in: attempt, isSpare: isSpare)
             var status = NodeStatus(response)
             status.identity = NodeIdentity(response, during: asked...ContinuousClock.now)
             cluster.record(status, of: endpoint)
@@ -122,12 +123,34 @@ extension Calls {
             }
             return status
         } catch {
-            if !Task.isCancelled { cluster.record(nil, of: endpoint) }
+            if !Task.isCancelled, !isSpare { cluster.record(nil, of: endpoint) }
             switch CallVerdict(error) {
             case .retry(let code, let reason): throw LatchError(code, reason)
             case .fail(let error): throw error
             case .cancelled: throw LatchError(.unreachable, "the call was cancelled")
             }
+        }
+    }
+
+    private func askForStatus(
+        in attempt: Attempt, isSpare: Bool
+    ) async throws -> Latchd_V1_StatusResponse {
+        if isSpare {
+            return try await withPath(to: attempt.endpoint, isNew: true) { path, client in
+                let response: Latchd_V1_StatusResponse =
+                    try await Latchd_V1_Cluster.Client(wrapping: client)
+                    .status(.init(), options: attempt.options)
+                path.prefer()
+                return response
+            }
+        }
+        do {
+            return try await attempt.cluster.status(.init(), options: attempt.options)
+        } catch {
+            if !Task.isCancelled, !isDirect(attempt.endpoint) {
+                attempt.transport.avoid(unchangedSince: attempt.began)
+            }
+            throw error
         }
     }
 }

@@ -112,6 +112,13 @@ final class KnownCluster: Sendable {
         state.withLock { $0.nextLook = min($0.nextLook, .now + Self.pause) }
     }
 
+    /// Notes that a connection was silent. If no renewals look for a better one, the next call
+    /// begins with a round.
+    func noteSilence() {
+        guard state.withLock({ $0.keeper })?.isIdle != false else { return }
+        state.withLock { if $0.asking == nil { $0.doubts += 1 } }
+    }
+
     /// Lets the answers of learned addresses count, instead of those that counted before.
     func substitute(_ learned: [Endpoint]) {
         state.withLock { state in

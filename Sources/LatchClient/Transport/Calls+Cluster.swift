@@ -11,9 +11,8 @@ extension Calls {
     /// - Throws: ``LatchError`` (`mixedClusters`, or `refused` if all nodes refuse). `NotAsked` if
     ///   only the node at `endpoint` did not tell its cluster, or if the mixture may pass.
     func checkCluster(before endpoint: Endpoint) async throws {
-        guard let round = cluster.settle(isBeforeCall: true, { await self.askAll() }) else {
-            return
-        }
+        guard let round = cluster.settle(isBeforeCall: true, { await self.askAll(races: true) })
+        else { return }
         let failures = await round.value
         if let objection = cluster.objection {
             guard objection.isPassing else { throw objection }
@@ -29,17 +28,17 @@ extension Calls {
     /// Asks the endpoints again from time to time, without waiting for their answers. A node that
     /// starts later may belong to another cluster, and the members may change.
     func refreshKnowledge() {
-        _ = cluster.settle(isBeforeCall: false) { await self.askAll() }
+        _ = cluster.settle(isBeforeCall: false) { await self.askAll(races: false) }
     }
 
     /// Asks the user's endpoints, and the learned ones if none of those answers.
-    private func askAll() async -> KnownCluster.Failures {
+    private func askAll(races: Bool) async -> KnownCluster.Failures {
         let listed = endpoints
-        var round = await ask(listed)
+        var round = await ask(listed, races: races)
         let learned = round.answers.isEmpty ? order().filter { !listed.contains($0) } : []
         cluster.substitute(learned)
         let failures = round.failures
-        if !learned.isEmpty { round = await ask(learned) }
+        if !learned.isEmpty { round = await ask(learned, races: false) }
         if round.silent.isEmpty { cluster.adoptSuccessor() }
         return failures.merging(round.failures) { $1 }
     }
@@ -61,26 +60,25 @@ extension Calls {
 
     private enum News: Sendable {
         case answer(Endpoint, Result<NodeStatus, LatchError>)
+        case answersAreLate
         case graceIsOver
         case patienceIsOver
     }
 
     /// Asks `endpoints` at once. After the first answer it waits only a limited time for the
     /// others, unless their last answers are part of a mixture. Later answers still count.
-    private func ask(_ endpoints: [Endpoint]) async -> Round {
+    /// - Parameter races: Whether to ask again on new connections until the first answer. A
+    ///   balancer may have chosen a dead node.
+    private func ask(_ endpoints: [Endpoint], races: Bool) async -> Round {
         let (news, output) = AsyncStream<News>.makeStream()
         let began = ContinuousClock.now
         var round = Round(silent: Set(endpoints))
+        var firsts: [Endpoint: Task<Void, Never>] = [:]
+        var spares: [Task<Void, Never>] = []
+        defer { for spare in spares { spare.cancel() } }
         for endpoint in endpoints {
             round.failures[endpoint] = LatchError(.unreachable, "no answer in time")
-            LibraryThread.renewals.start {
-                do throws(LatchError) {
-                    let status: NodeStatus = try await self.status(of: endpoint, in: .renewals)
-                    output.yield(.answer(endpoint, .success(status)))
-                } catch {
-                    output.yield(.answer(endpoint, .failure(error)))
-                }
-            }
+            firsts[endpoint] = question(endpoint, isSpare: false, into: output)
         }
         func timer(_ time: Duration, _ end: News) -> Task<Void, any Error> {
             Task(executorPreference: LibraryThread.renewals) {
@@ -89,11 +87,14 @@ extension Calls {
             }
         }
         var timers = [timer(min(settings.patience, settings.timeout / 4), .patienceIsOver)]
+        if races { timers.append(timer(lateness, .answersAreLate)) }
         defer { for timer in timers { timer.cancel() } }
         var (isGraceOver, isPatienceOver) = (false, false)
         for await item in news {
             switch item {
+            case .answer(let endpoint, _) where !round.silent.contains(endpoint): break
             case .answer(let endpoint, .success(let status)):
+                firsts[endpoint]?.cancel()
                 if round.answers.isEmpty {
                     timers.append(timer(Self.grace + (.now - began), .graceIsOver))
                 }
@@ -103,6 +104,11 @@ extension Calls {
             case .answer(let endpoint, .failure(let error)):
                 round.failures[endpoint] = error
                 round.silent.remove(endpoint)
+            case .answersAreLate:
+                guard round.answers.isEmpty else { break }
+                spares += round.silent.filter { !isDirect($0) }
+                    .map { question($0, isSpare: true, into: output) }
+                timers.append(timer(lateness, .answersAreLate))
             case .graceIsOver: isGraceOver = true
             case .patienceIsOver: isPatienceOver = true
             }
@@ -113,6 +119,21 @@ extension Calls {
         return round
     }
 
+    private func question(
+        _ endpoint: Endpoint, isSpare: Bool, into output: AsyncStream<News>.Continuation
+    ) -> Task<Void, Never> {
+        LibraryThread.renewals.start {
+            do throws(LatchError) {
+                let status: NodeStatus = try await self.status(
+                    of: endpoint, in: .renewals, isSpare: isSpare)
+                output.yield(.answer(endpoint, .success(status)))
+            } catch {
+                if !isSpare { output.yield(.answer(endpoint, .failure(error))) }
+            }
+        }
+    }
+
+    private var lateness: Duration { min(settings.timeout / 10, .seconds(1)) }
     /// A member that runs needs at most twice the time of the fastest one, and this much more.
     private static let grace: Duration = .milliseconds(100)
 }

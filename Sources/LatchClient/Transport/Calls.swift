@@ -10,6 +10,7 @@ final class Calls: Sendable {
         let connection: NodeConnection
         let transport: NodeTransport
         let options: CallOptions
+        var began: ContinuousClock.Instant = .now
     }
 
     let settings: LatchSettings
@@ -17,6 +18,9 @@ final class Calls: Sendable {
     let channels: Channels
     let log: ClientLog
     private let rotation: Mutex<EndpointRotation>
+    /// The number of the program's calls on the connections of the renewals.
+    private let riders: Mutex<Int> = Mutex(0)
+    private static let mostRiders: Int = 6
 
     init(endpoints: [Endpoint], settings: LatchSettings) {
         self.settings = settings
@@ -31,6 +35,17 @@ final class Calls: Sendable {
 
     func order(wanted: Endpoint? = nil) -> [Endpoint] {
         rotation.withLock { $0.order(wanted: wanted) }
+    }
+
+    func isDirect(_ endpoint: Endpoint) -> Bool {
+        rotation.withLock { $0.direct.contains(endpoint) }
+    }
+
+    /// Gives the repetition of a failed attempt a new connection, if that may reach another node.
+    func distrust(_ attempt: Attempt) {
+        guard !isDirect(attempt.endpoint) else { return }
+        attempt.transport.avoid(unchangedSince: attempt.began)
+        if .now - attempt.began > settings.attemptTimeout / 2 { cluster.noteSilence() }
     }
 
     func recordOutcome(of endpoint: Endpoint, failed: Bool) {
@@ -49,16 +64,36 @@ final class Calls: Sendable {
         rotation.withLock { $0.learn(addresses, from: endpoint) }
     }
 
-    /// Returns the connection to `endpoint`, with `timeout` as the time limit of a call. Every call
-    /// begins here. It waits until the client knows that all endpoints belong to one cluster.
+    /// Runs `body` with the connection to `endpoint`, and `timeout` as the time limit of a call.
+    /// Every call begins here. It waits until the client knows that all endpoints belong to one
+    /// cluster.
     /// - Parameter isOfSession: Whether the call belongs to an open session. Such a call does not
     ///   wait: the session continues in its own cluster.
-    func attempt(
-        at endpoint: Endpoint, timeout: Duration?, isOfSession: Bool = false, in lane: Lane = .calls
-    ) async throws -> Attempt {
-        let attempt = try uncheckedAttempt(at: endpoint, timeout: timeout, in: lane)
+    func withAttempt<Result: Sendable>(
+        at endpoint: Endpoint, timeout: Duration?, isOfSession: Bool, in lane: Lane,
+        _ body: (Attempt) async throws -> Result
+    ) async throws -> Result {
+        // Behind a balancer only the connection of the renewals is known to work.
+        let rides: Bool =
+            lane == .calls && !isDirect(endpoint)
+            && riders.withLock { count in
+                defer { count = min(count + 1, Self.mostRiders) }
+                return count < Self.mostRiders
+            }
+        defer { if rides { riders.withLock { $0 -= 1 } } }
+        var attempt: Attempt = try uncheckedAttempt(
+            at: endpoint, timeout: timeout, in: rides ? .renewals : lane)
         if !isOfSession { try await checkCluster(before: endpoint) }
-        return attempt
+        attempt.began = .now
+        do {
+            return try await body(attempt)
+        } catch {
+            if !Task.isCancelled, case .retry(let code, _) = CallVerdict(error), code != .overloaded
+            {
+                distrust(attempt)
+            }
+            throw error
+        }
     }
 
     /// Returns an attempt without the check of the cluster. That check needs it for its own
@@ -84,7 +119,7 @@ final class Calls: Sendable {
         var backoff: Backoff
         /// The node to ask first in each round.
         var wanted: Endpoint?
-        /// See ``Calls/attempt(at:timeout:isOfSession:in:)``.
+        /// See ``Calls/withAttempt(at:timeout:isOfSession:in:_:)``.
         var isOfSession = false
         var lane: Lane = .calls
         /// The latch that the call changes without a request id. A node may refuse a repetition
@@ -138,10 +173,9 @@ final class Calls: Sendable {
                 }
                 do {
                     let timeout = min(plan.attemptTimeout, remaining)
-                    let attempt = try await attempt(
+                    let result = try await withAttempt(
                         at: endpoint, timeout: timeout, isOfSession: plan.isOfSession,
-                        in: plan.lane)
-                    let result = try await body(attempt)
+                        in: plan.lane, body)
                     recordOutcome(of: endpoint, failed: false)
                     return result
                 } catch {

@@ -69,9 +69,10 @@ final class Channels: Sendable {
             var settings: NodeTransport.Settings = transportSettings
             settings.addresses = state.addresses[endpoint] ?? KnownAddresses()
             state.addresses[endpoint] = settings.addresses
+            // Slow renewals keep the place of a waiter, so a connection may come as slowly.
+            settings.roundTrip = { [weak self] in self?.roundTrip ?? .zero }
             switch lane {
-            // Slow renewals keep the place of a waiter, so this lane may connect as slowly.
-            case .calls: settings.roundTrip = { [weak self] in self?.roundTrip ?? .zero }
+            case .calls: break
             case .renewals: settings.loops = LibraryThread.renewals.loop
             case .releases: settings.loops = LibraryThread.releases.loop
             }
@@ -85,11 +86,10 @@ final class Channels: Sendable {
         }
     }
 
-    /// Probes the connections of the renewals to all nodes. A firewall that has forgotten one has
-    /// often forgotten all, and a TTL has no time to try them one after the other.
-    func probeRenewals() {
-        let channels: [Channel] = state.withLock { $0.channels.values.compactMap { $0[.renewals] } }
-        for channel in channels { channel.transport.probe() }
+    /// Gives the next call of each lane a new connection to `endpoint`.
+    func avoid(_ endpoint: Endpoint) {
+        let lanes: [Lane: Channel] = state.withLock { $0.channels[endpoint] ?? [:] }
+        for channel in lanes.values { channel.transport.avoid() }
     }
 
     /// The failure of the last attempt to connect, if `endpoint` has never had a connection.

@@ -5,6 +5,8 @@ package struct EndpointRotation: Sendable {
     package let endpoints: [Endpoint]
     /// The addresses of further members, which the nodes have named.
     private var learned: [Endpoint] = []
+    /// The addresses that belong to exactly one member. Any other may be a balancer.
+    private(set) var direct: Set<Endpoint> = []
     private var preferred = 0
     /// The number of the last failure of each endpoint. An endpoint that has answered since has
     /// none.
@@ -34,7 +36,9 @@ package struct EndpointRotation: Sendable {
     /// Does nothing if `endpoint` is not among them. This client is then behind a port forward or a
     /// proxy, and the addresses may lead to other machines from here.
     package mutating func learn(_ members: [Endpoint], from endpoint: Endpoint) {
-        if members.contains(endpoint) { learned = members.filter { !endpoints.contains($0) } }
+        guard members.contains(endpoint) else { return }
+        learned = members.filter { !endpoints.contains($0) }
+        direct = Set(members.filter { member in members.count { $0 == member } == 1 })
     }
 
     /// Notes an answer of `endpoint`, which is now tried first.

@@ -42,12 +42,10 @@ final class NodeLink: Sendable {
         var callsLeft = 1 << 29
         /// Whether the node or the client wants no more calls on this connection.
         var isRetired = false
-        /// The sending of the probe that has no answer yet. The attempt to connect is the first.
-        var probedAt: ContinuousClock.Instant? = .now
-        /// The time of the quickest probe. It keeps a slow network from counting as silent.
-        var roundTrip: Duration = .zero
+        /// Whether the connection may lead to a failed node. A confirmed renewal takes that back.
+        var isAvoided: Bool = false
 
-        var isSilent: Bool { probedAt.map { .now - $0 > roundTrip * 2 } ?? false }
+        var isDone: Bool { (isRetired || isAvoided) && openCalls == 0 }
     }
 
     let channel: any Channel
@@ -73,6 +71,7 @@ final class NodeLink: Sendable {
     struct Attempt {
         let link: EventLoopFuture<NodeLink>
         let limit: Duration
+        let began: ContinuousClock.Instant = .now
         fileprivate let made: EventLoopPromise<NodeLink>
 
         /// Closes what is there of the connection.
@@ -81,13 +80,17 @@ final class NodeLink: Sendable {
 
     /// Connects to a node. The time limit covers the look-up of the name, the connection, and the
     /// node's first frame.
-    static func connect(to endpoint: Endpoint, _ settings: NodeTransport.Settings) -> Attempt {
+    /// - Parameter isSpare: Whether it races with another connection, and so wants another address.
+    static func connect(
+        to endpoint: Endpoint, _ settings: NodeTransport.Settings, isSpare: Bool = false
+    ) -> Attempt {
         let limit: Duration = max(settings.connectTimeout, settings.roundTrip() * 4)
         let timeout = TimeAmount.milliseconds(milliseconds(limit))
         let loop = settings.loops.next()
         let made = loop.makePromise(of: NodeLink.self)
         let resolver: RememberingResolver = RememberingResolver(
-            resolver: NameResolver(on: loop, names: settings.names), known: settings.addresses)
+            resolver: NameResolver(on: loop, names: settings.names), known: settings.addresses,
+            endpoint: endpoint, loop: loop, isSpare: isSpare)
         let credentials: EventLoopFuture<Credentials?> =
             settings.certificate?.newest(on: loop).map { $0 } ?? loop.makeSucceededFuture(nil)
         credentials
@@ -100,7 +103,7 @@ final class NodeLink: Sendable {
                             try configure(channel, to: endpoint, credentials, made)
                         }
                     }
-                return resolver.connect(bootstrap, to: endpoint)
+                return resolver.connect(bootstrap)
             }
             .whenFailure { made.fail(NotConnected($0)) }
         // A paused process accepts connections but sends nothing.
@@ -156,7 +159,7 @@ final class NodeLink: Sendable {
     func callBegan() -> Bool {
         guard channel.isActive else { return false }
         return state.withLock { state in
-            guard !state.isRetired, !state.isSilent, state.openCalls < Self.maximumCalls else {
+            guard !state.isRetired, !state.isAvoided, state.openCalls < Self.maximumCalls else {
                 return false
             }
             state.openCalls += 1
@@ -169,7 +172,7 @@ final class NodeLink: Sendable {
     func callEnded() {
         let isDone = state.withLock { state in
             state.openCalls -= 1
-            return state.isRetired && state.openCalls == 0
+            return state.isDone
         }
         if isDone { close() }
     }
@@ -183,31 +186,21 @@ final class NodeLink: Sendable {
         if isDone { close() }
     }
 
-    /// Sends a ping. The connection takes no new call while the answer is overdue.
-    func probe() {
-        let isNew: Bool = state.withLock { state in
-            defer { state.probedAt = state.probedAt ?? .now }
-            return state.probedAt == nil
+    /// An avoided connection acts as a retired one.
+    var isAvoided: Bool {
+        get { state.withLock { $0.isAvoided } }
+        set {
+            let isDone: Bool = state.withLock { state in
+                state.isAvoided = newValue
+                return state.isDone
+            }
+            if isDone { close() }
         }
-        if isNew { ping() }
     }
-
-    fileprivate var isSilent: Bool { state.withLock { $0.isSilent } }
 
     fileprivate func ping() {
         let ping: HTTP2Frame.FramePayload = .ping(HTTP2PingData(withInteger: 1), ack: false)
         channel.writeAndFlush(HTTP2Frame(streamID: .rootStream, payload: ping), promise: nil)
-    }
-
-    fileprivate func noteAnswer() {
-        // A slow answer may have waited for the end of an outage, so the first one is checked.
-        let isDoubtful: Bool = state.withLock { state in
-            guard let probedAt = state.probedAt.take() else { return false }
-            let (elapsed, isFirst): (Duration, Bool) = (.now - probedAt, state.roundTrip == .zero)
-            state.roundTrip = isFirst ? elapsed : min(state.roundTrip, elapsed)
-            return isFirst && elapsed > .milliseconds(50)
-        }
-        if isDoubtful { probe() }
     }
 
     func close() { channel.close(promise: nil) }
@@ -251,7 +244,7 @@ final class NodeLink: Sendable {
 private final class LinkKeeper: ChannelInboundHandler {
     typealias InboundIn = HTTP2Frame
 
-    /// The time between two pings. They are sent only while calls are open or a probe is overdue.
+    /// The time between two pings. They are sent only while calls are open.
     private static let interval = TimeAmount.seconds(10)
     private static let patience = TimeAmount.seconds(3)
 
@@ -276,11 +269,9 @@ private final class LinkKeeper: ChannelInboundHandler {
             // This first frame shows that the node speaks HTTP/2. Only now is the connection ready.
             guard pings == nil else { return }
             startPings(context)
-            link.noteAnswer()
             ready.succeed(link)
         case .goAway: link.retire()
         case .ping(_, ack: true):
-            link.noteAnswer()
             deadline?.cancel()
             deadline = nil
         default:  // default: open set (frame types)
@@ -294,9 +285,7 @@ private final class LinkKeeper: ChannelInboundHandler {
             initialDelay: Self.interval, delay: Self.interval
         ) { _ in
             let (keeper, context) = bound.value
-            guard keeper.link.openCalls > 0 || keeper.link.isSilent, keeper.deadline == nil else {
-                return
-            }
+            guard keeper.link.openCalls > 0, keeper.deadline == nil else { return }
             keeper.link.ping()
             let channel = context.channel
             keeper.deadline = context.eventLoop.scheduleTask(in: Self.patience) {

@@ -42,16 +42,18 @@ package final class NodeTransport: ClientTransport {
 
     private struct State {
         var phase = Phase.idle(restsUntil: .now, lastFailure: nil)
-        /// Further connections. Each was full or silent at some time.
+        /// Further connections. Each was full, avoided or spare at some time.
         var others: [NodeLink] = []
         /// The number of failed attempts to connect since the last success.
         var failures = 0
         var wasConnected: Bool = false
+        /// The last moment at which the calls were sent another way.
+        var changedAt: ContinuousClock.Instant?
         /// The calls that wait for a connection, oldest first. Some may have given up.
         var waiting: ArraySlice<EventLoopPromise<NodeLink>> = []
     }
 
-    private let endpoint: Endpoint
+    let endpoint: Endpoint
     private let settings: Settings
     private let state = Mutex(State())
     /// Succeeds when the last connection is closed after ``beginGracefulShutdown()``.
@@ -95,14 +97,51 @@ package final class NodeTransport: ClientTransport {
         }
     }
 
-    /// Probes all connections, so that the next call passes over the silent ones. Closes the spare
-    /// ones that earlier probes have left.
-    func probe() {
-        let (phase, others) = state.withLock { ($0.phase, $0.others) }
-        if case .connected(let link) = phase { link.probe() }
-        for link in others {
-            if link.openCalls == 0 { link.retire() } else { link.probe() }
+    // MARK: Another way
+
+    /// Gives the next call a new connection. Open calls go on.
+    /// - Parameter moment: The beginning of a call that has failed. Of many such calls only one has
+    ///   an effect, and at most one in each `initialBackoff`.
+    func avoid(unchangedSince moment: ContinuousClock.Instant? = nil) {
+        let links: [NodeLink] = state.withLock { state in
+            if let moment, let last = state.changedAt,
+                last > min(moment, .now - settings.initialBackoff)
+            {
+                return []
+            }
+            (state.changedAt, settings.addresses.working) = (.now, nil)
+            guard case .connected(let link) = state.phase else { return state.others }
+            return state.others + [link]
         }
+        for link in links { link.isAvoided = true }
+    }
+
+    /// Makes a connection for one call, whatever other attempts do. No other call uses it.
+    func spareLink() async throws -> NodeLink {
+        let attempt: NodeLink.Attempt = NodeLink.connect(to: endpoint, settings, isSpare: true)
+        let link: NodeLink = try await withTaskCancellationHandler {
+            try await attempt.link.get()
+        } onCancel: {
+            attempt.giveUp()
+        }
+        let isCounted: Bool = link.callBegan()
+        link.isAvoided = true
+        let isKept: Bool = state.withLock { state in
+            if case .shutDown = state.phase { return false }
+            state.others = state.others.filter(\.isOpen) + [link]
+            return isCounted
+        }
+        if isKept { return link }
+        link.close()
+        throw NotConnected(ChannelError.eof)
+    }
+
+    /// Sends the next calls over a spare or avoided connection, which has just proved to work.
+    func prefer(_ link: NodeLink) {
+        guard link.isAvoided else { return }
+        avoid()
+        link.isAvoided = false
+        connected(.success(link), by: nil)
     }
 
     // MARK: Its life
@@ -155,10 +194,17 @@ package final class NodeTransport: ClientTransport {
         descriptor: MethodDescriptor, options: CallOptions,
         _ body: (RPCStream<Inbound, Outbound>, ClientContext) async throws -> Result
     ) async throws -> Result {
-        let context = ClientContext(
-            descriptor: descriptor, remotePeer: "\(endpoint)", localPeer: "")
         let (link, stream) = try await openStream(descriptor, waits: options.waitForReady ?? true)
         defer { link.callEnded() }
+        return try await run(stream, as: descriptor, body)
+    }
+
+    func run<Result: Sendable>(
+        _ stream: NodeLink.Stream, as descriptor: MethodDescriptor,
+        _ body: (RPCStream<Inbound, Outbound>, ClientContext) async throws -> Result
+    ) async throws -> Result {
+        let context = ClientContext(
+            descriptor: descriptor, remotePeer: "\(endpoint)", localPeer: "")
         return try await stream.executeThenClose { inbound, outbound in
             let stream = RPCStream(
                 descriptor: descriptor, inbound: Inbound(wrapping: inbound),
@@ -204,7 +250,7 @@ package final class NodeTransport: ClientTransport {
 
     /// Returns a connection that has counted one more call.
     /// - Throws: ``NotConnected``, `CancellationError`, or an `RPCError` after a shutdown.
-    private func link(within timeout: Duration? = nil) async throws -> NodeLink {
+    func link(within timeout: Duration? = nil) async throws -> NodeLink {
         if let link = try state.withLock({ try beginCall(&$0) }) { return link }
         let turn = settings.loops.next().makePromise(of: NodeLink.self)
         let limit: Duration = state.withLock { state in
@@ -232,7 +278,7 @@ package final class NodeTransport: ClientTransport {
         case .connected(let link) where link.callBegan():
             return link
         case .connecting:
-            // A silent connection may have answered meanwhile.
+            // A full connection may have room again.
             return state.others.last { $0.callBegan() }
         case .shutDown:
             throw RPCError(code: .failedPrecondition, message: "the client was shut down")
@@ -260,7 +306,7 @@ package final class NodeTransport: ClientTransport {
                     if case .success(let link) = result { link.close() }
                     return
                 }
-                connected(result)
+                connected(result, by: attempt)
             }
         }
         return attempt
@@ -268,15 +314,26 @@ package final class NodeTransport: ClientTransport {
 
     /// Notes the end of an attempt to connect. Wakes only as many calls as there is room for, and
     /// connects again for the others.
-    private func connected(_ result: Result<NodeLink, any Error>) {
+    /// - Parameter attempt: Nil for a preferred connection, which overtakes any attempt.
+    private func connected(_ result: Result<NodeLink, any Error>, by attempt: NodeLink.Attempt?) {
         var turns: [(EventLoopPromise<NodeLink>, Result<NodeLink, any Error>)] = []
         state.withLock { state in
+            switch (state.phase, attempt) {
+            case (.shutDown, _), (.idle, nil), (.connecting, nil): break
+            case (.connecting(let own), let attempt?) where own.link === attempt.link: break
+            case (.connected(let old), nil): state.others.append(old)
+            case (_, .some):
+                if case .success(let overtaken) = result { overtaken.close() }
+                return
+            }
+            settings.addresses.working = try? result.get().channel.remoteAddress
             switch (state.phase, result) {
             case (.shutDown, .success(let link)): link.close()
             case (.shutDown, .failure): break
             case (_, .success(let link)):
                 state.failures = 0
                 state.wasConnected = true
+                state.others.removeAll { $0 === link }
                 state.phase = .connected(link)
             case (_, .failure(let error)):
                 let pause = min(
@@ -284,7 +341,7 @@ package final class NodeTransport: ClientTransport {
                     settings.maximumBackoff)
                 state.failures += 1
                 state.phase = .idle(
-                    restsUntil: .now + pause, lastFailure: NotConnected(error))
+                    restsUntil: (attempt?.began ?? .now) + pause, lastFailure: NotConnected(error))
             }
             do {
                 _ = try result.get()

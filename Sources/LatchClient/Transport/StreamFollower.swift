@@ -39,7 +39,7 @@ final class StreamFollower: Sendable {
         }
     }
 
-    /// Leaves a suspected node, if the stream there began before `moment`.
+    /// Leaves an overtaken endpoint, if the stream there began before `moment`.
     func leave(_ endpoint: Endpoint, before moment: ContinuousClock.Instant) {
         state.withLock { $0.endpoint == endpoint && $0.began < moment ? $0.reading : nil }?.cancel()
     }
@@ -48,11 +48,12 @@ final class StreamFollower: Sendable {
     /// at another node: the first time at once, and then after longer and longer pauses.
     /// - Parameters:
     ///   - wanted: Returns the best node. It is skipped if the last stream has just failed there.
+    ///   - lane: The lane of the stream.
     ///   - onBreak: Receives the error of each stream, and the number of streams in a row that
     ///     broke. Throws if no other node can do better.
     func run(
-        preferring wanted: () -> Endpoint? = { nil },
-        _ read: @escaping @Sendable (Endpoint) async throws -> Void,
+        preferring wanted: () -> Endpoint? = { nil }, in lane: Lane = .calls,
+        _ read: @escaping @Sendable (Calls.Attempt) async throws -> Void,
         onBreak: (any Error, Endpoint, _ failures: Int) throws -> Void
     ) async throws {
         let backoff = calls.settings.backoff
@@ -63,7 +64,9 @@ final class StreamFollower: Sendable {
             let endpoint = calls.order(wanted: best == failed ? nil : best)[0]
             let began = ContinuousClock.now
             do {
-                return try await readOnce(endpoint, read)
+                return try await calls.withAttempt(
+                    at: endpoint, timeout: nil, isOfSession: isOfSession, in: lane
+                ) { try await readOnce($0, read) }
             } catch {
                 if Task.isCancelled { return }
                 // A stream that breaks soon after a message does not shorten the pauses.
@@ -81,7 +84,7 @@ final class StreamFollower: Sendable {
     }
 
     private func readOnce(
-        _ endpoint: Endpoint, _ read: @escaping @Sendable (Endpoint) async throws -> Void
+        _ attempt: Calls.Attempt, _ read: @escaping @Sendable (Calls.Attempt) async throws -> Void
     ) async throws {
         guard patience != nil else {
             // A stream that has outlasted its limit for the first message was heard.
@@ -90,18 +93,19 @@ final class StreamFollower: Sendable {
                 let wasHeard = .now - began > calls.firstAnswerTime * 2
                 state.withLock { $0.wasHeard = wasHeard }
             }
-            return try await read(endpoint)
+            return try await read(attempt)
         }
-        let reading = Task(executorPreference: thread) { try await read(endpoint) }
+        let reading = Task(executorPreference: thread) { try await read(attempt) }
         let first: Duration = isOfSession ? calls.firstAnswerTime : calls.settings.attemptTimeout
         let firstLimit = ContinuousClock.now + first
         state.withLock {
-            $0 = State(endpoint: endpoint, reading: reading, quietUntil: firstLimit)
+            $0 = State(endpoint: attempt.endpoint, reading: reading, quietUntil: firstLimit)
         }
         let watchdog = Task(executorPreference: thread) {
             while case let limit = self.state.withLock({ $0.quietUntil }), limit > .now {
                 try await rest(until: limit)
             }
+            self.calls.distrust(attempt)
             reading.cancel()
         }
         defer { watchdog.cancel() }

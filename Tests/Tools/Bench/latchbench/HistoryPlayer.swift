@@ -95,7 +95,7 @@ struct HistoryPlayer {
             rules.fail(ask, with: error, at: now)
         case "release": rules.release(who, at: now)
         case "released": rules.released(who, at: now)
-        case "beat": beats[call] = book.take([Self.key], at: now)
+        case "beat": beats[call] = book.takeAll(on: call, at: now).first
         case "renewed": try renew(event, at: now)
         case "news":
             rules.receive(news(event), at: now)
@@ -109,6 +109,7 @@ struct HistoryPlayer {
 
     private mutating func renew(_ event: Event, at now: Instant) throws {
         guard let beat = beats[event.n ?? 0] else { throw Unknown(word: "beat") }
+        if event.state == "broken" { return book.streamEnded(beat.stream) }
         let answer: Lifetime.Answer? =
             switch event.state {
             case "alive": .alive(validFor: Self.time(event.valid))
@@ -117,8 +118,8 @@ struct HistoryPlayer {
             case "omitted": nil
             default: throw Unknown(word: event.state)
             }
-        _ = book.takeAnswered(beat.sequence)
-        book.note(answer, for: Self.key, of: beat, at: now)
+        let isDecided: Bool = answer != nil && answer != .jeopardy
+        _ = book.answer(beat, decided: isDecided ? [Self.key] : [], at: now)
         guard let answer else { return rules.noteOmission(at: now) }
         rules.receive(answer, news(event), sentAt: beat.sentAt, at: now)
     }
@@ -176,8 +177,9 @@ struct HistoryPlayer {
             }
             return #"{\#(text), "release": \#(rules.due.contains(requestID))}"#
         }
+        let renewAt: Instant? = book.nextTry ?? book.nextDue
         return """
-            {"lease": "\(lease)", "known": \(rules.knownLosses), "renew": \(number(book.wakeAt)), \
+            {"lease": "\(lease)", "known": \(rules.knownLosses), "renew": \(number(renewAt)), \
             "wake": \(number(rules.wakeAt)), "members": [\(members.joined(separator: ", "))]}
             """
     }
