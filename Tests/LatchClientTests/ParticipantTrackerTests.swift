@@ -289,7 +289,7 @@ struct BeatBookTests {
         let first = book.takeDue(on: 1, at: at(1_000))[0]
         let second = book.takeDue(on: 1, at: at(1_130))[0]
         let verdict = book.answer(first, decided: [1], at: at(1_140))
-        #expect(verdict == .won && book.nextTry == at(1_280))
+        #expect(verdict == .won && book.nextTry == at(1_410))
         #expect(book.nextDue == at(1_440))
         // The answer to an old beat must not pass for that of a new one.
         book.removeAll()
