@@ -190,7 +190,7 @@ class Modes(unittest.IsolatedAsyncioTestCase):
             while grant.token == 1:
                 self.assertLess(time.monotonic(), end)
                 jobs.put_nowait("job")
-                await asyncio.wait_for(jobs.get(), PATIENCE)
+                await asyncio.wait_for(asyncio.create_task(jobs.get()), PATIENCE)
 
         await self.tasks.elect("a", work, ttl=RENEWED)
         self.assertEqual(self.released, [1, 2])
