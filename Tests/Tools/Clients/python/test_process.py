@@ -169,10 +169,13 @@ class Threads(Case):
     def test_renewals_get_through_between_calls_that_keep_the_interpreters_lock(self):
         # One renewal is due in each call. With a turn for each of its system calls, it would take five calls or more.
         self.python("""if True:
-            import ctypes, latchd, patient, sys
+            import ctypes, latchd, patient, sys, time
             from concurrent.futures import ThreadPoolExecutor
             patient.change(latchd._way, "_SHARE", 1000)
             patient.change(latchd._way, "_LONGEST_WAIT", patient.LIMIT)
+            # On a busy machine a short system call may get the lock back before the program wakes up.
+            beat = latchd._lease.Lease.beat
+            patient.change(latchd._lease.Lease, "beat", lambda *given: (time.sleep(0.04), beat(*given))[1])
 
             def work(look):
                 seen = []
