@@ -8,6 +8,9 @@ from harness import PATIENCE, Failure, expect, until
 from jobs import Job
 from stage import RENEWAL, Stage
 
+# On a busy machine more would time out before the fault.
+OPEN_ARRIVALS = 6
+
 
 def choose_victims(stage, role, leader):
     followers = stage.dice.sample(others(stage, [leader]), len(stage.nodes.ids) // 2)
@@ -16,7 +19,12 @@ def choose_victims(stage, role, leader):
 
 def start(stage, holders, seconds):
     """Renewals are due at all moments afterwards, if the seconds are a multiple of their period."""
-    stage.spread([job.take for job in holders], seconds)
+    def take(job):
+        until("room for an arrival", 2 * PATIENCE,
+              lambda: sum("take" in one.seen and not one.has_answer for one in holders) < OPEN_ARRIVALS)
+        job.take()
+
+    stage.spread([functools.partial(take, job) for job in holders], seconds)
     until("an answer for each holder", 2 * PATIENCE, lambda: all(job.has_answer for job in holders))
 
 
@@ -92,7 +100,10 @@ def play(options, fault, role, size):
         stage.begin(f"{fault}: the nodes {victims}; node {successor} leads")
         with FAULTS[fault](stage, nodes, victims):
             move_name(stage, victims)
-            stage.spread([job.release for job in leavers] + [job.take for job in requests], period)
+            # Half of the requests come when the victims know of their fault.
+            stage.dice.shuffle(requests)
+            stage.spread([job.release for job in leavers] + [job.take for job in requests[::2]], period)
+            stage.spread([job.take for job in requests[1::2]], period)
             # A lease without a renewal has ended by then, also after an election and its grace.
             time.sleep(max(0, stage.began + stage.ttl + 5 - time.monotonic()))
             allow(patience, lambda: all(job.has_answer for job in waiters + requests))
