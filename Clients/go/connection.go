@@ -178,6 +178,11 @@ func (c *Client) blame(n *node, conn *connection, sentAt instant, failure *Error
 	switch {
 	case conn.isRetired || at-conn.dialedAt < shortestLife:
 		return
+	case reason == "overloaded":
+		// A node with a hung disk says so too, but a busy one needs few handshakes.
+		if n.isDirect || at-conn.dialedAt < 500*time.Millisecond {
+			return
+		}
 	case reason != "" && reason != "no-leader" && reason != "outcome-unknown":
 		return
 	case conn.readyAt == 0:

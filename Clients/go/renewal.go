@@ -65,23 +65,30 @@ func (r *race) exchange(s *beatStream) error {
 	stream, err := s.latches().KeepAlive(s.ctx)
 	r.stepFirst(func(instant) { s.isOpen = err == nil })
 	for err == nil {
+		// A proxy may end an idle stream. That must not look like a failed try.
+		var response *pb.KeepAliveResponse
+		received := make(chan error, 1)
+		go func() {
+			var err error
+			response, err = receive[pb.KeepAliveResponse](s.attempt, stream)
+			received <- err
+		}()
 		var b beat
 		select {
 		case b = <-s.beats:
-		case <-s.ctx.Done():
-			return s.ctx.Err()
+		case err = <-received:
+			return err
 		}
 		if b.request == nil {
 			// The node ends the stream now. Proxies and older nodes limit cancellations.
 			s.watchdog.Reset(time.Second)
 			_ = stream.CloseSend()
-			_, _ = stream.Recv()
+			<-received
 			return nil
 		}
 		// If this fails, receive has the reason.
 		_ = stream.Send(b.request)
-		var response *pb.KeepAliveResponse
-		response, err = receive[pb.KeepAliveResponse](s.attempt, stream)
+		err = <-received
 		s.watchdog.Stop()
 		r.stepFirst(func(at instant) {
 			result, validForMs := rules.Failed, uint64(0)

@@ -44,6 +44,36 @@ struct NodeLinkTests {
         #expect(known.order([all[1], all[2]], isSpare: false) == [all[2], all[1]])
     }
 
+    @Test("a spare connection does not fall through to the address that the last one reached")
+    func families() throws {
+        let all = try ["::1", "::2", "127.0.0.1", "127.0.0.2"].map {
+            try SocketAddress(ipAddress: $0, port: 1)
+        }
+        let known = KnownAddresses()
+        #expect(known.order(all, isSpare: false) == [all[0], all[2], all[1], all[3]])
+        known.reached(all[2])
+        #expect(known.order(all, isSpare: true) == [all[1], all[3], all[0], all[2]])
+    }
+
+    @Test("a failed call keeps a connection whose handshake took most of its time")
+    func slowHandshake() async throws {
+        try await ScriptedNode.with { _, client in
+            for isSlow in [true, false] {
+                let transport = NodeTransport(
+                    endpoint: client.endpoints[0],
+                    settings: {
+                        var settings = NodeTransport.Settings()
+                        settings.connectTimeout = long
+                        return settings
+                    }())
+                let link = try await transport.link()
+                transport.avoid(unchangedSince: isSlow ? .now - long : .now)
+                #expect(link.isAvoided == !isSlow)
+                await transport.close()
+            }
+        }
+    }
+
     @Test("a client passes the frozen first address of a name", .timeLimit(.minutes(2)))
     func frozenAddress() async throws {
         try await ScriptedLeases.with { _, node, _ in

@@ -8,6 +8,7 @@ struct Race: Sendable {
     /// The sending of each try that has no answer.
     private(set) var open: [UInt64: Instant] = [:]
     /// A try beside another costs one, and a win earns one. That throttles a lasting slowness.
+    /// A renewal that needs only one try restores all.
     private var credit: Int = Race.mostCredit
     private var roundTrip: Duration = .zero
     private var tries: Int = 0
@@ -29,7 +30,7 @@ struct Race: Sendable {
     mutating func confirmed(_ number: UInt64, at now: Instant) {
         guard let sentAt = open[number] else { return }
         roundTrip = max(now - sentAt, (roundTrip + (now - sentAt)) / 2)
-        credit = min(credit + 1, Self.mostCredit)
+        credit = tries == 1 ? Self.mostCredit : min(credit + 1, Self.mostCredit)
         (open, tries, last) = ([:], 0, nil)
     }
 

@@ -32,6 +32,8 @@ final class SessionKeeper: Sendable {
         var lastStream: UInt64 = 0
         /// The stream of the regular beats. Nil after its failure.
         var current: UInt64?
+        /// That stream, while its node cannot renew. A full proxy may refuse any other.
+        var fallback: UInt64?
         /// The streams of this race at each endpoint: the first one, and how many.
         var tried: [Endpoint: (first: UInt64, count: Int)] = [:]
     }
@@ -139,6 +141,11 @@ final class SessionKeeper: Sendable {
         }
         var beats: [BeatBook.Beat] = state.current.map { state.book.takeDue(on: $0, at: now) } ?? []
         if let next = state.book.nextTry, next <= now {
+            if let fallback = state.fallback, state.streams[fallback] != nil,
+                fallback != state.lastStream, state.book.race.open.isEmpty
+            {
+                beats += state.book.takeAll(on: fallback, at: now)
+            }
             let stream: UInt64 = open(&state)
             beats += state.book.takeAll(on: stream, at: now)
         }
@@ -172,7 +179,7 @@ final class SessionKeeper: Sendable {
     /// Forgets all sessions, and lets the nodes end the streams.
     private func clear(_ state: inout State) {
         state.book.removeAll()
-        (state.sessions, state.current, state.tried) = ([:], nil, [:])
+        (state.sessions, state.current, state.fallback, state.tried) = ([:], nil, nil, [:])
         calls.noteRenewal(took: .zero)
         for stream in state.streams.values {
             stream.finish()
@@ -252,10 +259,11 @@ final class SessionKeeper: Sendable {
 
     private func giveUp(_ number: UInt64, _ state: inout State) {
         guard let stream = state.streams[number] else { return }
-        stream.finish()
-        guard state.current == number else { return }
-        state.current = nil
-        calls.recordOutcome(of: stream.endpoint, failed: true)
+        if state.current == number {
+            (state.current, state.fallback) = (nil, calls.isDirect(stream.endpoint) ? nil : number)
+            calls.recordOutcome(of: stream.endpoint, failed: true)
+        }
+        if state.fallback != number { stream.finish() }
     }
 
     private func request(_ beat: BeatBook.Beat, in state: State) -> Latchd_V1_KeepAliveRequest {
@@ -326,7 +334,8 @@ final class SessionKeeper: Sendable {
     {
         let winner: Endpoint = path.transport.endpoint
         let left: [Endpoint] = state.tried.filter { $0.value.first < beat.stream }.map(\.key)
-        (state.current, state.tried) = (beat.stream, [winner: (beat.stream, 1)])
+        (state.current, state.fallback) = (beat.stream, nil)
+        state.tried = [winner: (beat.stream, 1)]
         for (number, stream) in state.streams where number != beat.stream { stream.finish() }
         calls.noteRenewal(took: .now - beat.sentAt)
         guard !left.isEmpty else { return [path.prefer] }

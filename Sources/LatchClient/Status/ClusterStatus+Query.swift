@@ -140,6 +140,10 @@ extension Calls {
                 let response: Latchd_V1_StatusResponse =
                     try await Latchd_V1_Cluster.Client(wrapping: client)
                     .status(.init(), options: attempt.options)
+                let status: NodeStatus = NodeStatus(response)
+                guard status.isReady || status.members.count < 2 else {
+                    throw NotAsked(code: .unreachable, reason: "the node is not ready")
+                }
                 path.prefer()
                 return response
             }

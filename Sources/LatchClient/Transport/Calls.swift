@@ -42,9 +42,10 @@ final class Calls: Sendable {
     }
 
     /// Gives the repetition of a failed attempt a new connection, if that may reach another node.
-    func distrust(_ attempt: Attempt) {
+    /// - Parameter use: How long a connection serves at least.
+    func distrust(_ attempt: Attempt, after use: Duration = .zero) {
         guard !isDirect(attempt.endpoint) else { return }
-        attempt.transport.avoid(unchangedSince: attempt.began)
+        attempt.transport.avoid(unchangedSince: attempt.began, after: use)
         if .now - attempt.began > settings.attemptTimeout / 2 { cluster.noteSilence() }
     }
 
@@ -71,11 +72,11 @@ final class Calls: Sendable {
     ///   wait: the session continues in its own cluster.
     func withAttempt<Result: Sendable>(
         at endpoint: Endpoint, timeout: Duration?, isOfSession: Bool, in lane: Lane,
-        _ body: (Attempt) async throws -> Result
+        mayRide: Bool = true, _ body: (Attempt) async throws -> Result
     ) async throws -> Result {
         // Behind a balancer only the connection of the renewals is known to work.
         let rides: Bool =
-            lane == .calls && !isDirect(endpoint)
+            mayRide && lane == .calls && !isDirect(endpoint)
             && riders.withLock { count in
                 defer { count = min(count + 1, Self.mostRiders) }
                 return count < Self.mostRiders
@@ -88,9 +89,9 @@ final class Calls: Sendable {
         do {
             return try await body(attempt)
         } catch {
-            if !Task.isCancelled, case .retry(let code, _) = CallVerdict(error), code != .overloaded
-            {
-                distrust(attempt)
+            if !Task.isCancelled, case .retry(let code, _) = CallVerdict(error) {
+                // A node with a hung disk is overloaded too, but a busy one needs few handshakes.
+                distrust(attempt, after: code == .overloaded ? .milliseconds(500) : .zero)
             }
             throw error
         }
@@ -119,7 +120,7 @@ final class Calls: Sendable {
         var backoff: Backoff
         /// The node to ask first in each round.
         var wanted: Endpoint?
-        /// See ``Calls/withAttempt(at:timeout:isOfSession:in:_:)``.
+        /// See ``Calls/withAttempt(at:timeout:isOfSession:in:mayRide:_:)``.
         var isOfSession = false
         var lane: Lane = .calls
         /// The latch that the call changes without a request id. A node may refuse a repetition

@@ -30,8 +30,17 @@ final class KnownAddresses: Sendable {
                 order.insert(order.remove(at: place), at: 0)
             }
             state.tried = tried.filter { $0 != order.first } + order.prefix(1)
-            return order
+            // The families alternate, because one of them may not work at all.
+            let own: [SocketAddress] = order.filter { $0.protocol == order[0].protocol }
+            let other: [SocketAddress] = order.filter { !own.contains($0) }
+            let pairs: [SocketAddress] = zip(own, other).flatMap { [$0, $1] }
+            return pairs + order.filter { !pairs.contains($0) }
         }
+    }
+
+    /// Notes where an attempt has ended up. It may have passed addresses that refused.
+    func reached(_ address: SocketAddress) {
+        state.withLock { state in state.tried = state.tried.filter { $0 != address } + [address] }
     }
 }
 
@@ -61,6 +70,7 @@ struct RememberingResolver: Resolver, Sendable {
             return bootstrap.connect(to: endpoint, resolver: resolver)
         }
         return bootstrap.resolver(self).connect(host: endpoint.host, port: endpoint.port)
+            .always { if let address = try? $0.get().remoteAddress { known.reached(address) } }
             .flatMapErrorThrowing { error in
                 // If the look-up failed, its error says more than the time-out of the attempt.
                 guard case .failure(let failure) = resolver.answer else {

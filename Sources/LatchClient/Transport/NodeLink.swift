@@ -44,6 +44,7 @@ final class NodeLink: Sendable {
         var isRetired = false
         /// Whether the connection may lead to a failed node. A confirmed renewal takes that back.
         var isAvoided: Bool = false
+        var readyAt: ContinuousClock.Instant = .now
 
         var isDone: Bool { (isRetired || isAvoided) && openCalls == 0 }
     }
@@ -186,6 +187,11 @@ final class NodeLink: Sendable {
         if isDone { close() }
     }
 
+    /// The time since the node's first frame.
+    var age: Duration { .now - state.withLock { $0.readyAt } }
+
+    fileprivate func noteReady() { state.withLock { $0.readyAt = .now } }
+
     /// An avoided connection acts as a retired one.
     var isAvoided: Bool {
         get { state.withLock { $0.isAvoided } }
@@ -269,6 +275,7 @@ private final class LinkKeeper: ChannelInboundHandler {
             // This first frame shows that the node speaks HTTP/2. Only now is the connection ready.
             guard pings == nil else { return }
             startPings(context)
+            link.noteReady()
             ready.succeed(link)
         case .goAway: link.retire()
         case .ping(_, ack: true):

@@ -100,12 +100,14 @@ package final class NodeTransport: ClientTransport {
     // MARK: Another way
 
     /// Gives the next call a new connection. Open calls go on.
-    /// - Parameter moment: The beginning of a call that has failed. Of many such calls only one has
-    ///   an effect, and at most one in each `initialBackoff`.
-    func avoid(unchangedSince moment: ContinuousClock.Instant? = nil) {
+    /// - Parameters:
+    ///   - moment: The beginning of a call that has failed. Of many such calls only one has an
+    ///     effect, and at most one in each `initialBackoff`.
+    ///   - use: How long a connection serves at least.
+    func avoid(unchangedSince moment: ContinuousClock.Instant? = nil, after use: Duration = .zero) {
         let links: [NodeLink] = state.withLock { state in
             if let moment, let last = state.changedAt,
-                last > min(moment, .now - settings.initialBackoff)
+                last > min(moment, .now - max(settings.initialBackoff, use))
             {
                 return []
             }
@@ -113,7 +115,9 @@ package final class NodeTransport: ClientTransport {
             guard case .connected(let link) = state.phase else { return state.others }
             return state.others + [link]
         }
-        for link in links { link.isAvoided = true }
+        // On a slow link the handshake may have taken most of the call's time.
+        let fairChance: Duration = moment.map { (.now - $0) / 2 } ?? .zero
+        for link in links where link.age >= fairChance { link.isAvoided = true }
     }
 
     /// Makes a connection for one call, whatever other attempts do. No other call uses it.

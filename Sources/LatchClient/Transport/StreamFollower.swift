@@ -64,8 +64,10 @@ final class StreamFollower: Sendable {
             let endpoint = calls.order(wanted: best == failed ? nil : best)[0]
             let began = ContinuousClock.now
             do {
+                // Observers and backups carry too much for the connection of the renewals.
                 return try await calls.withAttempt(
-                    at: endpoint, timeout: nil, isOfSession: isOfSession, in: lane
+                    at: endpoint, timeout: nil, isOfSession: isOfSession, in: lane,
+                    mayRide: isOfSession
                 ) { try await readOnce($0, read) }
             } catch {
                 if Task.isCancelled { return }

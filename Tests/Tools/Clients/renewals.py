@@ -6,6 +6,7 @@ import socket
 import threading
 import time
 
+import grpc
 from harness import PATIENCE, Relay, expect, until
 from harness.scripted import Node, holding, wire
 from harness.team import Team
@@ -271,3 +272,61 @@ def forgotten_connections(stage, outage=0, ttl=TTL):
 def forgotten_after_an_outage(stage):
     """The connections were made during an outage. Its length must not count as the network's round trip."""
     forgotten_connections(stage, outage=1.7, ttl=5)
+
+
+def proxied_team(stage):
+    """Each library holds `a`, and has renewed it. Also returns the streams of the renewals."""
+    node, streams = Node(), []
+    stage.stack.callback(node.server.stop, 0)
+    node.on_stream = streams.append
+    team = stage.team(node.address, is_known=False)
+    team.take("a", ttl=TTL)
+    team.held("a")
+    team.renewed("a", TTL)
+    return node, team, streams
+
+
+def jeopardy_in_a_full_proxy(stage):
+    """The node cannot renew for a moment, and only the open streams still reach it."""
+    def refuse(context):
+        context.abort(grpc.StatusCode.UNAVAILABLE, "full")
+
+    node, team, _ = proxied_team(stage)
+    node.on_stream, node.news = refuse, {"state": wire.SESSION_STATE_JEOPARDY}
+    node.seen["beat"].clear()
+
+    def is_repeated():
+        counts = collections.Counter(beat.leases[0].lease_id for beat in list(node.seen["beat"]))
+        return sum(count > 1 for count in counts.values()) == len(team.runners)
+
+    until("a second try in each open stream", PATIENCE, is_repeated)
+    node.news = {}
+    team.renewed("a", TTL)
+
+
+def idle_stream_ends(stage):
+    """A proxy ends the stream between two renewals. That moves no waiter."""
+    node, team, streams = proxied_team(stage)
+    waiters = queue_waiters(node, team, TTL, node.stay)
+    team.renewed("a", TTL)
+    for stream in streams.copy():
+        stream.cancel()
+    for _ in range(2):
+        team.renewed("a", TTL)
+    expect("no waiter has left its stream", all(waiter.is_active() for waiter in waiters))
+
+
+def hung_disk_behind_a_balancer(stage):
+    """The first connection of each request leads to a node that refuses as overloaded."""
+    def answer(request, context):
+        if hung.setdefault(request.latch.name, context.peer()) == context.peer():
+            context.set_trailing_metadata([("latchd-reason", "overloaded")])
+            context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, "the disk of this node does not answer")
+        return [holding(3)]
+
+    node, hung = Node(), {}
+    stage.stack.callback(node.server.stop, 0)
+    node.on_acquire = answer
+    team = stage.team(node.address, is_known=False)
+    team.take("a", ttl=600, wait=0)
+    team.held("a")

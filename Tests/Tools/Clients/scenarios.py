@@ -39,6 +39,9 @@ from refusals import full_latch, refusals
 from renewals import (
     forgotten_after_an_outage,
     forgotten_connections,
+    hung_disk_behind_a_balancer,
+    idle_stream_ends,
+    jeopardy_in_a_full_proxy,
     late_answer,
     late_answer_for_a_session,
     races_leave_no_connection,
@@ -373,7 +376,8 @@ MAIN = (basics, slots_and_interval, refusals, late_answer, unlucky_balancer, kil
         eviction, withdrawn_right, blind_site, preferred_leader, modes_at_old_nodes)
 OTHERS = (late_answer_for_a_session, frozen_node, full_latch, outage, hand_over, returned_right, rotated_certificate,
           restore, two_clusters, level_1, forgotten_after_an_outage, readers, groups, drained_hand_over, forced_drains,
-          slow_node, forgotten_connections, unlucky_new_client, races_leave_no_connection, two_silent_of_five)
+          slow_node, forgotten_connections, unlucky_new_client, races_leave_no_connection, two_silent_of_five,
+          jeopardy_in_a_full_proxy, idle_stream_ends, hung_disk_behind_a_balancer)
 SCENARIOS = {scenario.__name__.replace("_", "-"): scenario for scenario in MAIN + OTHERS}
 
 

@@ -4,7 +4,7 @@ import "time"
 
 const (
 	// fullCredit is the number of quick tries that a lease can save up. Each won race earns one, so a
-	// cluster that stays slow gets few.
+	// cluster that stays slow gets few. A renewal that needs only one try restores all.
 	fullCredit int = 32
 	// No renewal is late before this time.
 	shortestWait time.Duration = 20 * time.Millisecond
@@ -39,7 +39,9 @@ func (r *race) confirmed(try uint64, at Instant) bool {
 	if !isOpen {
 		return false
 	}
-	if r.credit < fullCredit {
+	if r.tries == 1 {
+		r.credit = fullCredit
+	} else if r.credit < fullCredit {
 		r.credit++
 	}
 	took := at - sent

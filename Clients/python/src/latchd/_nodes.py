@@ -93,7 +93,8 @@ class Nodes:
     def avoid(self, call: Call[Any], failure: Failure) -> None:
         """Leads the repetition of a call to another node. Behind a balancer, that takes another connection."""
         self.demote(call.endpoint, failure)
-        if call.endpoint not in self.direct and failure.reason in (SILENT, "no-leader", "outcome-unknown"):
+        # A node with a hung disk says that it is overloaded.
+        if call.endpoint not in self.direct and failure.reason in (SILENT, "no-leader", "outcome-unknown", "overloaded"):
             call.connection.doubt(failure)
             # Without renewals, no other race would find a connection that works.
             if failure.reason == SILENT and not self.pool.round_trip:

@@ -6,6 +6,7 @@ A renewal may be repeated freely. So a late one gets further tries beside it, an
 import math
 
 #: A try beside an open one costs one, and each win earns one. So a cluster that stays slow gets few of them.
+#: A renewal that needs only one try restores all.
 _MOST_CREDIT = 32
 _SHORTEST = 0.02
 
@@ -52,5 +53,6 @@ class Race:
             return False
         took = now - self.open[number]
         self.round_trip = max(took, (self.round_trip + took) / 2)
-        self._credit, self.tries, self.open = min(self._credit + 1, _MOST_CREDIT), 0, {}
+        self._credit = _MOST_CREDIT if self.tries == 1 else min(self._credit + 1, _MOST_CREDIT)
+        self.tries, self.open = 0, {}
         return True

@@ -71,7 +71,11 @@ class Node(latch_pb2_grpc.LatchServiceServicer, cluster_pb2_grpc.ClusterServicer
     def WatchLease(self, request, context):
         return self.stay(context)
 
+    def on_stream(self, context):
+        """A stream of renewals begins."""
+
     def KeepAlive(self, requests, context):
+        self.on_stream(context)
         for request in requests:
             self.seen["beat"].append(request)
             if self.on_beat(request) is False:
