@@ -101,9 +101,9 @@ def play(options, fault, role, size):
         with FAULTS[fault](stage, nodes, victims):
             move_name(stage, victims)
             # Half of the requests come when the victims know of their fault.
-            stage.dice.shuffle(requests)
-            stage.spread([job.release for job in leavers] + [job.take for job in requests[::2]], period)
-            stage.spread([job.take for job in requests[1::2]], period)
+            takes = [job.take for job in stage.dice.sample(requests, len(requests))]
+            stage.spread([job.release for job in leavers] + takes[::2], period)
+            stage.spread(takes[1::2], period)
             # A lease without a renewal has ended by then, also after an election and its grace.
             time.sleep(max(0, stage.began + stage.ttl + 5 - time.monotonic()))
             allow(patience, lambda: all(job.has_answer for job in waiters + requests))
