@@ -147,6 +147,73 @@ struct RevisedModeTests {
         #expect(replica.lastEnd()?.isIncomplete == false)
     }
 
+    @Test(
+        "an eviction and a hand-over keep their own deadlines", arguments: [true, false],
+        [UInt64(100), 9_000])
+    mutating func twoOperators(evictsFirst: Bool, time: UInt64) {
+        upgrade()
+        replica.ask(low, 1, .hearing)
+        replica.ask(high, 2)
+        if evictsFirst { replica.drain(within: 500) }
+        replica.drain(to: "p2", within: time)
+        if !evictsFirst { replica.drain(within: 500) }
+        #expect(left == [min(time, 500)])
+        replica.release(high, 2)
+        #expect(left == [500])
+        pass(501)
+        #expect(replica.losses(low) == [.evicted])
+        #expect(replica.lastEnd()?.drains.map(\.isCalledOff) == [!evictsFirst, evictsFirst])
+    }
+
+    @Test("a hand-over is called off when it is replaced, or when its successor leaves")
+    mutating func vainHandOvers() {
+        upgrade()
+        for number: UInt64 in 1...4 { replica.ask(low, number, .hearing) }
+        replica.drain(to: "p2")
+        replica.release(low, 2)
+        #expect(left.isEmpty)
+        replica.drain(to: "p3", within: 100)
+        for time: UInt64 in [500, 900] { replica.drain(to: "p4", within: time) }
+        #expect(left == [500])
+        replica.release(low, 1)
+        #expect(replica.lastEnd()?.drains.map(\.isCalledOff) == [true, true, false])
+    }
+
+    @Test("a crash loop does not pause a higher preemptor that has failed before")
+    mutating func earlierFailure() {
+        upgrade()
+        replica.ask(low, 1, .hearing)
+        for number: UInt64 in 2...3 {
+            replica.ask(high, number, .preempting(number == 2 ? 100 : 1))
+            replica.release(high, number)
+        }
+        replica.ask(high, 4, .preempting(100))
+        #expect(pause == 10_000 && left == [1_000])
+    }
+
+    @Test("a preemptor that moves to another holder gives it its whole time")
+    mutating func moving() {
+        upgrade()
+        for number: UInt64 in 1...2 { replica.ask(low, number, .hearing, slots: 2) }
+        replica.ask(high, 3, .preempting(2, within: 9_000), slots: 2)
+        replica.ask(high, 4, .preempting(1, within: 100), slots: 2)
+        pass(101)
+        #expect(left == [100, 0] && replica.losses(low) == [.expired])
+    }
+
+    @Test("each of several preemptors leaves its own trace")
+    mutating func rivalTraces() {
+        upgrade()
+        replica.ask(low, 1, .hearing)
+        for number: UInt64 in 2...4 {
+            replica.ask(high, number, .preempting(1, within: number * 100))
+        }
+        replica.release(high, 2)
+        replica.release(low, 1)
+        #expect(replica.lastEnd()?.drains.map(\.participant) == ["p2", "p3", "p4"])
+        #expect(replica.lastEnd()?.drains.map(\.isCalledOff) == [true, false, false])
+    }
+
     @Test("a term keeps its first drain and the newest ones, with who asked")
     mutating func traces() {
         upgrade()

@@ -3500,7 +3500,7 @@ type Term struct {
 	DrainEnd DrainEnd `protobuf:"varint,14,opt,name=drain_end,json=drainEnd,proto3,enum=latchd.v1.DrainEnd" json:"drain_end,omitempty"`
 	// Whether a waiter of higher priority had asked for that drain. Otherwise it was an operator.
 	Preempted bool `protobuf:"varint,15,opt,name=preempted,proto3" json:"preempted,omitempty"`
-	// The requests to drain that the holder got, oldest first: the first one, and the newest three. Needs cluster
+	// The requests to drain that the holder got, oldest first: the first one, and up to three more. Needs cluster
 	// version 4.
 	Drains []*DrainRecord `protobuf:"bytes,16,rep,name=drains,proto3" json:"drains,omitempty"`
 	// Whether the term has ended, and its holder was a group that never had all its latches. So it has not worked, and

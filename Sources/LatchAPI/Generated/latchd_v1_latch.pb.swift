@@ -1630,7 +1630,7 @@ package nonisolated struct Latchd_V1_Term: @unchecked Sendable {
     set {_uniqueStorage()._preempted = newValue}
   }
 
-  /// The requests to drain that the holder got, oldest first: the first one, and the newest three. Needs cluster
+  /// The requests to drain that the holder got, oldest first: the first one, and up to three more. Needs cluster
   /// version 4.
   package var drains: [Latchd_V1_DrainRecord] {
     get {_storage._drains}

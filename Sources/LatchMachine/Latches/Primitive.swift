@@ -226,6 +226,7 @@ struct Primitive: Sendable {
             turnover.newcomer = turnover.laterNewcomers.removeFirst()
         }
         if queue.hasPreemptors || extras?.value.drains.isEmpty == false {
+            if turnover.moment.isRevised { callOffVainHandOvers(&turnover) }
             updatePreemptions(&turnover, identity: identity)
         }
         queue.renumberIfWorn()

@@ -26,6 +26,8 @@ struct Extras: Sendable {
     var drains = SortedTable<Int, Drain>()
     /// The requests to drain that the holder of each slot has got.
     var drainRecords: SortedTable<Int, [DrainRecord]> = SortedTable()
+    /// The slots whose drain has a hand-over.
+    var handOvers: SortedChunks<Int> = SortedChunks()
     var failures: Failures?
     var work: Work?
     /// Whether the preemptions were last worked out by the rules of level 4.

@@ -56,7 +56,7 @@ package struct DrainEnd: Hashable, Sendable {
 
 /// A request to drain, as the ledger keeps it.
 package struct DrainRecord: Hashable, Sendable {
-    /// The number that a term keeps: the first one, and the newest.
+    /// The number that a term keeps. The first one stays, and those that were called off go first.
     static let kept: Int = 4
 
     package let kind: DrainKind
@@ -87,24 +87,27 @@ struct Drain: Sendable {
     var onlyAsks: Bool = false
     /// The entry since which preemptors ask this holder. Nil for an operator, and before level 4.
     var began: (index: UInt64, milliseconds: UInt64)?
-    /// If both an operator and a preemptor ask: the request that takes effect later.
+    /// The request that takes effect next. A slot has at most one of each kind.
     var later: Boxed<Drain>?
 
     var alarmMilliseconds: UInt64? {
         isForced || onlyAsks ? later?.value.alarmMilliseconds : deadlineMilliseconds
     }
 
-    /// The operator's request alone, and that of the preemptors.
-    var order: Drain? { kind == .preemption ? later?.value : before(nil) }
-    var preemption: Drain? { kind == .preemption ? before(nil) : later?.value }
+    /// This request and the later ones, each alone.
+    var requests: [Drain] { [before(nil)] + (later?.value.requests ?? []) }
+    var preemption: Drain? { self[.preemption] }
+    var hasOrder: Bool { kind != .preemption || later != nil }
 
-    /// Both requests as one. The holder hears of that which ends its grant.
-    static func joining(order: Drain?, preemption: Drain?) -> Drain? {
-        guard let order, let preemption else { return order ?? preemption }
-        let isEarlier: Bool =
-            preemption.isForced || preemption.deadlineMilliseconds < order.deadlineMilliseconds
-        return isEarlier && !preemption.onlyAsks && !order.isForced
-            ? preemption.before(order) : order.before(preemption)
+    subscript(wanted: DrainKind) -> Drain? { kind == wanted ? before(nil) : later?.value[wanted] }
+
+    /// The requests as one. The holder hears of that which ends its grant.
+    static func joining(_ requests: [Drain]) -> Drain? {
+        requests.sorted { $0.turn > $1.turn }.reduce(Drain?.none) { $1.before($0) }
+    }
+
+    private var turn: (Int, UInt64, UInt8) {
+        (onlyAsks ? 1 : 0, isForced ? 0 : deadlineMilliseconds, kind.rawValue)
     }
 
     private func before(_ other: Drain?) -> Drain {
@@ -147,25 +150,42 @@ extension Primitive {
         changeExtras { extras in
             extras.drains.remove(slot)
             if let drain { extras.drains.insert(drain, for: slot) }
+            extras.handOvers.remove(slot)
+            if drain?[.handOver] != nil { extras.handOvers.insert(slot) }
         }
         turnover.alarms.append((slot, old?.alarmMilliseconds, drain?.alarmMilliseconds))
         if holder.isOfLease { turnover.asked.append((holder, drain != nil)) }
     }
 
+    /// Begins, replaces or ends the request of one kind. Before level 4 a slot has only one.
+    mutating func set(_ kind: DrainKind, to new: Drain?, in slot: Int, _ turnover: inout Turnover) {
+        var all: [Drain] = turnover.moment.isRevised ? drains[slot]?.requests ?? [] : []
+        all.removeAll { $0.kind == kind }
+        if let new { all.append(new) }
+        setDrain(.joining(all), in: slot, &turnover)
+    }
+
     /// Adds a request to the holder's term, unless the same one is running.
-    mutating func record(_ drain: Drain, by author: String, in slot: Int, at moment: Moment) {
+    /// - Parameter needsRoom: Whether it must not take the place of a running one.
+    mutating func record(
+        _ kind: DrainKind, for name: String, by author: String, in slot: Int, at moment: Moment,
+        needsRoom: Bool = false
+    ) {
         guard moment.isRevised else { return }
-        let name: String = drain.successor?.name ?? ""
         var records: [DrainRecord] = extras?.value.drainRecords[slot] ?? []
         let isKnown: Bool = records.contains {
-            !$0.isCalledOff && $0.kind == drain.kind && $0.participant.hasSameBytes(as: name)
+            !$0.isCalledOff && $0.kind == kind && $0.participant.hasSameBytes(as: name)
                 && $0.author.hasSameBytes(as: author)
         }
         guard !isKnown else { return }
-        if records.count == DrainRecord.kept { records.remove(at: 1) }
+        if records.count == DrainRecord.kept {
+            let over: Int? = records.dropFirst().firstIndex(where: \.isCalledOff)
+            if needsRoom, over == nil { return }
+            records.remove(at: over ?? 1)
+        }
         records.append(
             DrainRecord(
-                kind: drain.kind, participant: name, author: author,
+                kind: kind, participant: name, author: author,
                 logTimeMilliseconds: moment.logTimeMilliseconds,
                 wallTimeMilliseconds: moment.wallTimeMilliseconds))
         changeExtras { extras in
@@ -174,15 +194,32 @@ extension Primitive {
         }
     }
 
-    /// Ends the requests of the preemptors, or those of the operators. The holder stays.
-    mutating func callOff(preemption: Bool, in slot: Int, _ turnover: inout Turnover) {
-        setDrain(preemption ? drains[slot]?.order : drains[slot]?.preemption, in: slot, &turnover)
-        changeExtras { extras in
-            extras.drainRecords.update(slot) { records in
-                for one in records.indices where (records[one].kind == .preemption) == preemption {
-                    records[one].isCalledOff = true
-                }
+    /// Ends the requests of one kind. The holder stays.
+    mutating func callOff(_ kind: DrainKind, in slot: Int, _ turnover: inout Turnover) {
+        set(kind, to: nil, in: slot, &turnover)
+        markCalledOff(kind, in: slot) { _ in false }
+    }
+
+    mutating func markCalledOff(_ kind: DrainKind, in slot: Int, unless asks: (DrainRecord) -> Bool)
+    {
+        let records: [DrainRecord] = extras?.value.drainRecords[slot] ?? []
+        for (number, one) in records.enumerated()
+        where one.kind == kind && !one.isCalledOff && !asks(one) {
+            changeExtras { extras in
+                extras.drainRecords.update(slot) { $0[number].isCalledOff = true }
             }
+        }
+    }
+
+    /// Ends the hand-overs whose successor no longer waits.
+    mutating func callOffVainHandOvers(_ turnover: inout Turnover) {
+        guard let slots = extras?.value.handOvers else { return }
+        for slot in slots {
+            guard let order = drains[slot]?[.handOver], successor(of: order) == nil else {
+                continue
+            }
+            callOff(.handOver, in: slot, &turnover)
+            turnover.concernsPreemption = true
         }
     }
 
@@ -199,7 +236,7 @@ extension Primitive {
         _ drain: Drain, in slot: Int, _ end: inout TermEnd, _ turnover: inout Turnover
     ) {
         setDrain(nil, in: slot, &turnover)
-        if let order = drain.order, let heir = successor(of: order) {
+        if let order = drain[.handOver], let heir = successor(of: order) {
             turnover.heirs.append((slot, heir))
         }
         // An operator that throws the holder out earlier has not waited for the drain.

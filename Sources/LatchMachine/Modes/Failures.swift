@@ -12,8 +12,8 @@ struct Failures: Sendable {
     static let mostCounted: UInt8 = 8
 
     var count: UInt8 = 1
-    /// The highest priority that has failed: a preemptor above it does not pause. At level 3 it is
-    /// the lowest, and waiters below it go first.
+    /// The highest priority that has begun or prolonged the pause: a preemptor above it goes on.
+    /// At level 3 it is the lowest that has failed, and waiters below it go first.
     var priority: Int32
     /// The log time of the first failure, or that at which the pause ends.
     var endMilliseconds: UInt64
@@ -88,7 +88,8 @@ extension Primitive {
         }
         failures.count = min(failures.count + 1, Failures.mostCounted)
         let (old, new): (Int32, Int32) = (failures.priority, failure.mode.priority)
-        failures.priority = turnover.moment.isRevised ? max(old, new) : min(old, new)
+        let highest: Int32 = failures.isPausing ? max(old, new) : new
+        failures.priority = turnover.moment.isRevised ? highest : min(old, new)
         // A dead holder wastes its whole TTL, so a pause is never shorter than its term.
         let base = max(Failures.shortestPauseMilliseconds, now.subtractingToZero(began))
         let length = min(base, .max >> Failures.mostCounted) << (failures.count - 2)

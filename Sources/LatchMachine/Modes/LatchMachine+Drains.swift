@@ -19,21 +19,24 @@ extension LatchMachine {
             if let objection { return .refused(objection) }
             successor = latch.queue[ticket]
         }
-        var earlier: Drain? = latch.drains[slot]?.order
-        // Nobody asks any more for a hand-over whose successor has left.
-        if state.isRevised, earlier?.kind == .handOver, earlier.flatMap(latch.successor) == nil {
-            earlier = nil
+        let kind: DrainKind = successor == nil ? .eviction : .handOver
+        // Before level 4, an order repeats any other one.
+        let earlier: Drain? = latch.drains[slot]?.requests.first { old in
+            guard state.isRevised else { return old.kind != .preemption }
+            return old.kind == kind && old.successor?.key == successor?.key
+                && (old.successor?.name ?? "").hasSameBytes(as: order.successor ?? "")
         }
         let deadline = state.time.deadline(timeout: order.milliseconds)
         let drain = Drain(
-            kind: successor == nil ? .eviction : .handOver, holder: holder.key,
+            kind: kind, holder: holder.key,
             successor: successor.map { ($0.key, $0.name) },
             deadlineMilliseconds: min(deadline, earlier?.deadlineMilliseconds ?? .max),
             author: step.caller)
-        let preemption: Drain? = state.isRevised ? latch.drains[slot]?.preemption : nil
         changeDrain(in: slot, of: name, &step) { latch, turnover in
-            latch.setDrain(.joining(order: drain, preemption: preemption), in: slot, &turnover)
-            latch.record(drain, by: drain.author, in: slot, at: turnover.moment)
+            latch.set(kind, to: drain, in: slot, &turnover)
+            latch.markCalledOff(kind, in: slot) { _ in earlier != nil }
+            latch.record(
+                kind, for: order.successor ?? "", by: drain.author, in: slot, at: turnover.moment)
         }
         return .latched(latchState(name) ?? LatchState(), index: step.index)
     }
@@ -67,19 +70,18 @@ extension LatchMachine {
                 ? state.primitives[name]?.value.queue.preemptors(limit: 1).first : nil
             let key: ParticipantKey? = overdue?.holder ?? first?.key
             guard portion.admit(crowd: key.map { crowd(around: $0, in: name) } ?? 0) else { return }
-            guard let overdue, var drain = overdue.isForced ? overdue.order : overdue else {
+            guard var drain = overdue?.requests.first(where: { !$0.isForced }) else {
                 changeLatch(name, &step) { _, _ in .unchanged }
                 continue
             }
             drain.isForced = true
-            if overdue.isForced { drain.later = overdue.preemption.map(Boxed.init) }
-            changeDrain(in: slot, of: name, &step) { $0.setDrain(drain, in: slot, &$1) }
+            changeDrain(in: slot, of: name, &step) { $0.set(drain.kind, to: drain, in: slot, &$1) }
             if drain.kind == .preemption {
                 endGroup(of: drain.holder, .evicted, &step)
                 withdrawForGood(drain.holder, from: name, .evicted, &step)
             } else if !force(drain, in: slot, of: name, &step) {
                 changeDrain(in: slot, of: name, &step) {
-                    $0.callOff(preemption: false, in: slot, &$1)
+                    $0.callOff(drain.kind, in: slot, &$1)
                 }
             }
         }

@@ -22,24 +22,35 @@ extension Primitive {
         let wanted: SortedTable<Int, [Participant]> = preemptorsBySlot(isRevised: moment.isRevised)
         for (slot, drain) in drains where wanted[slot] == nil && drain.preemption?.isForced == false
         {
-            callOff(preemption: true, in: slot, &turnover)
+            callOff(.preemption, in: slot, &turnover)
             // The holder has heard the request, and may have given up its work for nothing.
             if let lost = turnover.lostPreemptor.take() { count(lost, &turnover) }
         }
         for (slot, preemptors) in wanted {
             guard let new = request(to: slot, of: preemptors, at: moment) else { continue }
             let old: Drain? = drains[slot]?.preemption
-            if let key = new.successor?.key, key != old?.successor?.key || old?.began == nil {
-                record(new, by: identity(key.owner), in: slot, at: moment)
-            } else if new.deadlineMilliseconds == old?.deadlineMilliseconds {
-                continue
+            markCalledOff(.preemption, in: slot) { record in
+                preemptors.contains {
+                    $0.name.hasSameBytes(as: record.participant)
+                        && identity($0.key.owner).hasSameBytes(as: record.author)
+                }
             }
-            setDrain(.joining(order: drains[slot]?.order, preemption: new), in: slot, &turnover)
+            let isNew: Bool = new.successor?.key != old?.successor?.key || old?.began == nil
+            if isNew, let (key, name) = new.successor {
+                record(.preemption, for: name, by: identity(key.owner), in: slot, at: moment)
+            }
+            for one in preemptors.prefix(DrainRecord.kept) {
+                let author: String = identity(one.key.owner)
+                record(
+                    .preemption, for: one.name, by: author, in: slot, at: moment, needsRoom: true)
+            }
+            if isNew || new.deadlineMilliseconds != old?.deadlineMilliseconds {
+                set(.preemption, to: new, in: slot, &turnover)
+            }
         }
     }
 
-    /// The request with the earliest deadline; nil if the slot's drain must stay as it is. The time
-    /// of each preemptor counts from the moment at which it began to ask this holder.
+    /// The request with the earliest deadline; nil if the slot's drain must stay as it is.
     private func request(to slot: Int, of preemptors: [Participant], at moment: Moment) -> Drain? {
         guard let holder = queue.holder(of: slot), var first = preemptors.first else { return nil }
         guard moment.isRevised || pause == nil && drains[slot] == nil else { return nil }
@@ -56,15 +67,19 @@ extension Primitive {
         } else if let pause, first.mode.priority <= pause.priority {
             return nil
         }
-        var deadline: UInt64 = .max
+        let told: UInt64 = drains[slot]?.preemption?.deadlineMilliseconds ?? 0
+        var earliest: (deadline: UInt64, time: UInt64) = (.max, .max)
         for one in preemptors {
-            let own: UInt64 = max(began.milliseconds, one.asksSinceMilliseconds)
-                .addingSaturated(one.mode.preemptMilliseconds ?? 0)
-            if own < deadline { (first, deadline) = (one, own) }
+            let time: UInt64 = one.mode.preemptMilliseconds ?? 0
+            let since: UInt64 = max(began.milliseconds, one.asksSinceMilliseconds)
+            // One that comes from another holder gives its whole time, or keeps the known deadline.
+            let notice: UInt64 = min(told, moment.logTimeMilliseconds.addingSaturated(time))
+            let own: UInt64 = max(since.addingSaturated(time), notice)
+            if (own, time) < earliest { (first, earliest) = (one, (own, time)) }
         }
         return Drain(
             kind: .preemption, holder: holder.key, successor: (first.key, first.name),
-            deadlineMilliseconds: deadline, onlyAsks: holder.mode.keepsGrant,
+            deadlineMilliseconds: earliest.deadline, onlyAsks: holder.mode.keepsGrant,
             began: moment.isRevised ? began : nil)
     }
 
@@ -105,7 +120,7 @@ extension Primitive {
         guard isRevised else { return (Int(mode.priority), 0, drain == nil ? 1 : 0, slot) }
         let running: Drain? = drain?.preemption
         let askedAt: UInt64 = running.map { $0.began?.index ?? 0 } ?? .max
-        let reluctance: Int = (drain?.order == nil ? 2 : 0) + (mode.keepsGrant ? 1 : 0)
+        let reluctance: Int = (drain?.hasOrder == true ? 0 : 2) + (mode.keepsGrant ? 1 : 0)
         return (running?.isForced == true ? .min : Int(mode.priority), askedAt, reluctance, slot)
     }
 }

@@ -136,9 +136,8 @@ extension Extras {
         writer.write(UInt32(drains.count))
         for (slot, drain) in drains {
             writer.write(UInt16(slot))
-            writer.write(drain, isRevised: layout >= 10)
-            if layout >= 10 { writer.write(drain.later != nil) }
-            if let later = drain.later { writer.write(later.value, isRevised: true) }
+            if layout >= 10 { writer.write(UInt8(drain.requests.count)) }
+            for request in drain.requests { writer.write(request, isRevised: layout >= 10) }
         }
         guard layout >= 10 else { return }
         for (slot, _) in queue.holders { writer.write(drainRecords[slot] ?? [DrainRecord]()) }
@@ -165,10 +164,15 @@ extension Extras {
             let slot = Int(try reader.read(UInt16.self, "slot"))
             guard let holder = queue.holder(of: slot), slot > drains.last?.key ?? -1
             else { throw .invalid(field: "drain", reason: "slot \(slot) cannot have it") }
-            var drain: Drain = try reader.readDrain(of: holder, isRevised: layout >= 10)
-            if layout >= 10, try reader.readBool("has a later drain") {
-                drain.later = Boxed(try reader.readDrain(of: holder, isRevised: true))
+            var requests: [Drain] = []
+            for _ in 0..<(layout >= 10 ? try reader.read(UInt8.self, "requests") : 1) {
+                requests.append(try reader.readDrain(of: holder, isRevised: layout >= 10))
             }
+            let kinds: [DrainKind] = requests.map(\.kind)
+            guard kinds.allSatisfy({ kinds.firstIndex(of: $0) == kinds.lastIndex(of: $0) }),
+                let drain = Drain.joining(requests), drain.requests.map(\.kind) == kinds
+            else { throw .invalid(field: "drain", reason: "its requests are out of order") }
+            if kinds.contains(.handOver) { handOvers.insert(slot) }
             drains.insert(drain, for: slot)
         }
         guard layout >= 10 else { return }
@@ -212,11 +216,7 @@ extension Primitive {
         let latest = state.time.deadline(timeout: Limits.maximumDrainMilliseconds)
         for (slot, drain) in drains {
             guard let holder = queue.holder(of: slot), holder.key == drain.holder,
-                drain.fits(holder.mode, within: now...latest),
-                drain.later?.value.fits(holder.mode, within: now...latest) ?? true,
-                drain.order?.kind != .preemption,
-                drain.preemption?.kind ?? .preemption == .preemption,
-                Drain.joining(order: drain.order, preemption: drain.preemption)?.kind == drain.kind
+                drain.requests.allSatisfy({ $0.fits(holder.mode, within: now...latest) })
             else { throw .invalid(field: "drain", reason: "it does not fit slot \(slot)") }
         }
     }

@@ -35,7 +35,7 @@ function drawFacts(lane) {
     lane.exists && [lane.slots > 1 ? "held" : "held by", single ? named(single.terms.at(-1).holder) : crowd(lane) ?? "nobody"],
     ...(single ? [["token", span("token", single.terms.at(-1).token)], ...tenure(single.holder)] : []),
     lane.exists && ["in line", lane.waitingCount ? [waiters, more > 0 && " and " + number(more) + " more"] : "nobody"],
-    lane.priorityPauseMs && ["preemption", span("warn", "paused for " + duration(lane.priorityPauseMs) + ": preferred holders failed again and again")],
+    lane.priorityPauseMs && ["preemption", span("warn", "paused for " + duration(lane.priorityPauseMs) + ": preemptors failed again and again")],
     lane.intervalMs && ["minimum interval", duration(lane.intervalMs) + " left. Runs that it skips leave no term"],
     (deletion || lane.deletedBy) && ["last deletion", deletedBy(deletion ? deletion.by : lane.deletedBy), deletion && " at " + clock(deletion.edge.time)],
   ]));

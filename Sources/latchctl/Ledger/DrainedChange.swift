@@ -61,14 +61,20 @@ struct DrainedChange {
                 participant: successor ?? term.holder, drained: term))
     }
 
-    /// A preemption may hide the operator's request, and it may outlast it.
+    /// Another request may hide this one, and it may outlast it.
     private func isRunning(in latch: LatchInfo, on cluster: LatchCluster) async throws -> Bool {
         guard let drain = drain(in: latch) else { return false }
-        guard drain.kind == .preemption else { return true }
+        let kind: Drain.Kind = successor == nil ? .eviction : .handOver
+        if drain.kind == kind, isSuccessor(drain.successor) { return true }
         let history: LatchHistory = try await cluster.history(
             latch.name, namespace: latch.namespace)
         let term: LatchTerm? = history.only(slot: slot).terms.first { $0.fencingToken == token }
-        return term?.drains.last { $0.kind != .preemption }?.isCalledOff != true
+        return term?.drains.last { $0.kind == kind && isSuccessor($0.participant) }?.isCalledOff
+            != true
+    }
+
+    private func isSuccessor(_ name: String?) -> Bool {
+        (name ?? "").utf8.elementsEqual((successor ?? "").utf8)
     }
 
     private func drain(in latch: LatchInfo) -> Drain? {
@@ -87,6 +93,12 @@ struct DrainedChange {
         let term = terms[place]
         let (name, title) = (printable(term.holder), printable(latch.name))
         guard let ended = term.ended else {
+            if term.drains.contains(where: { $0.kind == .handOver && !$0.isCalledOff }) {
+                return (
+                    "another hand-over has replaced this one; \(name) still holds \(title)", term,
+                    false
+                )
+            }
             return (
                 "\(successor.map(printable) ?? "the successor") no longer waits, so \(name) still holds \(title)",
                 term, false

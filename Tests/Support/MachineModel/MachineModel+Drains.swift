@@ -100,19 +100,30 @@ extension MachineModel {
         }
         var deadline = logTime + order.milliseconds
         if latch.slots[slot].drain != nil { marks.append(.replacedDrain) }
-        if let old = latch.slots[slot].order {
-            let stillAsks = old.heir.map { latch.waiters.contains(where: $0.isSame) } ?? true
-            if stillAsks || !isRevised { deadline = min(deadline, old.deadline) }
-        }
         let kind: DrainKind = successor == nil ? .eviction : .handOver
+        var old = isRevised ? latch.slots[slot].asked[kind] : latch.slots[slot].order
+        if isRevised, let successor, old?.heir?.isSame(as: successor) == false { old = nil }
+        if let old { deadline = min(deadline, old.deadline) }
         let new = Drain(kind: kind, deadline: deadline, successor: successor, author: caller)
         change(slot, of: name) { [isRevised, request = trace(of: new, by: caller)] in
-            $0.order = new
-            if !isRevised { $0.preemption = nil }
+            if !isRevised { $0.asked = [:] }
+            if old == nil { $0.callOff(kind) }
+            $0.asked[kind] = new
             $0.note(request)
         }
         settle(name)
         return fullAnswer(name)
+    }
+
+    mutating func callOffHandOvers(in name: PrimitiveName) {
+        guard isRevised, let latch = latches[name] else { return }
+        for (slot, held) in latch.slots.enumerated() {
+            guard let heir = held.order?.heir, !latch.waiters.contains(where: heir.isSame) else {
+                continue
+            }
+            marks.append(.drainLapsed)
+            change(slot, of: name) { $0.callOff(.handOver) }
+        }
     }
 
     /// Ends the drains and the pauses whose time is over.
@@ -139,13 +150,7 @@ extension MachineModel {
         else {
             return
         }
-        change(slot, of: name) {
-            if drain.kind == .preemption {
-                $0.preemption?.isForced = true
-            } else {
-                $0.order?.isForced = true
-            }
-        }
+        change(slot, of: name) { $0.asked[drain.kind]?.isForced = true }
         settle(name)
         caller = drain.author
         defer { caller = "" }
@@ -158,7 +163,7 @@ extension MachineModel {
                 return handOver(slot, of: name, to: heir, byOperator: true)
             }
             marks.append(.drainLapsed)
-            change(slot, of: name) { $0.callOff(preemption: false) }
+            change(slot, of: name) { $0.callOff(.handOver) }
         case .preemption:
             marks.append(holder.group == nil ? .preemptedByForce : .preemptedGroup)
             endGroup(of: holder.key, .out(.evicted))
@@ -182,7 +187,7 @@ extension MachineModel {
         let unwanted = latch.heldSlots.filter {
             latch.slots[$0].preemption?.isForced == false && rivals[$0] == nil
         }
-        for slot in unwanted { change(slot, of: name) { $0.callOff(preemption: true) } }
+        for slot in unwanted { change(slot, of: name) { $0.callOff(.preemption) } }
         if !unwanted.isEmpty {
             marks.append(.preemptionCalledOff)
             if let culprit { noteFailure(of: culprit, began: logTime, in: name) }
@@ -236,22 +241,30 @@ extension MachineModel {
         _ slot: Int, of name: PrimitiveName, for rivals: [Participant],
         since began: (index: UInt64, time: UInt64)
     ) {
-        func deadline(_ rival: Participant) -> UInt64 {
-            max(began.time, rival.asksSince) + (rival.mode.preemptMilliseconds ?? 0)
+        let (old, now) = (latches[name]?.slots[slot].preemption, logTime)
+        let wishes: [Drain] = rivals.map { rival in
+            let time = rival.mode.preemptMilliseconds ?? 0
+            var end = max(began.time, rival.asksSince) + time
+            if let old, end < old.deadline { end = min(old.deadline, now + time) }
+            return Drain(
+                kind: .preemption, deadline: end, successor: rival, began: isRevised ? began : nil)
         }
-        guard let rival = rivals.min(by: { deadline($0) < deadline($1) }) else { return }
-        let old = latches[name]?.slots[slot].preemption
-        let isNew = old?.began == nil || old?.successor?.key != rival.key
-        guard isNew || old?.deadline != deadline(rival) else { return }
+        func urgency(_ wish: Drain) -> (UInt64, UInt64) {
+            (wish.deadline, wish.successor?.mode.preemptMilliseconds ?? 0)
+        }
+        guard let first = wishes.indices.min(by: { urgency(wishes[$0]) < urgency(wishes[$1]) })
+        else { return }
+        let new = wishes[first]
+        let traces: [Request?] = zip(wishes, rivals).map {
+            trace(of: $0, by: sessions[$1.key.owner]?.owner ?? "")
+        }
+        let isNew = old?.began == nil || old?.successor?.key != new.successor?.key
+        latches[name]?.slots[slot].mark(.preemption, except: traces.compactMap { $0?.names })
+        if isNew { latches[name]?.slots[slot].note(traces[first]) }
+        for one in traces.prefix(4) { latches[name]?.slots[slot].note(one, needsRoom: true) }
+        guard isNew || old?.deadline != new.deadline else { return }
         if old != nil { marks.append(.movedDeadline) }
-        let new = Drain(
-            kind: .preemption, deadline: deadline(rival), successor: rival,
-            began: isRevised ? began : nil)
-        let request = trace(of: new, by: sessions[rival.key.owner]?.owner ?? "")
-        change(slot, of: name) {
-            $0.preemption = new
-            if isNew { $0.note(request) }
-        }
+        change(slot, of: name) { $0.asked[.preemption] = new }
     }
 
     // MARK: Crash loops
@@ -272,6 +285,7 @@ extension MachineModel {
             return
         }
         failures.count = min(8, failures.count + 1)
+        if isRevised, !failures.isPaused { failures.priority = priority }
         failures.priority =
             isRevised ? max(failures.priority, priority) : min(failures.priority, priority)
         let length = max(10_000, logTime - began) << UInt64(failures.count - 2)
@@ -285,29 +299,42 @@ extension MachineModel.Slot {
     /// The log time after which its drain is forced.
     fileprivate var deadline: UInt64 { nextToForce?.deadline ?? .max }
 
+    private var requests: [MachineModel.Drain] {
+        asked.isEmpty ? [] : [DrainKind.handOver, .eviction, .preemption].compactMap { asked[$0] }
+    }
+
     fileprivate var nextToForce: MachineModel.Drain? {
-        let all = [order, holder?.mode.keepsGrant == true ? nil : preemption].compactMap { $0 }
+        let all = requests.filter { $0.kind != .preemption || holder?.mode.keepsGrant != true }
         return all.filter { !$0.isForced }.min { $0.deadline < $1.deadline }
     }
 
     /// The request that the holder is shown.
     var drain: MachineModel.Drain? {
-        [order, preemption].compactMap { $0 }.first(where: \.isForced) ?? nextToForce ?? preemption
+        requests.first(where: \.isForced) ?? nextToForce ?? preemption
     }
 
-    fileprivate mutating func note(_ request: MachineModel.Request?) {
+    fileprivate mutating func note(_ request: MachineModel.Request?, needsRoom: Bool = false) {
         guard let request, let old = ledger.last?.requests else { return }
         let running = old.filter { !$0.isCalledOff && $0.kind == request.kind }
         guard !running.map(\.names).contains(request.names) else { return }
-        let kept = Array(old.prefix(1)) + Array(old.dropFirst().suffix(2))
+        var kept = old
+        if old.count == 4 {
+            let over = (1...3).first { old[$0].isCalledOff }
+            guard over != nil || !needsRoom else { return }
+            kept.remove(at: over ?? 1)
+        }
         ledger[ledger.count - 1].requests = kept + [request]
     }
 
-    fileprivate mutating func callOff(preemption isPreemption: Bool) {
-        if isPreemption { preemption = nil } else { order = nil }
+    fileprivate mutating func callOff(_ kind: DrainKind) {
+        asked[kind] = nil
+        mark(kind, except: [])
+    }
+
+    fileprivate mutating func mark(_ kind: DrainKind, except asking: [[String]]) {
         let last = ledger.count - 1
         for (number, one) in ledger[last].requests.enumerated()
-        where (one.kind == .preemption) == isPreemption {
+        where one.kind == kind && !asking.contains(one.names) {
             ledger[last].requests[number].isCalledOff = true
         }
     }

@@ -34,7 +34,7 @@ extension MachineModel {
         var slot = latch.slots[number]
         let (last, drain) = (slot.ledger.count - 1, slot.drain)
         if let heir = slot.order?.heir { turnover.heirs.append((number, heir)) }
-        (slot.holder, slot.order, slot.preemption) = (nil, nil, nil)
+        (slot.holder, slot.asked) = (nil, [:])
         if isRevised, let group = former.group.flatMap({ groups[$0] }),
             group.grants < group.latches.count
         {
@@ -116,6 +116,7 @@ extension MachineModel {
                 enqueue(newcomer, in: name)
             }
         }
+        callOffHandOvers(in: name)
         preempt(in: name, blaming: hasFailed ? nil : done.preemptors.min())
     }
 

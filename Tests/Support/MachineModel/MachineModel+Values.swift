@@ -28,8 +28,11 @@ extension MachineModel {
         var idleSince: UInt64 = 0
         /// The log time until which the last holder may believe that it holds.
         var believedUntil: UInt64 = 0
-        /// The request of the operators, and that of the preemptors.
-        var order, preemption: Drain?
+        /// The running requests to drain.
+        var asked: [DrainKind: Drain] = [:]
+
+        var preemption: Drain? { asked[.preemption] }
+        var order: Drain? { asked[.handOver] ?? asked[.eviction] }
     }
 
     package struct Latch: Sendable {
