@@ -99,6 +99,9 @@ struct GuardCore {
             guard drainEnd != moment else { return check(now) }
             drainEnd = moment
             return (ending == nil ? [.signalAll(SIGTERM)] : []) + check(now)
+        case .order(.moveDrain(let moment)):
+            drainEnd = moment
+            return check(now)
         case .order(.signal(let number)): return [.signalGroup(number)] + check(now)
         case .orphaned: return begin(.orphaned, now) + check(now)
         case .commandEnded(let how):

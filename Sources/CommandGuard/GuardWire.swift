@@ -8,6 +8,8 @@ enum GuardOrder: Hashable, Sendable {
     case end
     /// Ask the command to end. The cluster ends the grant at this moment.
     case drain(BootTime)
+    /// The running drain has another deadline.
+    case moveDrain(BootTime)
     /// Pass this signal on to the command's process group.
     case signal(Int32)
 
@@ -15,6 +17,7 @@ enum GuardOrder: Hashable, Sendable {
         switch self {
         case .deadline(let moment): "deadline \(moment.nanoseconds)"
         case .end: "end"
+        case .moveDrain(let moment): "move-drain \(moment.nanoseconds)"
         case .drain(let moment): "drain \(moment.nanoseconds)"
         case .signal(let number): "signal \(number)"
         }
@@ -25,6 +28,7 @@ enum GuardOrder: Hashable, Sendable {
         let number = line.split(separator: " ").last.flatMap { Int64($0) } ?? 0
         let orders: [Self] = [
             .deadline(BootTime(nanoseconds: number)), .end, .drain(BootTime(nanoseconds: number)),
+            .moveDrain(BootTime(nanoseconds: number)),
             .signal(Int32(truncatingIfNeeded: number)),
         ]
         guard let order = orders.first(where: { $0.line == line }) else { return nil }

@@ -14,7 +14,7 @@ struct RunCore {
         case heard
         /// Whether the servers renew nothing, because the right to the latch was withdrawn.
         case lacksRight(Bool)
-        /// The holder is asked to release the latch before this moment. Each request has its own.
+        /// The holder is asked to release the latch before this moment. The moment may change.
         case draining(String, until: BootTime, isEviction: Bool = false)
         case drainCalledOff
         case lost(String)
@@ -259,6 +259,11 @@ struct RunCore {
 
     /// A command that already ends for another reason gets no further signal.
     private mutating func drain(_ reason: String, until moment: BootTime) -> [Action] {
+        if let old = drainEnd, !isCalledOff {
+            drainEnd = moment
+            lingeringAt = lingeringAt.map { max($0, moment + Silence.patience) }
+            return old == moment ? [] : [.order(.moveDrain(moment))]
+        }
         guard end == nil else { return [.order(.drain(moment))] }
         guard drainEnd != moment, loss == nil, ending != SIGTERM else { return [] }
         (drainEnd, isCalledOff) = (moment, false)

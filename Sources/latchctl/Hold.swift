@@ -247,8 +247,10 @@ struct Hold: AsyncParsableCommand {
 
     /// Reports a drain. Only with `--http` does latchctl know when the work is over, and leaves.
     private func answerDrain(of grant: Grant, _ hold: LatchHold) async {
+        var shown: Drain.Kind?
         func show(_ drain: Drain?) {
-            guard let drain else { return }
+            defer { shown = drain?.kind }
+            guard let drain, drain.kind != shown else { return }
             let next = http == nil ? "Ctrl-C or SIGTERM releases it" : "/leader answers 503"
             say("DRAINING: \(drain.words); \(next)", drain.json(event: "draining"))
         }

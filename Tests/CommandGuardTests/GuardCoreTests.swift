@@ -55,6 +55,17 @@ struct GuardCoreTests {
         #expect(trial.log.map(\.action) == [.signalAll(SIGTERM)])
     }
 
+    @Test("a moved deadline applies to the children, and sends no signal", arguments: [900, 5_000])
+    func movedDrain(first: Int) {
+        var trial = Trial(deadline: 10_000)
+        trial.handle(.order(.drain(Trial.moment(first))), at: 10)
+        trial.handle(.commandEnded(.exited(0)), at: 20)
+        trial.handle(.order(.moveDrain(Trial.moment(2_000))), at: 30)
+        trial.pass(from: 30, to: 2_000)
+        #expect(trial.times(of: .signalAll(SIGTERM)) == [10, 1_650])
+        #expect(trial.times(of: .signalAll(SIGKILL)).first == 1_900)
+    }
+
     @Test("a later drain sends another SIGTERM, and its time applies to the children")
     func laterDrain() {
         var trial = Trial(deadline: 10_000)

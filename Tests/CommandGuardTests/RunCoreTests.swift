@@ -42,6 +42,8 @@ struct RunCoreTests {
         let renewal = core.handle(.renewed(moment(1_400)), at: moment(400))
         #expect(renewal.first == .order(.deadline(moment(1_400))))
         #expect(core.handle(.report(.exited(.exited(3))), at: moment(500)).isEmpty)
+        let moved = core.handle(.draining("", until: moment(900)), at: moment(505))
+        #expect(moved == [.order(.moveDrain(moment(900)))])
         let end = RunEnd.drained(.exited(3))
         #expect(core.handle(.report(.gone), at: moment(510)) == [.finish(end)])
         var rules = RunRules(budget: budget)
@@ -89,7 +91,7 @@ struct RunCoreTests {
         let cases: [([RunCore.Input], exit: Int, signals: Int, RunEnd)] = [
             ([first, .drainCalledOff], 99, 1, drained), ([first, .drainCalledOff], 100, 1, own),
             ([first], 100, 1, drained), ([first, .drainCalledOff, notice], 100, 2, drained),
-            ([first, notice], 100, 2, drained),
+            ([first, notice], 100, 1, drained),
         ]
         for (inputs, exit, signals, end) in cases {
             var core = running()

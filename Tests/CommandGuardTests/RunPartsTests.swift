@@ -84,7 +84,7 @@ struct RunPartsTests {
     func wire() {
         let orders: [GuardOrder] = [
             .deadline(BootTime(nanoseconds: 123)), .end, .signal(SIGUSR1),
-            .drain(BootTime(nanoseconds: 45)),
+            .drain(BootTime(nanoseconds: 45)), .moveDrain(BootTime(nanoseconds: 46)),
         ]
         for order in orders { #expect(GuardOrder(line: order.line) == order) }
         let reports: [GuardReport] = [

@@ -52,21 +52,25 @@ struct ModeTests {
             #expect(leases.seen.callsInMode == 0)
             try await client.withLatch("a", ttl: long, shared: true) { _ in }
             try await client.withLatch("a", ttl: long, priority: -3) { _ in }
-            try await client.withLatch("a", ttl: long, wait: .nanoseconds(1), preempt: true) { _ in
-            }
+            try await client.withLatch("a", ttl: long, wait: long, preempt: true) { _ in }
             let seen = leases.seen.acquires
             #expect(leases.seen.callsInMode == 3)
             #expect(seen.map(\.hearsDrain) == [false, false, false, true, true])
             #expect(seen.map(\.keepsGrant) == [true, true, true, false, false])
             #expect(seen.map(\.shared) == [false, false, true, false, false])
             #expect(seen.map(\.priority) == [0, 0, 0, -3, 0])
-            #expect(seen.map(\.preemptDrainMs) == [0, 0, 0, 0, 30_000] && seen.last?.waitMs == 1)
+            #expect(seen.map(\.preemptDrainMs) == [0, 0, 0, 0, 30_000])
 
             try await client.withLatch("a", ttl: long, priority: 1, preemptible: false) { _ in }
             try await client.withLatches(["a"], ttl: long, preemptible: false) { _ in }
             try await client.hold("a", ttl: long, preemptible: false).leave()
             let refusing = leases.seen.acquires.dropFirst(seen.count)
             #expect(refusing.map { $0.hearsDrain || $0.keepsGrant } == [false, false, false])
+
+            try await client.withLatch("a", ttl: long, wait: .nanoseconds(1), preempt: true) { _ in
+            }
+            let late = try #require(leases.seen.acquires.last)
+            #expect(late.hasWaitMs && late.waitMs == 0 && !late.hasPreemptDrainMs)
 
             try await client.handOver("a", slot: 2, fencingToken: 7, to: "b", drain: .seconds(3))
             try await client.evict(holderOf: "a", fencingToken: 8, drain: .seconds(1))
@@ -177,6 +181,65 @@ struct ModeTests {
             #expect(leases.seen.released == [1])
             running.cancel()
             try await running.value
+        }
+    }
+
+    @Test(
+        "a plain Latch renews until its work ends, and only a preemptor's deadline ends its grant",
+        arguments: [true, false])
+    func slowWork(preemptible: Bool) async throws {
+        try await ScriptedLeases.with { leases, _, client in
+            let (gate, opener) = AsyncStream<Void>.makeStream()
+            let slow = Task { for await _ in gate {} }
+            let began = Mutex(false)
+            var configuration = Latch.Configuration()
+            (configuration.ttl, configuration.shutdownPatience) = (.seconds(3), .zero)
+            configuration.preemptible = preemptible
+            let latch = try Latch("a", on: client, configuration: configuration) { _ in
+                began.withLock { $0 = true }
+                await slow.value
+            }
+            func renewals(_ count: Int) async throws {
+                let before = leases.seen.renewals.count
+                try await eventually("it renews") { leases.seen.renewals.count >= before + count }
+            }
+            let running = Task { try await latch.run() }
+            try await eventually("the work begins") { began.withLock { $0 } }
+            let grant = try #require(latch.grant)
+            try await leases.drain(1, token: 10, .handOver, within: 0)
+            try await renewals(preemptible ? 1 : 4)
+            #expect(grant.isValid)
+            if preemptible {
+                try await leases.drain(1, token: 10, .preemption, within: 0)
+                try await eventually("the grant ends") { !grant.isValid }
+                try await renewals(4)
+            }
+            #expect(leases.seen.released.isEmpty)
+            opener.finish()
+            try await eventually("it releases") { leases.seen.released == [1] }
+            running.cancel()
+            try await running.value
+        }
+    }
+
+    @Test("a follower of drains hears of each new deadline")
+    func movedDeadline() async throws {
+        try await ScriptedLeases.with { leases, _, client in
+            let hold = try await client.hold("a", ttl: long)
+            let grant = try #require(hold.grant)
+            let heard = Mutex<Duration>(.zero)
+            let following = Task {
+                await grant.followDrains { drain in
+                    heard.withLock { $0 = drain?.remaining ?? .zero }
+                }
+            }
+            for time: UInt64 in [600_000, 3_600_000, 200_000] {
+                try await leases.drain(1, token: 10, .preemption, within: time)
+                let near: ClosedRange<Duration> = .milliseconds(time / 2) ... .milliseconds(time)
+                try await eventually("it hears") { heard.withLock { near.contains($0) } }
+            }
+            try await hold.leave()
+            await following.value
         }
     }
 

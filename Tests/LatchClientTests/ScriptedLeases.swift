@@ -95,12 +95,15 @@ final class ScriptedLeases: Sendable {
     }
 
     /// Asks a holder to drain, and reports it at once.
-    func drain(_ requestID: UInt64, token: UInt64, _ kind: Latchd_V1_DrainKind) async throws {
+    func drain(
+        _ requestID: UInt64, token: UInt64, _ kind: Latchd_V1_DrainKind,
+        within time: UInt64 = 3_600_000
+    ) async throws {
         change { state in
             state.drains = [
                 .with {
                     ($0.requestID, $0.fencingToken, $0.kind) = (requestID, token, kind)
-                    ($0.remainingMs, $0.successor) = (3_600_000, "next")
+                    ($0.remainingMs, $0.successor) = (time, "next")
                 }
             ]
         }

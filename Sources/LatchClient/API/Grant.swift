@@ -140,18 +140,29 @@ public struct Grant: Sendable {
     /// The ``drain``, unless it was called off.
     package var runningDrain: Drain? { running?.drain }
 
-    /// Reports each request to drain once, and nil when it is called off. Returns when the grant
-    /// has ended or the task is cancelled.
+    /// Reports a drain, each change of its kind or deadline, and nil when it is called off. Returns
+    /// when the grant has ended or the task is cancelled.
     package func followDrains(_ report: (Drain?) -> Void) async {
         await draining()
-        var told: Int?
+        let step: Duration = .milliseconds(100)
+        var told: (number: Int, kind: Drain.Kind, end: ContinuousClock.Instant)?
         while !Task.isCancelled {
             let running: (number: Int, drain: Drain)? = self.running
             // A drain that has ended the grant was not called off.
             guard isValid else { return }
-            if running?.number != told { report(running?.drain) }
-            told = running?.number
-            try? await Task.sleep(for: .milliseconds(100))
+            if let number = told?.number, number != running?.number {
+                report(nil)
+                told = nil
+            }
+            if let (number, drain) = running {
+                let now: ContinuousClock.Instant = .now
+                let shift: Duration = now + drain.remaining - max(told?.end ?? now, now)
+                if drain.kind != told?.kind || max(shift, .zero - shift) > step {
+                    report(drain)
+                    told = (number, drain.kind, now + drain.remaining)
+                }
+            }
+            try? await Task.sleep(for: step)
         }
     }
 

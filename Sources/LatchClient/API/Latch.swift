@@ -17,8 +17,8 @@ import Synchronization
 /// network. The work of the next grant begins only after the work of the last one has ended.
 ///
 /// The service steps down when it is asked to drain: it cancels the work, waits for its end, leaves
-/// the latch, and joins again. The grant stays valid until the work has ended. A service without
-/// work only shows the request in its grant.
+/// the latch, and joins again. The grant stays valid until the work has ended, or the time of the
+/// drain is over. A service without work only shows the request in its grant.
 ///
 /// On graceful shutdown the service cancels the work, waits for its end, and then leaves the latch.
 /// The next participant holds it at once. See <doc:Adopting-LatchClient-in-your-service>.
@@ -53,7 +53,8 @@ public final class Latch: Service {
         public var rejoin: RejoinPolicy = .default
         /// How long the work may take to end on shutdown. After that time the deadline of the grant
         /// no longer moves, so the latch is free after the TTL even if the work never ends.
-        /// A drain that can be forced gives the work this time too, or its own if that is longer.
+        /// If a preemptor can take the latch by force, a drain gives the work this time too, or its
+        /// own if that is longer.
         public var shutdownPatience: Duration = .seconds(10)
 
         /// Creates the default settings.

@@ -92,8 +92,8 @@ public struct LatchInfo: Sendable, Hashable {
     public private(set) var modes: [Int: Mode] = [:]
     /// The running requests to holders to release the latch, in the order of their slots.
     public private(set) var drains: [Drain] = []
-    /// The time for which priorities do not count, because preferred holders have failed again and
-    /// again. Zero if they count.
+    /// The time for which preemption is paused, because preemptors have failed again and again.
+    /// Zero without a pause.
     public private(set) var priorityPause: Duration = .zero
 
     /// Returns the mode of the participant with this index in ``participants``.

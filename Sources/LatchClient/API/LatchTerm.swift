@@ -36,7 +36,7 @@ public struct LatchTerm: Sendable, Hashable {
     public let drainEnd: DrainEnd?
     /// Whether a waiter of higher priority had asked for that drain, and not an operator.
     public let isPreempted: Bool
-    /// The requests to drain that the holder got: the first one, and the newest three.
+    /// The requests to drain that the holder got: the first one, and up to three more.
     public let drains: [DrainRecord]
     /// Whether the term has ended without work, because its group never had all its latches.
     public let isIncomplete: Bool

@@ -58,19 +58,36 @@ final class LatchWork: Sendable {
     {
         guard let drain = await grant.draining() else { return }
         work?.cancelAside()
-        // The request may be called off, and work that never ends must not keep the latch then.
         let limit: ContinuousClock.Instant = .now + max(drain.remaining, patience)
-        let impatience: Task<Void, Never> = LibraryThread.releases.start {
-            guard (try? await rest(until: limit)) != nil, grant.isValid else { return }
-            // A preemptor must not work beside this work.
-            if self.request.mode.keepsGrant, drain.kind == .preemption { return }
-            hold.stopRenewing()
+        let impatience: Task<Bool, Never> = LibraryThread.releases.start {
+            guard self.request.mode.hearsDrain else {
+                return await self.end(overdue: grant, of: hold)
+            }
+            // The request may be called off, and work that never ends must not keep the latch then.
+            if (try? await rest(until: limit)) != nil, grant.isValid { hold.stopRenewing() }
+            return false
         }
         await waitForEnd(of: work)
         impatience.cancel()
+        let held: UInt64? = await impatience.value ? nil : grant.fencingToken
         hold.participation.tracker.update { tracker, now in
-            tracker.held == grant.fencingToken ? tracker.resign(.resigned, at: now) : []
+            tracker.held == held ? tracker.resign(.resigned, at: now) : []
         }
+    }
+
+    /// Ends the grant when a preemptor's time is over, because the work may watch nothing else. The
+    /// renewals go on, so the latch stays held. Returns whether that time has come.
+    private func end(overdue grant: Grant, of hold: LatchHold) async -> Bool {
+        while (try? await rest(for: .milliseconds(100))) != nil, grant.isValid {
+            guard let drain = grant.runningDrain, drain.kind == .preemption,
+                drain.remaining == .zero
+            else { continue }
+            hold.participation.tracker.update { tracker, now in
+                tracker.held == grant.fencingToken ? tracker.endGrant(.preempted, at: now) : []
+            }
+            return true
+        }
+        return false
     }
 
     private var current: Task<Void, Never>? { state.withLock { $0.task } }

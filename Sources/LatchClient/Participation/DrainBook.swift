@@ -6,7 +6,8 @@ struct DrainBook: Sendable {
     /// A group has only one grant, and a request to any of its latches concerns that grant.
     private let isOfGroup: Bool
     private var requests: [UInt64: (drain: Drain, endsAt: ContinuousClock.Instant)] = [:]
-    /// The kind of the request that the newest report lists. Each request has its own number.
+    /// The kind of the request that the newest report lists. The number changes after a
+    /// time in which nobody has asked.
     private(set) var running: (number: Int, kind: Drain.Kind)?
     private var lastNumber: Int = 0
     private var lastRemaining: Duration?
@@ -31,7 +32,7 @@ struct DrainBook: Sendable {
     /// Notes the request of the newest report, or that it has none.
     mutating func noteRunning(_ drain: Drain?, at now: ContinuousClock.Instant) {
         if let drain, drain.kind != running?.kind {
-            lastNumber += 1
+            if running == nil { lastNumber += 1 }
             // The time of an earlier request does not limit this one.
             requests[key(of: drain.fencingToken)]?.endsAt = now + drain.remaining
         }

@@ -152,11 +152,12 @@ package struct ParticipantTracker: Sendable {
         return changes + endParticipation(reason, at: now)
     }
 
-    /// Ends the current token, because the user passes the latch on. A later token may begin.
-    package mutating func endGrant(at now: Instant) -> [Change] {
+    /// Ends the current token, but not the participation. A later token may begin.
+    package mutating func endGrant(_ reason: LossReason = .handedOver, at now: Instant) -> [Change]
+    {
         let changes = advance(to: now)
         guard end == nil else { return changes }
-        return changes + endToken(.handedOver, at: now)
+        return changes + endToken(reason, at: now)
     }
 
     /// Notes that the servers have passed `token` to another participant. This one waits again. The

@@ -82,14 +82,15 @@ extension ParticipationRequest {
             if let limit = waitsUntil {
                 $0.waitMs = UInt64(clamping: milliseconds(limit - .now + .microseconds(999)))
             }
-            // The servers refuse a try that preempts, and a late repetition is no try.
-            if $0.hasWaitMs, mode.preempt != nil { $0.waitMs = max($0.waitMs, 1) }
             $0.hearsDrain = mode.hearsDrain
             $0.keepsGrant = mode.keepsGrant
             guard !mode.isPlain else { return }
             $0.shared = mode.isShared
             $0.priority = Int32(mode.priority)
-            if let time = mode.preempt { $0.preemptDrainMs = UInt64(milliseconds(time)) }
+            // A participant whose wait is over would be gone before the holder has drained.
+            if let time = mode.preempt, !$0.hasWaitMs || $0.waitMs > 0 {
+                $0.preemptDrainMs = UInt64(milliseconds(time))
+            }
             $0.also = names.dropFirst().map(\.wire)
         }
     }

@@ -204,19 +204,19 @@ class Wish:
             raise Invalid(f"the latch {twice!r} is named twice")
 
     def request(self, lease_id: int, number: int, left: float) -> wire.AcquireRequest:
-        """`left` is the rest of the wait. The cluster refuses a preemptor that only tries, even in a repetition."""
+        """`left` is the rest of the wait. Without one, a preemptor would be gone before the holder has drained."""
         return wire.AcquireRequest(
             lease_id=lease_id,
             request_id=number,
             latch=self.latch,
             participant=self.participant,
             value=self.value,
-            wait_ms=None if left == math.inf else max(int(self.mode.preempt), math.ceil(left * 1000)),
+            wait_ms=None if left == math.inf else max(0, math.ceil(left * 1000)),
             slots=self.slots if self.slots > 1 else 0,
             min_interval_ms=self.min_interval_ms,
             shared=self.mode.shared,
             priority=self.mode.priority,
-            preempt_drain_ms=self.drain_ms,
+            preempt_drain_ms=self.drain_ms if left > 0 else None,
             also=[wire.LatchName(namespace=self.latch.namespace, name=name) for name in self.mode.also],
             # The package cannot end work for certain, so no preemptor may take a plain grant.
             hears_drain=self.mode.preemptible and self.is_ranked,

@@ -88,9 +88,9 @@ class Modes(unittest.IsolatedAsyncioTestCase):
         self.node.on_mode = lambda *_: [wire.AcquireResponse(state=wire.ACQUIRE_STATE_BUSY, holder="ada", waits_for=1)]
         self.assertRaisesRegex(latchd.Busy, "'b' is held by 'ada'", self.client.latch, "a", also=["b"], timeout=0)
 
-    def test_a_late_repetition_of_a_preemptor_is_no_try(self):
+    def test_a_preemptor_whose_wait_is_over_disturbs_nobody(self):
         request = self.client.lock("a", preempt=True)._wish(True, 1).request(7, 1, -0.5)
-        self.assertEqual((request.wait_ms, request.preempt_drain_ms), (1, 30_000))
+        self.assertEqual((request.wait_ms, request.HasField("preempt_drain_ms")), (0, False))
 
     def test_a_plain_grant_only_shows_a_drain(self):
         with self.client.latch("a", ttl=RENEWED) as grant:
