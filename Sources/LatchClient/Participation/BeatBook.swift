@@ -17,7 +17,7 @@ package struct BeatBook: Sendable {
         let ttl: Duration
     }
 
-    /// What an answer means for its stream.
+    /// The meaning of an answer for its stream.
     package enum Verdict: Sendable {
         /// The stream carries the next beats.
         case won
