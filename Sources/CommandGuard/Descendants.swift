@@ -18,6 +18,11 @@ struct Descendants {
 
         /// The pid and start time. They never change, unlike the parent and the group.
         var identity: Identity { Identity(pid: pid, startTime: startTime) }
+
+        func existed(at moment: BootTime) -> Bool {
+            let tick: Int64 = 1_000_000_000 / Int64(sysconf(Int32(_SC_CLK_TCK)))
+            return Int64(clamping: startTime) <= moment.nanoseconds / tick
+        }
     }
 
     struct Identity: Hashable {

@@ -76,6 +76,9 @@ struct GuardCore {
     /// From this moment on SIGKILL is due. Slower work must stop here.
     var latestKill: BootTime { ending?.killAt ?? killAt }
 
+    /// Whether processes are being ended only because the command has left them behind.
+    var isEndingLeftovers: Bool { ending?.reason == .finished }
+
     /// Returns the latest moment for the next ``Input/tick``.
     func wake(after now: BootTime) -> BootTime {
         guard let ending else {

@@ -11,8 +11,6 @@ import Foundation
 package final class GuardProcess {
     /// The first argument of this mode. ``Setup`` reads the others.
     package static let mode = "__guard"
-    /// The name under a ``Keeper``. One of the two has to outlive `pkill -9 latchctl`.
-    fileprivate static let keptName: String = "latch-guard"
 
     /// The settings from latchctl, passed as arguments.
     struct Setup {
@@ -37,6 +35,8 @@ package final class GuardProcess {
     private var keeper: Int32 = -1
     private var core: GuardCore
     private var relay: SignalRelay = SignalRelay()
+    /// The last SIGTERM for the command's processes in the caller's group.
+    private var groupTerminatedAt: BootTime?
     private var lines = LineBuffer()
     /// The pid of the command. 0: not started, or already collected.
     private var command: Int32 = 0
@@ -80,7 +80,7 @@ package final class GuardProcess {
         sigprocmask(SIG_SETMASK, &all, nil)
         // If the guard is stopped when latchctl dies, SIGCONT lets it continue.
         _ = latchd_signal_at_parents_death(SIGCONT)
-        let heard: [Int32] = [SIGCHLD] + (setup.sharesGroup ? RunSignals.passed : [])
+        let heard: [Int32] = [SIGCHLD] + (setup.sharesGroup ? RunSignals.passed + [SIGCONT] : [])
         var set: sigset_t = SignalState.set(heard.map(SignalState.bit).reduce(0, |))
         signals = latchd_signal_descriptor(&set)
         guard signals >= 0 else { throw .failed(.signals, errno: errno) }
@@ -100,7 +100,6 @@ package final class GuardProcess {
     private func run() throws(GuardReport) {
         if setup.sharesGroup {
             keeper = try Keeper.split(setup, signals: signals)
-            _ = latchd_set_name(Self.keptName)
             _ = latchd_signal_at_parents_death(SIGCONT)
             guard latchd_become_subreaper() == 0 else { throw .failed(.orphans, errno: errno) }
         }
@@ -160,6 +159,8 @@ package final class GuardProcess {
         ]
         poll(&sources, nfds_t(isControlOpen ? 4 : 3), -1)
         while case let number = latchd_next_signal(signals), number != 0 {
+            if number == SIGTERM { groupTerminatedAt = .now }
+            if number == SIGCONT { relay.jobContinued(at: .now) }
             relay.guardGot(number, at: .now)
         }
         var number: UInt8 = 0
@@ -232,6 +233,7 @@ package final class GuardProcess {
     /// Signals the command's processes in the caller's group, and none of the caller's.
     private func signalSharedGroup(_ number: Int32) {
         let group: Int32 = getpgrp()
+        if number == SIGTERM { groupTerminatedAt = .now }
         look { [core] () throws(Descendants.Unreadable) in
             try Descendants.signal([number], until: core.latestKill, onceIn: group) {
                 $0.group != group
@@ -245,10 +247,12 @@ package final class GuardProcess {
         let numbers = number == SIGTERM ? [SIGTERM, SIGCONT] : [number]
         // The group first: this takes one call and misses no process of the group.
         for number in numbers { signalGroup(number) }
+        let group: Int32 = getpgrp()
+        let told: BootTime? = core.isEndingLeftovers ? groupTerminatedAt : nil
         look { [command, core] () throws(Descendants.Unreadable) in
             // The search of `/proc` may take too long, so it has a limit.
-            try Descendants.signal(numbers, until: core.latestKill, onceIn: getpgrp()) {
-                $0.group == command
+            try Descendants.signal(numbers, until: core.latestKill, onceIn: group) {
+                $0.group == command || ($0.group == group && told.map($0.existed) == true)
             }
         }
     }
@@ -340,8 +344,7 @@ extension GuardProcess.Setup {
             Int64(jeopardyCommand.count), isRehearsal ? 1 : 0, Int64(bitPattern: signals.ignored),
             Int64(bitPattern: signals.blocked),
         ]
-        let name: String = sharesGroup ? GuardProcess.keptName : "latchctl"
-        return [cString(name), cString(GuardProcess.mode)] + values.map { cString("\($0)") }
+        return [cString("latchctl"), cString(GuardProcess.mode)] + values.map { cString("\($0)") }
             + jeopardyCommand + command
     }
 }

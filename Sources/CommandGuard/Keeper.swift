@@ -18,12 +18,27 @@ enum Keeper {
         guard latchd_pipe(&ends) == 0 else { throw .failed(.keeper, errno: errno) }
         let child: Int32 = latchd_fork()
         guard child >= 0 else { throw .failed(.keeper, errno: errno) }
+        rename(to: child == 0 ? "lease-guard" : "lease-keeper")
         close(ends[child == 0 ? 1 : 0])
         if child > 0 { keep(child, setup, signals: signals, pipe: ends[1]) }
         var ready: UInt8 = 0
         guard read(ends[0], &ready, 1) == 1 else { _exit(RunExit.failure) }
         _ = fcntl(ends[0], F_SETFL, O_NONBLOCK)
         return ends[0]
+    }
+
+    /// Replaces the name and the command line of this process. It must outlive a `pkill -9` that is
+    /// meant for latchctl or for the command.
+    private static func rename(to name: String) {
+        _ = latchd_set_name(name)
+        let line: [UInt8] = (try? Descendants.contents(of: "/proc/self/stat")) ?? []
+        // The fields 48 and 49 are the addresses of the command line.
+        let bounds: [Int] = line.split(separator: UInt8(ascii: " ")).dropFirst(47).prefix(2)
+            .compactMap { Int(String(decoding: $0, as: UTF8.self)) }
+        guard bounds.count == 2, bounds[0] < bounds[1],
+            let start = UnsafeMutablePointer<CChar>(bitPattern: bounds[0])
+        else { return }
+        _ = strncpy(start, name, bounds[1] - bounds[0] - 1)
     }
 
     private static func keep(

@@ -283,7 +283,6 @@ package final class RunSession {
         where event.attempt == attempt || event.attempt == Self.anyAttempt {
             link?.keepRunning()
             if collectsOrphans(at: event) { continue }
-            if case .report(.exited) = event.input { RunSignals.noteAnswer() }
             var open = core.handle(event.input, at: .now)[...]
             while let action = open.popFirst() {
                 if case .finish(let end) = action { return end }

@@ -12,10 +12,8 @@ package enum RunSignals {
     private static let pipe: Atomic<Int32> = Atomic(-1)
     /// The signals that the caller has probably got too.
     private static let shared: Atomic<UInt64> = Atomic(0)
-    /// The signals of ``shared`` that no command has answered.
-    private static let unanswered: Atomic<UInt64> = Atomic(0)
-    /// Whether Ctrl-C has reached the caller too, such as a script.
-    private static let isCallerInterrupted: Atomic<Bool> = Atomic(false)
+    /// Whether this process had a controlling terminal at its start.
+    private static let hasTerminal: Atomic<Bool> = Atomic(false)
     private static let continued: Atomic<Int> = Atomic(0)
 
     /// How often this process was continued after a stop.
@@ -29,8 +27,7 @@ package enum RunSignals {
         // The handler must not be the first to use a variable, because that takes a lock.
         pipe.store(ends.write, ordering: .relaxed)
         shared.store(0, ordering: .relaxed)
-        unanswered.store(0, ordering: .relaxed)
-        isCallerInterrupted.store(false, ordering: .relaxed)
+        hasTerminal.store(Terminal() != nil, ordering: .relaxed)
         continued.store(0, ordering: .relaxed)
         signal(SIGPIPE, SIG_IGN)
         var action: sigaction = sigaction()
@@ -57,31 +54,18 @@ package enum RunSignals {
         }
         if sender < 0 || number == SIGINT && sender != getppid() {
             shared.bitwiseOr(SignalState.bit(number), ordering: .relaxed)
-            unanswered.bitwiseOr(SignalState.bit(number), ordering: .relaxed)
         }
         let before: Int32 = errno
-        if number == SIGINT, sender < 0, getpgid(getppid()) == getpgrp(), getpgrp() != getpid() {
-            isCallerInterrupted.store(true, ordering: .relaxed)
-        }
         var message: Int32 = number
         _ = write(pipe.load(ordering: .relaxed), &message, 4)
         errno = before
     }
 
-    /// Notes that the command has ended. Its result answers all signals so far, but it does not
-    /// decide for an interrupted script.
-    static func noteAnswer() {
-        if !isCallerInterrupted.load(ordering: .relaxed) { unanswered.store(0, ordering: .relaxed) }
-    }
-
     /// Ends this process by the signal that `code` stands for, if the caller got that signal too. A
     /// shell goes on with its script after Ctrl-C, unless its child has died of it.
     package static func dieIfInterrupted(code: Int32) {
-        if unanswered.load(ordering: .relaxed) & SignalState.bit(SIGINT) != 0 {
-            latchd_die_by(SIGINT)
-        }
         let number: Int32 = code - 128
-        guard RunCore.endingSignals.contains(number),
+        guard hasTerminal.load(ordering: .relaxed), RunCore.endingSignals.contains(number),
             shared.load(ordering: .relaxed) & SignalState.bit(number) != 0
         else { return }
         latchd_die_by(number)

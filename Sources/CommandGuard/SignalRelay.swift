@@ -6,24 +6,34 @@
 struct SignalRelay {
     /// Signals within this time count as one. `timeout` signals its child, and then its group.
     static let together: Duration = .milliseconds(100)
-    /// The time in which latchctl tells of a signal for the group.
+    /// The time in which a running latchctl tells of a signal for the group.
     static let patience: Duration = .seconds(5)
 
     /// Until these moments, a signal of latchctl is one that the group got.
     private var covered: [Int32: BootTime] = [:]
     /// Until these moments, a signal of the guard says nothing about the group.
     private var doubted: [Int32: BootTime] = [:]
+    /// The signals for the group of which latchctl has not told yet.
+    private var untold: Set<Int32> = []
     private var waiting: [(number: Int32, since: BootTime)] = []
 
     /// The next moment for ``takeDue(at:)``.
     var wake: BootTime? { waiting.first.map { $0.since + Self.together } }
 
     mutating func guardGot(_ number: Int32, at now: BootTime) {
-        if now >= doubted[number, default: now] { covered[number] = now + Self.patience }
+        guard now >= doubted[number, default: now] else { return }
+        covered[number] = now + Self.patience
+        untold.insert(number)
+    }
+
+    /// A stopped latchctl gets its signals only now.
+    mutating func jobContinued(at now: BootTime) {
+        for number in untold { covered[number] = now + Self.patience }
     }
 
     mutating func keeperGot(_ number: Int32, at now: BootTime) {
         (covered[number], doubted[number]) = (nil, now + Self.together)
+        untold.remove(number)
     }
 
     mutating func latchctlGot(_ number: Int32, at now: BootTime) { waiting.append((number, now)) }
@@ -33,6 +43,7 @@ struct SignalRelay {
         var due: [Int32] = []
         while let wake, wake <= now {
             let (number, since): (Int32, BootTime) = waiting.removeFirst()
+            untold.remove(number)
             if let end = covered[number], since < end {
                 covered[number] = min(end, now + Self.together)
             } else {

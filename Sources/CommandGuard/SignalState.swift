@@ -16,8 +16,9 @@ package struct SignalState: Sendable {
         }
         // The command must hear a loss. Such a mask usually comes from a worker thread by mistake.
         let blocked: UInt64 = mask("SigBlk:")
+        // systemd ignores SIGPIPE in every service, which breaks the pipelines of a script.
         return SignalState(
-            ignored: mask("SigIgn:") & ~bit(SIGCHLD),
+            ignored: mask("SigIgn:") & ~bit(SIGCHLD) & ~bit(SIGPIPE),
             blocked: blocked & bit(SIGTERM) == 0 ? blocked : 0)
     }()
 

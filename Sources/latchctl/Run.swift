@@ -50,7 +50,7 @@ struct Run: AsyncParsableCommand {
               latchctl run --no-preempt accounts --also invoices -- ./settle
               latchctl run --no-preempt --shared catalog -- ./export
               latchctl run --no-preempt --wait 30s migrate -- sh -c './migrate --fence "$LATCHD_FENCING_TOKEN"'
-              latchctl run --on-jeopardy 'pkill -USR1 -f ./worker' worker -- ./worker
+              latchctl run --on-jeopardy 'pkill -USR1 -x worker' worker -- ./worker
 
             Exit codes: the code of the command, or 128 plus the number of the signal that ended the command or the \
             wait; 119 the latch was released at a drain, 120 --min-interval: skipped, 121 the latch was lost, 122 the \

@@ -123,10 +123,13 @@ struct RunCoreTests {
 
     @Test("a signal is passed on unless the command's group got it too")
     func relayed() {
-        // One letter for each 50 ms: latchctl, the guard or the keeper gets the signal.
+        // One letter for each 50 ms: latchctl, the guard or the keeper gets the signal, or the job
+        // is continued.
+        let long = String(repeating: ".", count: 120)
         let cases = [
             ("l", 1), ("ll", 2), ("gl", 0), ("lgl", 0), ("g........l", 0), ("gl......l", 1),
             ("gl..gl", 0), ("gkl", 1), ("kgl", 1), ("k....gl", 0),
+            ("g\(long)l", 1), ("g\(long)cl", 0), ("gl\(long)cl", 1), ("gk\(long)cl", 1),
         ]
         for (story, count) in cases {
             var (relay, passed) = (SignalRelay(), [Int32]())
@@ -134,6 +137,7 @@ struct RunCoreTests {
                 let now = moment(50 * place)
                 if letter == "l" { relay.latchctlGot(SIGTERM, at: now) }
                 if letter == "g" { relay.guardGot(SIGTERM, at: now) }
+                if letter == "c" { relay.jobContinued(at: now) }
                 if letter == "k" { relay.keeperGot(SIGTERM, at: now) }
                 passed += relay.takeDue(at: now)
             }

@@ -8,9 +8,13 @@ import signal
 import sys
 from pathlib import Path
 
-from harness import Failure, Latchd, expect
+from harness import PATIENCE, Failure, Latchd, expect, until
 from scenes import FILES, SCENES
 from terminal import Terminal
+
+
+class TooSlow(Failure):
+    """A short lease has run out while latchctl was not stopped."""
 
 
 class Flock:
@@ -24,14 +28,21 @@ class Flock:
 
 
 class Latchctl:
-    def __init__(self, nodes, name):
+    def __init__(self, nodes, name, brief):
         self.nodes, self.name = nodes, name
         run = "latchctl run --timeout 30s --kill-grace 200ms"
         self.variables = {
-            "LOCK": f"{run} --ttl 10m {name} --", "BRIEF": f"{run} --ttl 5s {name} --", "OTHER": f"{run} --ttl 10m {name}b --"}
+            "LOCK": f"{run} --ttl 10m {name} --", "BRIEF": f"{run} --ttl {brief}s {name} --",
+            "OTHER": f"{run} --ttl 10m {name}b --", "PATIENT": f"latchctl run --timeout 30s --kill-grace 2m --ttl 10m {name} --"}
+
+    def queue(self, name):
+        return self.nodes.participants(name) if name in self.nodes.latchctl("list").split() else []
 
     def has_waiter(self):
-        return self.name in self.nodes.latchctl("list") and len(self.nodes.participants(self.name)) > 1
+        return len(self.queue(self.name)) > 1
+
+    def is_free(self):
+        return not self.queue(self.name) and not self.queue(self.name + "b")
 
 
 def play(scene, nodes, tool):
@@ -43,14 +54,29 @@ def play(scene, nodes, tool):
                 terminal.press(step) if isinstance(step, str) else step(terminal)
         except Failure as failure:
             raise Failure(f"{type(tool).__name__}: {failure}; {terminal.lines('notes')}; {terminal.screen[-600:]}") from None
+        finally:
+            if {"121", "122"} & set(terminal.lines("prompts")[1:1 + scene.timely]):
+                raise TooSlow(f"the lease ran out too early; {terminal.screen[-600:]}")
         return " ".join(terminal.lines("prompts")[1:terminal.prompts]), ",".join(sorted(terminal.lines("notes")))
 
 
-def compare(scene, nodes, name):
+def compare(scene, nodes, name, brief=5):
     statuses, notes = (None, scene.notes) if scene.notes else play(scene, nodes, Flock(nodes, name))
     expect(f"flock has the statuses {statuses} too", statuses != scene.statuses)
-    expected, found = (scene.statuses or statuses, notes), play(scene, nodes, Latchctl(nodes, name))
+    tool = Latchctl(nodes, f"{name}-{brief}", brief)
+    try:
+        expected, found = (scene.statuses or statuses, notes), play(scene, nodes, tool)
+    except TooSlow:
+        if 3 * brief >= PATIENCE:
+            raise
+        print(f"{name}: the machine is too slow for a TTL of {brief} s", flush=True)
+        compare(scene, nodes, name, 3 * brief)
+        return
     expect(f"latchctl gives {found} instead of {expected}", found == expected)
+    if scene.stays_held:
+        expect("the latch is free, although nobody could release it", not tool.is_free())
+    else:
+        until("the release of the latch", PATIENCE, tool.is_free)
 
 
 def main():

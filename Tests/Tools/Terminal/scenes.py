@@ -3,6 +3,7 @@ import os
 import signal
 import sys
 from dataclasses import dataclass
+from pathlib import Path
 from signal import SIGINT, SIGKILL, SIGSTOP, SIGTERM
 
 from harness import expect
@@ -17,7 +18,8 @@ print("ready", file=open("notes", "a"))
 while not os.path.exists("go"): time.sleep(0.02)
 print("done", file=open("notes", "a"))
 sys.exit(3)""",
-    "count": PYTHON + """from signal import *
+    "count": PYTHON + """from pathlib import Path
+from signal import *
 heard = {SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH}
 pthread_sigmask(SIG_BLOCK, heard)
 print("ready", file=open("notes", "a"))
@@ -28,6 +30,7 @@ print("returncode", subprocess.run(sys.argv[1:]).returncode, file=open("notes", 
     "ask": '#!/bin/sh\necho ready >> notes; read -r word < /dev/tty; note "got $word"',
     # Both ignore SIGTERM, and one leaves the session.
     "tough": "#!/bin/sh\ntrap '' TERM HUP; sleep 600 & setsid work & wait",
+    "wrap": "#!/bin/sh\ncount & setsid work & trap '' TERM; note ready; read -r word",
     "script": '$LOCK "$@"\nnote next $?',
     "Makefile": "all:\n\t$(LOCK) $(COMMAND)\n\tnote next",
 }
@@ -62,6 +65,14 @@ def send(number, *names):
     return step
 
 
+def pkill(number, word):
+    """As `pkill` and `pkill -f` together, but only within the scene."""
+    def step(t):
+        names = {facts(pid)[0] for pid in t.processes() if word in facts(pid)[0] + Path(f"/proc/{pid}/cmdline").read_text()}
+        send(number, *names)(t)
+    return step
+
+
 def to_job(number):
     return lambda t: os.killpg(os.tcgetpgrp(t.master), number)
 
@@ -91,6 +102,10 @@ class Scene:
     statuses: str | None = None
     # The notes in a scene of the guarantee, which flock does not give.
     notes: str | None = None
+    # A killed latchctl cannot release. After any other scene the latch must be free.
+    stays_held: bool = False
+    # So many command lines must keep a `$BRIEF` lease. If a stall ends it, the scene gets a longer one.
+    timely: int = 0
 
 
 ready, halted = noted("ready"), stopped("flock", "latchctl")
@@ -103,7 +118,9 @@ BUSY = "setsid -f $LOCK work; until [ -s notes ]; do sleep 0.02; done; "
 STATE = "grep -E 'Sig(Ign|Blk)' /proc/self/status >> notes"
 
 SCENES = [
-    *(Scene(caller.format("work"), [ready, CTRL_C, prompt]) for caller in CALLERS),
+    *(Scene(caller.format("work"), [ready, CTRL_C, prompt]) for caller in CALLERS if "make" not in caller),
+    # An interrupted make fails with 130 or with 2, also under flock.
+    Scene("sh -c 'trap : INT; ! make COMMAND=work'", [ready, CTRL_C, prompt]),
     *(Scene(caller.format("ask"), [ready, "a\nb\n" if "1 2" in caller else "a\n", prompt]) for caller in CALLERS),
     *(Scene(CALLERS[n].format("work"), [ready, CTRL_BACKSLASH, prompt]) for n in (0, 1, 2, 6)),
     *(Scene(CALLERS[n].format("work"), [ready, CTRL_Z, prompt, stopped("work"), halted, go, "fg\n", prompt])
@@ -124,7 +141,7 @@ SCENES = [
     Scene("setsid -w $LOCK work", [ready, CTRL_C, prompt, go]),
     Scene("timeout 600 $LOCK work", [ready, send(signal.SIGALRM, "timeout"), prompt]),
     Scene("bash script work", [ready, to_job(SIGINT), prompt]),
-    Scene("$LOCK work", [ready, to_job(SIGKILL), prompt]),
+    Scene("$LOCK work", [ready, to_job(SIGKILL), prompt], stays_held=True),
 
     # Streams, and what else a command inherits
     Scene("$LOCK sh -c 'note ready; cat >> notes'", [ready, "a\n", CTRL_D, prompt]),
@@ -134,7 +151,8 @@ SCENES = [
     Scene("$LOCK cat <&-", [prompt]),
     Scene("note $($LOCK sh -c 'cat <&7; echo eight >&8' 7<<< seven 8>> notes)", [prompt]),
     Scene(f"$LOCK {STATE}", [prompt]),
-    Scene(f"env --ignore-signal=INT,PIPE,TSTP,CHLD --block-signal=USR1,HUP $LOCK {STATE}", [prompt]),
+    Scene(f"env --ignore-signal=INT,TSTP,CHLD --block-signal=USR1,HUP $LOCK {STATE}", [prompt]),
+    Scene("env --ignore-signal=PIPE $LOCK sh -c 'note ready; kill -PIPE $$'", [prompt], statuses="141"),
     Scene("$LOCK env PS1=in\\ner bash --norc --noediting -i",
           [shown("inner"), "work\n", ready, CTRL_Z, shown("Stopped"), go, "fg; exit\n", prompt]),
 
@@ -144,7 +162,13 @@ SCENES = [
 
     # Each signal comes once. latchctl waits for a command that survives it.
     Scene("$LOCK count", [ready, resize, noted("SIGWINCH"), end_count, prompt]),
-    *(Scene(CALLERS[n].format("count"), [ready, CTRL_C, noted("SIGINT"), end_count, prompt]) for n in (1, 6, 9)),
+    *(Scene(CALLERS[n].format("count"), [ready, CTRL_C, noted("SIGINT"), end_count, prompt], "0", notes)
+      for n, notes in [(1, "SIGINT,next 0,ready"), (6, "SIGINT,ready,returncode 0"), (9, "SIGINT,ready")]),
+    Scene("bash script sh -c 'trap \"exit 130\" INT; work'", [ready, CTRL_C, prompt]),
+    # The end of `work` shows that the leftovers got their SIGTERM. `count` would note a second one before SIGWINCH.
+    *(Scene("$PATIENT wrap", [noted("ready", 3), step, noted("SIGTERM"), "\n", gone("work"), resize, noted("SIGWINCH"),
+                              send(signal.SIGUSR2, "count"), prompt], "0", "SIGTERM,SIGWINCH,ready,ready,ready")
+      for step in (to_job(SIGTERM), send(SIGTERM, "latchctl"))),
     *(Scene(line, [ready, step, noted(name), end_count, prompt], statuses="0") for line, step, name in [
         ("$LOCK count", CTRL_C, "SIGINT"), ("$LOCK count", to_job(SIGTERM), "SIGTERM")]),
 
@@ -152,19 +176,24 @@ SCENES = [
     *(Scene(BUSY + line, [waits, key, prompt, go]) for line, key in [
         ("bash script note ran", CTRL_C), ("call $LOCK note ran", CTRL_BACKSLASH)]),
     Scene(BUSY + "$LOCK note ran", [waits, CTRL_Z, prompt, "fg\n", go, prompt]),
-    Scene(BUSY + "$BRIEF note ran", [waits, CTRL_Z, prompt, expired, "fg\n", waits, go, prompt]),
+    Scene(BUSY + "$BRIEF note ran", [waits, CTRL_Z, prompt, expired, "fg\n", waits, go, prompt], timely=2),
     Scene(BUSY + "$LOCK note ran", [waits, hang_up, lambda t: t.until("no waiter", lambda: not t.tool.has_waiter()), go]),
 
     # Only latchctl: signals are passed on, and no process outlives the latch.
     Scene("bash script count", [ready, send(SIGTERM, "latchctl"), noted("SIGTERM"), end_count, prompt], "0", "SIGTERM,next 0,ready"),
     Scene("call $LOCK work", [ready, send(SIGTERM, "latchctl"), prompt], "0", "ready,returncode 143"),
-    Scene("$LOCK work", [ready, send(SIGTERM, "latchctl", "latchctl-guard", "latch-guard"), prompt], "143", "ready"),
+    Scene("$LOCK work", [ready, send(SIGTERM, "latchctl", "lease-keeper", "lease-guard"), prompt], "143", "ready"),
     Scene("$LOCK timeout 600 work", [ready, CTRL_C, prompt], "130", "ready"),
-    Scene("$LOCK tough", [ready, to_job(SIGKILL), prompt], "137", "ready"),
-    *(Scene("bash script tough", [ready, send(SIGKILL, *names), prompt], "0", f"next {code},ready") for code, *names in [
-        (137, "latchctl"), (125, "latchctl-guard"), (125, "latch-guard"), (137, "latchctl", "latchctl-guard"),
-        (137, "latchctl", "latch-guard")]),
+    Scene("$LOCK tough", [ready, to_job(SIGKILL), prompt], "137", "ready", stays_held=True),
+    *(Scene("C=tough sh -c '$LOCK $C; exit $?'", [ready, pkill(SIGKILL, word), prompt], "137", "ready", stays_held=True)
+      for word in ("latch", "tough")),
+    Scene("$LOCK work", [ready, pkill(SIGTERM, "latch"), prompt], "143", "ready"),
+    Scene("setsid -w call $LOCK work", [ready, send(SIGINT, "latchctl"), prompt], "0", "ready,returncode 130"),
+    *(Scene("bash script tough", [ready, send(SIGKILL, *names), prompt], "0", f"next {code},ready", stays_held=code == 137)
+      for code, *names in [
+        (137, "latchctl"), (125, "lease-keeper"), (125, "lease-guard"), (137, "latchctl", "lease-keeper"),
+        (137, "latchctl", "lease-guard")]),
     *(Scene("$BRIEF flock proof tough", [ready, step, prompt, "$LOCK flock -n proof note alone; fg\n", prompt],
-            f"{code} 121", "alone,ready") for step, code in [(CTRL_Z, 148), (to_job(SIGSTOP), 147)]),
+            f"{code} 121", "alone,ready", timely=1) for step, code in [(CTRL_Z, 148), (to_job(SIGSTOP), 147)]),
     Scene("sh -c '$LOCK bash --norc -i; ask'", ["kill -9 $$\n", ready, "a\n", prompt], "0", "got a,ready"),
 ]
