@@ -51,7 +51,7 @@ def is_released(stage, job, node):
 
 def verdict(stage, check, job, is_good, seconds=0):
     return {"check": check, "way": job.program.way, "kind": job.program.kind, "is_good": bool(is_good),
-            "seconds": seconds, "story": [] if is_good else stage.told(job.name)}
+            "seconds": seconds, "repetitions": job.repetitions, "story": [] if is_good else stage.told(job.name)}
 
 
 def arrival(stage, check, job, since):
@@ -74,11 +74,14 @@ def play(options, fault, role, size):
         requests = [Job(one, "request", has_own_client=False) for one in programs]
         requests += [Job(one, "newcomer") for one in programs]
 
-        start(stage, leavers, 0)
-        stage.spread([job.take for job in waiters], 0)
+        # One after the other, because a busy machine would let calls time out that all begin at once.
+        for leaver, waiter in zip(leavers, waiters):
+            start(stage, [leaver], 0)
+            waiter.take()
+        latches = [job.latch for job in waiters]
+        until("all waiters in line", PATIENCE,
+              lambda: expect_health(stage, leavers + waiters) or set(stage.queue_lengths(leader, latches)) == {2})
         start(stage, holders, period)
-        expect_health(stage, holders + leavers + waiters)
-        until("all waiters in line", PATIENCE, lambda: set(stage.queue_lengths(leader, [job.latch for job in waiters])) == {2})
         if (successor := nodes.await_leader()) != leader:
             victims = choose_victims(stage, role, successor)
         stage.point_dnat_at(nodes.ids)
