@@ -41,6 +41,8 @@ struct HoldSiteTests {
         try await a.wait(for: "published")
         let b = try hold("b", second, "10m")
         defer { b.kill() }
+        // Its observation may begin before its request is in the queue.
+        try await b.wait(for: "waiting, behind")
         let waiting = try await eventually("b knows the holder") {
             let answer = try await ask(second)
             return answer.contains(#""value":"at a""#) ? answer : nil
