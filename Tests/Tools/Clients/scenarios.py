@@ -9,6 +9,7 @@ interpreter needs the package `latchd`, for its stubs.
 import argparse
 import json
 import math
+import os
 import shlex
 import signal
 import subprocess
@@ -286,8 +287,10 @@ def blind_site(stage):
             until("a repetition", PATIENCE, lambda: answer().get("remaining_ms", math.inf) < blind["remaining_ms"] - 1500)
             nodes.allow()
             until("the latch again", PATIENCE, lambda: answer().keys() & {"latch", "latch_error"} == {"latch"})
+            until("the report of that", PATIENCE, lambda: b"latch again" in os.pread(log.fileno(), 1 << 16, 0))
         finally:
-            holder.terminate()
+            # After SIGTERM it would wait for the ten minutes that it has promised.
+            holder.kill()
         holder.wait(PATIENCE)
         log.seek(0)
         text = log.read()
