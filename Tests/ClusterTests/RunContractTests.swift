@@ -194,20 +194,27 @@ struct RunContractTests {
 
     @Test(
         "a waiter that is paused during its grant runs the job, also after --wait or its lease",
-        arguments: ["--wait 2s --ttl 1m", "--min-interval 1ms --ttl 2s"])
+        arguments: ["--ttl 1m --wait", "--min-interval 1ms --ttl"])
     func pausedWaiter(options: String) async throws {
+        try await withShortTime(2_000) { try await pausedWaiter("\(options) \($0)ms", for: $0) }
+    }
+
+    private func pausedWaiter(_ options: String, for time: UInt64) async throws {
         try await withMachine { machine in
-            let name = "paused-\(options.count)"
+            let name = "paused-\(options.count)-\(time)"
             let holder = try await machine.client.hold(name)
             let waiter = try machine.start(#"exec "$0" run -E 0 \#(options) \#(name) \#(job)"#)
             defer { waiter.kill() }
-            try await waiter.wait(for: "waiting,")
+            try await waiter.waitInTime(for: "waiting,")
             waiter.send(SIGSTOP)
             try await holder.leave()
+            let terms = try await machine.client.history(name).terms
+            try inTime(terms.count > 1, "the waiter was gone at the release: \(waiter.output)")
             _ = try await eventually("the waiter's term is old") {
                 let history = try await machine.client.history(name)
                 guard let term = history.terms.dropFirst().first else { return nil as Bool? }
-                return term.ended != nil || history.length(of: term) > .seconds(2) ? true : nil
+                let isOld = term.ended != nil || history.length(of: term) > .milliseconds(time)
+                return isOld ? true : nil
             }
             waiter.send(SIGCONT)
             try await #expect(waiter.exit() == 0, "\(waiter.output)")

@@ -8,13 +8,16 @@ package struct TooSlow: Error, CustomStringConvertible {
 }
 
 /// Runs a test in which a real TTL or another time must run out, with that time in milliseconds.
-/// After ``TooSlow`` it begins again with three times as much. No other failure is repeated, and
-/// ``TooSlow`` with 9 s or more is a failure too.
-package func withShortTime(_ time: UInt64, _ body: (UInt64) async throws -> Void) async throws {
+/// After ``TooSlow`` it says so, and begins again with three times as much. No other failure is
+/// repeated, and ``TooSlow`` with 9 s or more is a failure too.
+package func withShortTime(
+    _ time: UInt64, test: String = #function, _ body: (UInt64) async throws -> Void
+) async throws {
     do {
         try await body(time)
     } catch  where time < 9_000 && ((error as? ClusterFailure)?.cause ?? error) is TooSlow {
-        try await withShortTime(3 * time, body)
+        print("\(test) is repeated, because \(time) ms were too short: \(error)")
+        try await withShortTime(3 * time, test: test, body)
     }
 }
 
