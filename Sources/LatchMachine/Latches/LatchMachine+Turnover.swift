@@ -56,7 +56,7 @@ extension LatchMachine {
         let effect = state.change(name) {
             [limits, sessions = state.sessions] latch -> Primitive.Effect in
             let effect = command(&latch, &turnover)
-            latch.settle(&turnover, passing: ended) { sessions[$0]?.owner ?? "" }
+            latch.settle(&turnover, passing: ended) { sessions[$0]?.owner }
             settled(&latch)
             if case .changed = effect {
                 step.latchChanged(name)

@@ -191,7 +191,7 @@ struct Primitive: Sendable {
     /// lease has `ended` leaves at its turn.
     mutating func settle(
         _ turnover: inout Turnover, passing ended: SortedTable<LeaseID, TermEnd>,
-        identity: (LeaseID) -> String
+        identity: (LeaseID) -> String?
     ) {
         if extras != nil || !turnover.failures.isEmpty { updatePause(&turnover) }
         for (slot, ticket) in turnover.heirs {

@@ -12,7 +12,8 @@ extension Primitive {
     }
 
     /// Asks the holders that stand in the way of a preemptor to drain, and no others.
-    mutating func updatePreemptions(_ turnover: inout Turnover, identity: (LeaseID) -> String) {
+    /// - Parameter identity: Gives nil for a lease that has ended. Its records stay as they are.
+    mutating func updatePreemptions(_ turnover: inout Turnover, identity: (LeaseID) -> String?) {
         let moment: Moment = turnover.moment
         if moment.isRevised, extras?.value.isRevised != true {
             changeExtras { $0.isRevised = true }
@@ -32,15 +33,15 @@ extension Primitive {
             markCalledOff(.preemption, in: slot) { record in
                 preemptors.contains {
                     $0.name.hasSameBytes(as: record.participant)
-                        && identity($0.key.owner).hasSameBytes(as: record.author)
+                        && identity($0.key.owner)?.hasSameBytes(as: record.author) != false
                 }
             }
             let isNew: Bool = new.successor?.key != old?.successor?.key || old?.began == nil
             if isNew, let (key, name) = new.successor {
-                record(.preemption, for: name, by: identity(key.owner), in: slot, at: moment)
+                record(.preemption, for: name, by: identity(key.owner) ?? "", in: slot, at: moment)
             }
             for one in preemptors.prefix(DrainRecord.kept) {
-                let author: String = identity(one.key.owner)
+                guard let author: String = identity(one.key.owner) else { continue }
                 record(
                     .preemption, for: one.name, by: author, in: slot, at: moment, needsRoom: true)
             }

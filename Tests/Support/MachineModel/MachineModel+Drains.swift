@@ -259,9 +259,13 @@ extension MachineModel {
             trace(of: $0, by: sessions[$1.key.owner]?.owner ?? "")
         }
         let isNew = old?.began == nil || old?.successor?.key != new.successor?.key
-        latches[name]?.slots[slot].mark(.preemption, except: traces.compactMap { $0?.names })
+        // A lease that has ended has no owner, so only the participant's name is known.
+        let known = rivals.map { [$0.name, sessions[$0.key.owner]?.owner].compactMap { $0 } }
+        latches[name]?.slots[slot].mark(.preemption, except: known)
         if isNew { latches[name]?.slots[slot].note(traces[first]) }
-        for one in traces.prefix(4) { latches[name]?.slots[slot].note(one, needsRoom: true) }
+        for (one, names) in zip(traces, known).prefix(4) where names.count == 2 {
+            latches[name]?.slots[slot].note(one, needsRoom: true)
+        }
         guard isNew || old?.deadline != new.deadline else { return }
         if old != nil { marks.append(.movedDeadline) }
         change(slot, of: name) { $0.asked[.preemption] = new }
@@ -334,7 +338,7 @@ extension MachineModel.Slot {
     fileprivate mutating func mark(_ kind: DrainKind, except asking: [[String]]) {
         let last = ledger.count - 1
         for (number, one) in ledger[last].requests.enumerated()
-        where one.kind == kind && !asking.contains(one.names) {
+        where one.kind == kind && !asking.contains(where: { one.names.starts(with: $0) }) {
             ledger[last].requests[number].isCalledOff = true
         }
     }
