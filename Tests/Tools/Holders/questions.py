@@ -52,8 +52,11 @@ class Questions(History):
         return ends[PROBES - 1] if len(ends) >= PROBES else None
 
     def may_preempt(self, rival, take, term):
-        """A job that has had its only term is leaving."""
-        has_worked = any(one.begin.job == rival.job and one.token < term.token for one in self.latches[take.rest[0]])
+        """A job that has had its only term is leaving. But Swift's `hold` waits for another one after a hand-over."""
+        def stays(one):
+            return rival.kind == "swift" and "lock" in rival.rest and any("handed-over" in end.rest for end in self.about(one, "told"))
+
+        has_worked = any(one.begin.job == rival.job and one.token < term.token and not stays(one) for one in self.latches[take.rest[0]])
         can_start = "missing" not in rival.rest and ("elect" in rival.rest or not has_worked)
         return can_start and "no-preempt" not in take.rest and number(rival, "priority") > number(take, "priority")
 
