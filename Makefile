@@ -118,9 +118,9 @@ dist: release ## Build all files of a release: .build/dist
 	@.ci/setup dist
 	Packaging/build-dist .build/release
 
-fresh: dist ## From those files to a tested program, in a Debian without Swift (needs root)
+fresh: dist ## From those files to a tested program, in an empty system and in a bare Debian (needs root)
 	@.ci/setup fresh
-	@[ "$$(id -u)" -eq 0 ] || sudo=sudo; $$sudo Tests/Tools/Dist/run
+	@[ "$$(id -u)" -eq 0 ] || sudo=sudo; $$sudo env "PATH=$$PATH:/usr/sbin" Tests/Tools/Dist/run
 
 examples: release ## Run every example against a real cluster, and kill what they rely on
 	@.ci/setup examples

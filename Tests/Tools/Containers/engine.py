@@ -139,7 +139,7 @@ runroot = "{self.folder}/run"
         built = run(*release, "--show-bin-path").splitlines()[-1]
         context = f"{self.folder}/context"
         os.makedirs(f"{context}/out")
-        run("cp", f"{built}/latchd", f"{built}/latchctl", f"{context}/out")
+        run("Packaging/build-static", built, f"{context}/out")
         run("cp", "-r", "--parents", "Config/docker", context)
         with open(f"{context}/Dockerfile", "w") as file:
             file.write(text[start:].replace("COPY --from=build /out/", "COPY out/"))

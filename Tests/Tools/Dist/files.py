@@ -1,0 +1,88 @@
+#!/usr/bin/env python3
+"""Checks the files of a release: what they need, their licences, and the links of their manual.
+
+    files.py DIST UNPACKED-ARCHIVE
+"""
+import pathlib
+import re
+import subprocess
+import sys
+import tempfile
+
+ROOT = pathlib.Path(__file__).resolve().parents[3]
+UBUNTU_22_04 = {"libc6": "2.35", "libgcc-s1": "12", "libstdc++6": "12", "libnghttp2-14": "1.43.0",
+                "libsqlite3-0": "3.37.2", "libssl3": "3.0.2", "zlib1g": "1:1.2.11"}
+
+
+def run(*words, **options):
+    return subprocess.run(words, stdout=subprocess.PIPE, text=True, check=True, **options).stdout
+
+
+def at_least(version, wanted):
+    return subprocess.run(["dpkg", "--compare-versions", version, "ge", wanted], check=False).returncode == 0
+
+
+def static():
+    """the archive's programs need no library, and get a random address"""
+    for name in ("latchd", "latchctl"):
+        headers = run("readelf", "--program-headers", "--dynamic", archive / "bin" / name)
+        assert not re.search("INTERP|NEEDED|RWE", headers) and "PIE" in headers, headers
+
+
+def dependencies():
+    """the package accepts the libraries of Ubuntu 22.04, and demands a libnghttp2 with all its calls"""
+    demands = dict(re.findall(r"((?:lib|zlib)[^ ,]+)(?: \(>= ([^)]+)\))?", run("dpkg-deb", "--field", package, "Depends")))
+    for name, version in demands.items():
+        assert at_least(UBUNTU_22_04[name], version or "0"), f"{name} {version}"
+    since = dict(re.findall(r"(\w+)@Base (\S+)", run("dpkg-query", "--control-show", "libnghttp2-14", "symbols")))
+    calls = re.findall(r" U (nghttp2_\w+)", run("nm", "-Du", work / "usr/bin/latchd"))
+    assert calls
+    for call in calls:
+        assert at_least(demands["libnghttp2-14"], since[call]), call
+
+
+def links():
+    """the links of the manual work in the package and in the archive"""
+    for top in (work / "usr/share/doc/latchd", archive / "share/doc/latchd"):
+        for source in (ROOT / "README.md", *ROOT.glob("Docs/*.md"), *ROOT.glob("Docs/Reference/*.md")):
+            page = top / source.relative_to(ROOT)
+            for link in re.findall(r"\]\(([^)#:]+)[)#]", page.read_text()):
+                assert (page.parent / link).exists(), f"{page}: {link}"
+
+
+def image():
+    """the archive has all that its Dockerfile copies"""
+    sources = re.findall(r"(?m)^COPY (\S+)", (archive / "share/latchd/Dockerfile").read_text())
+    assert "bin" in sources and all((archive / source).exists() for source in sources), sources
+
+
+def licences():
+    """the archive has the licences of the system's libraries, and one that is not listed is refused"""
+    text = (archive / "share/doc/latchd/copyright").read_text()
+    for source in ("glibc", "gcc", "openssl", "nghttp2", "sqlite3", "zlib"):
+        assert f"source package {source}" in text, source
+    assert "Version 2.1, February 1999" in text and "GCC RUNTIME LIBRARY EXCEPTION" in text
+    (work / "map").write_text("  1000  1000  20  16  /usr/lib/libzstd.a(zstd.o):(.text)\n")
+    refusal = subprocess.run([sys.executable, ROOT / "Packaging/copyright.py", ROOT, work / "map"],
+                             capture_output=True, text=True, check=False)
+    assert refusal.returncode and "does not list `libzstd`" in refusal.stderr, refusal.stderr
+
+
+def objects():
+    """a user can link the programs again"""
+    folder = work / "objects"
+    folder.mkdir()
+    run("tar", "-C", folder, "--strip-components=1", "-xf", *dist.glob("*-objects-*"))
+    for name in ("latchd", "latchctl"):
+        run("ld.lld", f"@{name}.link", cwd=folder)
+        assert run(folder / name, "--help") == run(archive / "bin" / name, "--help")
+
+
+dist, archive = map(pathlib.Path, sys.argv[1:])
+package, = dist.glob("*.deb")
+with tempfile.TemporaryDirectory() as temporary:
+    work = pathlib.Path(temporary)
+    run("dpkg-deb", "--extract", package, work)
+    for check in (static, dependencies, links, image, licences, objects):
+        check()
+        print("ok ", check.__doc__, flush=True)
