@@ -29,6 +29,15 @@ enum Metrics {
             ["voter", "learner", "observer", "leaving"].map { standing in
                 (["standing": standing], Double(members.count { $0.standing == standing }))
             })
+        if let own = reading.node {
+            page.gauge(
+                "latchd_voters_wanted", "The number of voters that the cluster wants.",
+                UInt64(own.status.raft.configuration.wantedVoters))
+            page.gauge(
+                "latchd_backup_timestamp_seconds",
+                "When the node last sent a whole backup; 0 if it has sent none since its start.",
+                own.meters.backupMilliseconds / 1_000)
+        }
         if let credentials = settings.credentials {
             page.gauge(
                 "latchd_certificate_seconds",

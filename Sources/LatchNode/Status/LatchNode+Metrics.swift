@@ -42,6 +42,11 @@ extension LatchNode {
         }.get()
     }
 
+    /// Notes that a client was sent a whole backup. Any thread may call it.
+    package func noteBackup() {
+        loop.execute { [self] in meters.backupMilliseconds = settings.wallClock() }
+    }
+
     /// Records an event for operators. Call it on `loop`.
     func record(_ event: NodeEvent) {
         meters.append(event, at: loop.now.uptimeNanoseconds)

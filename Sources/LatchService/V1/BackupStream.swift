@@ -99,7 +99,10 @@ final class BackupStream: @unchecked Sendable {
 
     private func sendNext() {
         guard call.isOpen else { return }
-        guard sent < parts.count else { return call.finish() }
+        guard sent < parts.count else {
+            service.node.noteBackup()
+            return call.finish()
+        }
         call.send(
             Latchd_V1_BackupResponse.with {
                 $0.part = Data(parts[sent])
