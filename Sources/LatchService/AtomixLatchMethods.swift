@@ -5,9 +5,9 @@ import LatchNode
 import ServiceSupport
 import SwiftProtobuf
 
-// `atomix.leader.LeaderLatchService`, byte compatible (Tests/Atomix.md). A failure is status
-// ERROR inside an OK call (AW3). Every reply has its header (AW1) and, where the contract says so,
-// its latch (AW2).
+// `atomix.leader.LeaderLatchService`, byte compatible (Docs/Reference/Atomix.md).
+// A failure is status ERROR inside an OK call (AW3). Every reply has its header (AW1) and, where
+// the contract says so, its latch (AW2).
 extension LatchService {
     var atomixLatchMethods: [Method] {
         [

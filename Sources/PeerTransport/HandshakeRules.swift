@@ -59,7 +59,7 @@ package struct HandshakeRules: Sendable {
             return refuse(
                 .outlived,
                 "server \(hello.sender) belongs to the cluster as it was before a restore; the cluster "
-                    + "has gone on without it. To join anew: latchd --config FILE --join --set-aside"
+                    + "has gone on without it. To join anew: \(Installation.waysToRejoin)"
             )
         }
         guard hello.memberDigest == memberDigest else {
@@ -86,12 +86,12 @@ package struct HandshakeRules: Sendable {
             return refuse(
                 .removed,
                 "node \(hello.sender.number) was removed from cluster \(clusterName). To join anew: "
-                    + "latchd --config FILE --join --set-aside")
+                    + Installation.waysToRejoin)
         case .otherDisk:
             return refuse(
                 .otherDisk,
                 "cluster \(clusterName) exists, and node \(hello.sender.number) had another disk "
-                    + "there. latchd --config FILE --join --set-aside copies everything and takes the old "
+                    + "there. \(Installation.waysToRejoin) copies everything and takes the old "
                     + "place")
         }
     }

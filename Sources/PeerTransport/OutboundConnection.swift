@@ -271,8 +271,10 @@ extension OutboundConnection {
     }
 
     private func refused(_ reason: String) {
+        // Closing moves the link on to its next address.
+        let endpoint: Endpoint = link.endpoint
         close()
-        link.refused(reason)
+        link.refused(reason, at: endpoint)
     }
 
     private func fail(_ reason: String) {

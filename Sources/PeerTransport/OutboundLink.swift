@@ -227,7 +227,7 @@ extension OutboundLink {
 
     /// Reports a refusal by either side, once a minute for the same reason. The next attempt waits
     /// for the longest back-off.
-    func refused(_ reason: String) {
+    func refused(_ reason: String, at endpoint: Endpoint) {
         wasRefused = true
         obstacle = reason
         guard !isVisit else { return }

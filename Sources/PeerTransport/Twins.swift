@@ -1,5 +1,6 @@
 import NIOCore
 package import RaftCore
+import Sockets
 
 /// The random number of the process that runs as a server. It began at least `ageMilliseconds` ago,
 /// and still ran `silenceMilliseconds` ago.
@@ -78,7 +79,7 @@ extension PeerTransport {
         return HandshakeRefusal(
             code: .twin,
             text: Self.twinText(hello.sender)
-                + ". Give the copy a number of its own: latchd --config FILE --join --set-aside")
+                + ". Give the copy a number of its own: \(Installation.waysToRejoin)")
     }
 
     /// Notes the process of a main connection that has finished its handshake.

@@ -106,10 +106,12 @@ extension StorageFailure: CustomStringConvertible {
         }
     }
 
+    private static let joinAdvice: String =
+        "move the directory away and start with --join (with the package: latchd-bootstrap --join)"
     private static let damageAdvice =
         "Keep the directory for examination and check the disk; "
-        + "this server must not vote with it: move the directory away and start with --join"
+        + "this server must not vote with it: \(joinAdvice)"
     private static let lostAdvice =
         "This server may have forgotten a vote or entries and must not vote; put back the missing "
-        + "files, or move the directory away and start with --join"
+        + "files, or \(joinAdvice)"
 }

@@ -5,7 +5,7 @@ import Meters
 import RaftCore
 import Sockets
 
-/// One node as `/api/node` shows it. `Docs/Operations.md` describes the fields.
+/// One node as `/api/node` shows it. `Docs/Reference/Routes.md` describes the fields.
 struct NodePicture: Codable, Sendable {
     struct Check: Codable, Sendable {
         var name: String

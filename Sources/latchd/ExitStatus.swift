@@ -1,6 +1,6 @@
 /// The exit status of `latchd`, with the numbers of sysexits.h where one fits.
 ///
-/// `Docs/Operations.md` has a remedy for each status. Service managers rely on the numbers.
+/// `Docs/Reference/ExitStatus.md` has a remedy for each. Service managers rely on the numbers.
 enum ExitStatus: Int32, Sendable, CaseIterable {
     case success = 0
     case usage = 64

@@ -86,7 +86,7 @@ struct Server: Service {
             logger.warning(
                 """
                 --join did nothing: this node has data, and stays an observer. To let it vote: \
-                latchctl members remove \(id.number), then latchd --config FILE --join --set-aside
+                latchctl members remove \(id.number), then \(Installation.waysToRejoin)
                 """)
         }
         let terms = TermMeter(after: node.lastOldIndex)
@@ -169,6 +169,8 @@ struct Server: Service {
     private typealias Opened = (storage: RaftStorage, recovered: PersistentState)
 
     private func openStorage() async throws -> Opened {
+        let owner: DataOwner = DataOwner(of: configuration.dataDirectory)
+        defer { owner.giveBack { logger.warning("\($0)") } }
         var founders = configuration.memberLines
         // Nobody can tell a lost disk of a single founder. So the node that begins anew must not be
         // taken for the old one by those that have joined since.

@@ -71,6 +71,7 @@ extension MemberRefusal {
         return silent.isEmpty
             ? rest
                 + "and could not stand one more loss. Add a node first: latchd --config FILE --join"
+                + " (with the package: latchd-bootstrap DIRECTORY --join)"
             : rest + "and \(names(silent)) is silent. Replace \(names(silent)) first"
     }
 }

@@ -113,7 +113,7 @@ extension LatchNode {
                 "clients": "\(rivalry.standsBack ? "refused" : "served")",
                 "check": """
                 these nodes do not share this node's log. Keep one cluster, stop the nodes of the others, and let \
-                them join it: latchd --config FILE --join --set-aside
+                them join it: \(Installation.waysToRejoin)
                 """,
             ])
     }

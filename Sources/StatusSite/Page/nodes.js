@@ -36,7 +36,8 @@ function card(member, overview, me) {
     node?.certificateWarnings,
     // Without a leader no node can join.
     (leader || me.leader) && tone === "bad" && !node && member.standing !== "leaving"
-      && "If it is lost, replace it: latchd --config FILE " + flags + ", with node: " + member.id,
+      && "If it is lost, replace it: latchd --config FILE " + flags + ", with node: " + member.id
+        + " (with the package: latchd-bootstrap node-" + member.id + " " + flags + ")",
     member.otherCluster && "its page is of cluster " + member.otherCluster,
   ];
   return element("article", "card",
@@ -56,7 +57,8 @@ function majorityAdvice(overview, me) {
   const [newest] = overview.members.map((member) => member.node).filter((node) => node?.role).sort((one, other) => other.lastLogIndex - one.lastLogIndex);
   return !newest.lastLogIndex ? "The cluster is new, and waits for its other nodes. Start them."
     : ["Start the missing nodes: then nothing is lost. If they are lost for ever, stop the others, and run on node " + newest.id + ": ",
-      element("code", "", "latchd recover --config FILE")];
+      element("code", "", "latchd recover --config FILE"), " With the package: ",
+      element("code", "", "systemctl stop latchd && latchd recover --config /etc/latchd/latchd.yaml")];
 }
 
 function showVerdict(word, tone, source, others, advice) {

@@ -64,7 +64,8 @@ struct Recover: AsyncParsableCommand {
             machine: state.machine, former: state.configuration, term: state.currentTerm,
             lives: [identity.life] + identity.formerLives,
             newestTimeMilliseconds: state.newestTimeMilliseconds)
-        Terminal.report("Recovered as a cluster of one. \(try beginning.write(for: settings))")
+        let text: String = try beginning.write(for: settings, from: file)
+        Terminal.report("Recovered as a cluster of one. \(text)")
     }
 
     /// Throws if the cluster can go on without a loss, or with a smaller one.
@@ -89,7 +90,7 @@ struct Recover: AsyncParsableCommand {
             throw StartFailure(
                 .usage,
                 "\(answers)With this node that is a majority, so there is nothing to recover. Start this node "
-                    + "normally")
+                    + "normally (with the package: systemctl start latchd)")
         }
         let mute = inquiry.alive.subtracting(inquiry.answered).sorted()
         guard mute.isEmpty else {

@@ -44,6 +44,9 @@ struct Restore: AsyncParsableCommand {
             """)
     var force = false
 
+    @Flag(help: "Changes nothing, because restore never asks. latchd recover does.")
+    var yes: Bool = false
+
     @OptionGroup var file: ConfigurationOption
 
     func validate() throws {
@@ -78,14 +81,15 @@ struct Restore: AsyncParsableCommand {
                 lost = "The cluster is empty."
             }
             if !force { try await askOthers(loaded, beginning.former?.members ?? []) }
+            defer { DataOwner(of: settings.dataDirectory).giveBack() }
             // The backup may be older than the life that ends now. Its nodes must learn that, too.
             if let own = try? RaftStorage.read(directory: settings.dataDirectory).identity {
                 beginning.lives += [own.life] + own.formerLives
             }
-            Terminal.report("\(lost) \(try beginning.write(for: settings))")
+            Terminal.report("\(lost) \(try beginning.write(for: settings, from: file))")
             if let change = beginning.machine.access.changes.last {
                 Terminal.report(
-                    "Then look at the rules: latchctl access show. They are those of "
+                    "Then look at the rules, as an administrator: latchctl access show. They are those of "
                         + utc(milliseconds: change.wallTimeMilliseconds)
                         + ", and rights that you withdrew later are back")
             }
@@ -118,7 +122,7 @@ struct Restore: AsyncParsableCommand {
                 + (inquiry.refusal.map { "\n(it says: \($0))" } ?? "")
                     + """
                     . Stop all nodes first. Or:
-                    - If a majority runs, this node can join it: latchd --config FILE --join --set-aside
+                    - If a majority runs, this node can join it: \(Installation.waysToRejoin)
                     - If the majority is lost, latchd recover on a node that runs loses less than a backup.
                     - To try a backup beside the cluster, on a machine that nobody dials: --force
                     """
@@ -133,6 +137,14 @@ struct ConfigurationOption: ParsableArguments {
         help: ArgumentHelp("The YAML file of this node.", valueName: "file"),
         completion: .file(extensions: ["yaml", "yml"]))
     var config: String
+
+    /// Whether this is the file of the package's service.
+    var isInstalled: Bool {
+        let paths: [String] = [config, Installation.configuration].map {
+            URL(fileURLWithPath: $0).resolvingSymlinksInPath().path
+        }
+        return paths[0] == paths[1] && access(Installation.bootstrap, X_OK) == 0
+    }
 
     func load() throws(StartFailure) -> LoadedConfiguration {
         do {
@@ -154,7 +166,9 @@ struct Beginning {
     var newestTimeMilliseconds: UInt64
 
     /// Replaces the data of the node. Returns text for the operator.
-    func write(for settings: NodeConfiguration) throws(StartFailure) -> String {
+    func write(
+        for settings: NodeConfiguration, from file: ConfigurationOption
+    ) throws(StartFailure) -> String {
         guard let own = settings.addresses[settings.node] else {
             throw StartFailure(.badConfiguration, "node \(settings.node) is not among the members")
         }
@@ -174,6 +188,8 @@ struct Beginning {
         let identity = StorageIdentity(
             clusterName: settings.cluster, restoring: own.id, at: own.peer,
             from: life.snapshot.lastIncludedIndex, after: lives)
+        let owner: DataOwner = DataOwner(of: settings.dataDirectory, isReplaced: true)
+        defer { owner.giveBack() }
         let aside: String?
         do {
             aside = try RaftStorage.replaceState(
@@ -182,8 +198,7 @@ struct Beginning {
         } catch {
             throw StartFailure(ExitStatus(error), "\(error)")
         }
-        Self.giveToOwner(of: settings.dataDirectory)
-        return text(life, settings, aside)
+        return (outcome(life, aside) + steps(settings, file)).joined(separator: "\n")
     }
 
     /// Returns the name of a new folder for old data.
@@ -194,29 +209,33 @@ struct Beginning {
             + LogFormat.timestamp(milliseconds: Int64(now)).replacing(":", with: "-")
     }
 
-    private func text(
-        _ life: NewLife, _ settings: NodeConfiguration, _ aside: String?
-    ) -> String {
-        let observers = former?.members.contains { $0.kind == .observer } ?? false
-        let others =
-            settings.members.count > 1
-            ? "; on the others: latchd --config FILE --join --set-aside"
-                + (observers ? ", and --observer for those that must never vote" : "") : ""
-        let ended =
-            counted(life.endedSessions, "session has", "sessions have") + " ended"
-        return """
-            \(ended). New tokens are larger than all before.
-            \(aside.map { "The old data is in \(printable($0))\n" } ?? "")Now: start this node\(others)
-            """
+    private func outcome(_ life: NewLife, _ aside: String?) -> [String] {
+        let sessions: String = counted(life.endedSessions, "session has", "sessions have")
+        var lines: [String] = ["\(sessions) ended. New tokens are larger than all before."]
+        if machine.primitiveCount > 0 {
+            lines.append(
+                "Minimum intervals do not count the lost time. So a job may be skipped for up to one more interval."
+            )
+        }
+        if let aside { lines.append("The old data is in \(printable(aside))") }
+        return lines
     }
 
-    /// Gives the files to the owner of the directory, if root made them for the service's user.
-    private static func giveToOwner(of directory: String) {
-        var status = stat()
-        guard geteuid() == 0, stat(directory, &status) == 0, status.st_uid != 0 else { return }
-        let files = FileManager.default.enumerator(atPath: directory)
-        while let file = files?.nextObject() as? String {
-            lchown("\(directory)/\(file)", status.st_uid, status.st_gid)
+    private func steps(_ settings: NodeConfiguration, _ file: ConfigurationOption) -> [String] {
+        let (start, join): (String, String) =
+            file.isInstalled
+            ? ("systemctl enable --now latchd", Installation.rejoin)
+            : (
+                "latchd --config \(shellWord(file.config))",
+                "latchd --config FILE --join --set-aside"
+            )
+        var lines: [String] = ["Now: start this node: \(start)"]
+        guard settings.members.count > 1 else { return lines }
+        lines.append("Then, on the others: \(join)")
+        if file.isInstalled { lines.append("On a new machine: latchd-bootstrap DIRECTORY --join") }
+        if former?.members.contains(where: { $0.kind == .observer }) == true {
+            lines.append("Add --observer for those that must never vote.")
         }
+        return lines
     }
 }

@@ -94,6 +94,7 @@ extension Backup {
 extension StoredState {
     /// Reads and verifies the directory of a stopped node.
     static func read(_ path: String) throws(StartFailure) -> (StorageIdentity, StoredState) {
+        defer { DataOwner(of: path).giveBack() }
         let (identity, stored): (StorageIdentity, PersistentState)
         do {
             (identity, stored) = try RaftStorage.read(directory: path)
@@ -115,6 +116,11 @@ extension StartFailure {
             try await body()
         } catch {
             Terminal.complain("latchd: \(error)")
+            if [.tryAgain, .addressUnavailable].contains(error.status),
+                access(Installation.bootstrap, X_OK) == 0
+            {
+                Terminal.complain("If the service runs: \(Installation.stop)")
+            }
             throw ExitCode(error.status.rawValue)
         }
     }
