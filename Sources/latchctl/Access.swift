@@ -23,6 +23,15 @@ struct Access: ParsableCommand {
             AccessLog.self,
         ])
 
+    /// Adds rules, which replace those for the same identity and latches.
+    static func allow(_ new: [AccessRules.Rule], in cluster: LatchCluster) async throws {
+        report(
+            new.map { "\($0.sentence)." }.joined(separator: " "),
+            try await cluster.changeAccess { rules in
+                rules.filter { !new.contains(where: $0.hasLatches) } + new
+            })
+    }
+
     /// Reports a change, and how many nodes have it.
     fileprivate static func report(
         _ text: String, _ nodes: (done: Int, all: Int, hasEffect: Bool)
@@ -93,12 +102,7 @@ struct AccessAllow: AsyncParsableCommand {
         let rule = Rule(
             identity: identity, right: right, namespace: isAdmin ? "*" : options.namespace,
             latch: isAdmin ? "*" : latch ?? "*")
-        try await cluster.withCluster { cluster in
-            let nodes = try await cluster.changeAccess { rules in
-                rules.filter { !$0.hasLatches(of: rule) } + [rule]
-            }
-            Access.report("\(rule.sentence).", nodes)
-        }
+        try await cluster.withCluster { try await Access.allow([rule], in: $0) }
     }
 }
 

@@ -6,13 +6,16 @@ import LatchClient
 
 /// The options for the addresses of the cluster and for the time limit.
 struct ClusterOptions: ParsableArguments {
-    static let variable = "LATCHCTL_ENDPOINTS"
-    static let tlsVariable = "LATCHCTL_TLS"
-    static let defaultEndpoints = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403"
+    static let variable: String = DefaultEndpoints.variable
+    static let tlsVariable: String = DefaultEndpoints.tlsVariable
+    static let defaultEndpoints: String = DefaultEndpoints.loopback
 
     @Option(
         help: ArgumentHelp(
-            "The client addresses of some or all nodes. Default: $LATCHCTL_ENDPOINTS, else \(defaultEndpoints).",
+            """
+            The client addresses of some or all nodes. Default: $LATCHCTL_ENDPOINTS, else the file endpoints in the \
+            directory of --tls, else \(defaultEndpoints).
+            """,
             valueName: "host:port,…"))
     var endpoints: String?
 
@@ -45,6 +48,25 @@ struct ClusterOptions: ParsableArguments {
     ) -> [String] {
         let fromEnvironment = environment[variable].flatMap { $0.isEmpty ? nil : $0 }
         return Endpoint.texts(inList: option ?? fromEnvironment ?? defaultEndpoints)
+    }
+
+    private var isListGiven: Bool { endpoints ?? DefaultEndpoints.value(of: Self.variable) != nil }
+
+    /// Whether the option, the environment or the certificate's directory names addresses.
+    var namesEndpoints: Bool {
+        isListGiven || tlsDirectory.map { Issuer.exists("\($0)/endpoints") } == true
+    }
+
+    /// Returns the addresses to use. The certificate's directory goes before the default ones.
+    ///
+    /// - Throws: `RunFailure` if its file cannot be used.
+    func addresses() throws -> [String] {
+        do {
+            let named: [String]? = try DefaultEndpoints.named(in: isListGiven ? nil : tlsDirectory)
+            return named ?? Self.endpointTexts(endpoints)
+        } catch {
+            throw RunFailure(error.message)
+        }
     }
 
     /// The directory from the option, else from the environment. It is absolute, because the
@@ -85,7 +107,7 @@ struct ClusterOptions: ParsableArguments {
         settings.tls = tlsDirectory
         settings.timeout = timeout.duration
         settings.attemptTimeout = min(settings.attemptTimeout, timeout.duration)
-        let texts = Self.endpointTexts(endpoints)
+        let texts: [String] = try addresses()
         if let objection = Self.objection(to: texts) {
             throw RunFailure("\(Self.variable): \(objection)")
         }
@@ -211,7 +233,7 @@ private func advice(for code: LatchError.Code) -> String? {
     case .mixedClusters:
         """
         Name only nodes of one cluster in --endpoints or LATCHCTL_ENDPOINTS.
-        If they should be one, keep one cluster and let the other nodes join it: latchd --config FILE --join --set-aside
+        If they should be one, keep one cluster and let the other nodes join it: \(Installation.waysToRejoin)
         """
     case .invalidArgument, .sessionLost, .denied, .refused, .grantLost, .waitedTooLong, .shutDown:
         nil

@@ -53,13 +53,16 @@ struct ConfigCheck: ParsableCommand {
 
     /// Returns the path of latchd, which alone reads its configuration: the program beside
     /// latchctl, or else the one in `PATH`.
-    static func latchd() throws -> String {
+    static func findLatchd() -> String? {
         let own = Bundle.main.executableURL?.deletingLastPathComponent().path
         let path = ProcessInfo.processInfo.environment["PATH"] ?? ""
         let folders = [own].compactMap(\.self) + path.split(separator: ":").map(String.init)
-        let program = folders.map { "\($0)/latchd" }.first(
-            where: FileManager.default.isExecutableFile)
-        guard let program else {
+        return folders.map { "\($0)/latchd" }.first(where: FileManager.default.isExecutableFile)
+    }
+
+    /// Returns the path of latchd, or complains.
+    static func latchd() throws -> String {
+        guard let program = findLatchd() else {
             Console.complain(
                 """
                 latchctl: cannot find latchd, which reads its own configuration.

@@ -26,7 +26,8 @@ struct Latchctl: AsyncParsableCommand {
         subcommands: [
             Run.self, Hold.self, Get.self, List.self, Watch.self, Queue.self, History.self,
             Why.self, Evict.self, Handover.self, Delete.self, Status.self, Members.self,
-            Upgrade.self, Backup.self, Doctor.self, Config.self, Cert.self, Access.self,
+            Upgrade.self, Backup.self, Doctor.self, Init.self, Config.self, Cert.self,
+            Access.self,
         ])
 }
 

@@ -7,7 +7,8 @@ struct Members: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         abstract: "Shows the members of the cluster, removes one, or sets their number.",
         discussion: """
-            A new machine joins by itself: latchd --config FILE --join. With the number of a dead node it takes that \
+            A new machine joins by itself: latchd --config FILE --join, or with the package latchd-bootstrap \
+            DIRECTORY --join. With the number of a dead node it takes that \
             node's place. With --observer it serves clients and reads, and never votes.
 
             Examples:
@@ -27,9 +28,9 @@ struct ListMembers: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
         commandName: "list", abstract: "Shows who votes, who waits, and who is silent.",
         discussion: """
-            A spare has no vote. It takes the next free place. An observer never gets a vote. To make node 4 a voter, \
-            remove it (latchctl members remove 4), and let it join again without --observer: latchd --config FILE \
-            --join --set-aside. STATE says what to do about a silent member.
+            A spare has the role learner, and no vote. It takes the next free place. An observer never gets a vote. \
+            To make node 4 a voter, remove it (latchctl members remove 4), and let it join again without --observer: \
+            \(Installation.waysToRejoin). STATE says what to do about a silent member.
 
             Examples:
               latchctl members list
@@ -43,7 +44,7 @@ struct ListMembers: AsyncParsableCommand {
     @OptionGroup var output: OutputOptions
 
     func run() async throws {
-        try await cluster.withCluster { cluster in
+        try await cluster.orInstalledNode().withCluster { cluster in
             let status = try await cluster.statusAfterWrite()
             try status.requireAnswer()
             output.show(membersText(status, .output), status.membersJSON)
@@ -203,7 +204,7 @@ private func memberState(
         let flag = member.standing == .observer ? " --observer" : ""
         let advice =
             ". If it is lost, replace it: latchd --config FILE --join\(flag), on any machine, with "
-            + "node: \(member.id)"
+            + "node: \(member.id) (with the package: latchd-bootstrap node-\(member.id) --join\(flag))"
         // Without a leader no node can join.
         let rest = member.isLeaving ? ", and leaves" : status.leader == nil ? "" : advice
         if isGone { return (silence(of: member) + rest, .bad) }

@@ -195,8 +195,7 @@ struct Run: AsyncParsableCommand {
                 command: Array(rawArguments.suffix(command.count)),
                 jeopardyCommand: onJeopardy.flatMap(commandWords) ?? [],
                 environment: [
-                    ClusterOptions.variable: ClusterOptions.endpointTexts(cluster.endpoints)
-                        .joined(separator: ","),
+                    ClusterOptions.variable: try cluster.addresses().joined(separator: ","),
                     ClusterOptions.tlsVariable: cluster.tlsDirectory ?? "",
                 ],
                 isQuiet: quiet, inherited: inherited, explain: explain)

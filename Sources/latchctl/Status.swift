@@ -11,6 +11,9 @@ struct Status: AsyncParsableCommand {
             latchctl shows what the other nodes report about it. It also writes one entry that changes nothing, and \
             names every node that does not store it.
 
+            Root needs no options on a machine with an installed node: if nothing answers at the default addresses, \
+            latchctl asks that node, with its certificate. So do members, upgrade, doctor and backup.
+
             TERM is the Raft term. LAG is the number of committed entries that a node has not applied yet. MATCH is \
             the last entry that the leader knows to be on the node's disk. HEARD is the time since the leader last \
             heard the node. CONFIG is the time since the node last read its configuration file.
@@ -29,7 +32,7 @@ struct Status: AsyncParsableCommand {
     @OptionGroup var output: OutputOptions
 
     func run() async throws {
-        let options = cluster
+        let options: ClusterOptions = await cluster.orInstalledNode()
         try await options.withCluster { cluster in
             let status = options.relevant(try await cluster.statusAfterWrite())
             output.show(statusText(status, .output), status.json)
@@ -114,6 +117,7 @@ extension ClusterStatus {
         return """
             Start the missing nodes: then nothing is lost. If they are lost for ever, stop the others, and run on \
             node \(newest.id): latchd recover --config FILE
+            With the package: \(Installation.stop) && latchd recover --config \(Installation.configuration)
             """
     }
 

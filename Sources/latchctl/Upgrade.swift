@@ -27,7 +27,7 @@ struct Upgrade: AsyncParsableCommand {
     @OptionGroup var output: OutputOptions
 
     func run() async throws {
-        let options = cluster
+        let options: ClusterOptions = finish ? cluster : await cluster.orInstalledNode()
         try await options.withCluster { cluster in
             var status = options.relevant(try await cluster.status())
             try status.requireAnswer()

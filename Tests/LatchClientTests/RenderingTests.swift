@@ -101,7 +101,8 @@ struct RenderingTests {
     func majorityAdvice() {
         var last = Sample.node(2, leader: nil)
         let lost = statusText(Sample.status([last]))
-        #expect(lost.hasSuffix("run on node 2: latchd recover --config FILE"), "\(lost)")
+        #expect(lost.contains("run on node 2: latchd recover --config FILE\n"), "\(lost)")
+        #expect(lost.hasSuffix("&& latchd recover --config /etc/latchd/latchd.yaml"), "\(lost)")
         #expect(!lost.contains("--join"), "\(lost)")
         #expect(Sample.status([Sample.node(2, leader: nil, links: [3])]).majorityAdvice == nil)
 

@@ -64,6 +64,20 @@ public final class LatchCluster: Sendable {
         leases = LeasePool(calls: calls, keeper: keeper)
     }
 
+    /// Creates a client that finds its cluster as `latchctl` does.
+    ///
+    /// The directory with the certificate is ``LatchSettings/tls``, else `$LATCHCTL_TLS`. The
+    /// endpoints are those of `$LATCHCTL_ENDPOINTS`, else those in the file `endpoints` of that
+    /// directory, else the ports 7401 to 7403 of this machine.
+    /// - Throws: ``LatchError`` (`invalidArgument`) if the variable or the file is malformed.
+    public convenience init(settings: LatchSettings = LatchSettings()) throws {
+        var settings: LatchSettings = settings
+        settings.tls = settings.tls ?? DefaultEndpoints.value(of: DefaultEndpoints.tlsVariable)
+        let given: [String]? = DefaultEndpoints.value(of: DefaultEndpoints.variable).map { [$0] }
+        let named: [String]? = try given ?? DefaultEndpoints.named(in: settings.tls)
+        try self.init(endpoints: named ?? [DefaultEndpoints.loopback], settings: settings)
+    }
+
     /// The endpoints, without duplicates.
     public var endpoints: [Endpoint] { calls.endpoints }
 

@@ -35,8 +35,12 @@ struct Cert: ParsableCommand {
         } catch let failure as TLSFailure {
             Console.complain("latchctl: \(failure)")
             throw Exit.failure
+        } catch let error as LatchError {
+            Console.complain(explain(error))
+            throw Exit.failure
         } catch let error as CocoaError {
-            Console.complain("latchctl: \(error.localizedDescription)")
+            let path: String = URL(fileURLWithPath: error.filePath ?? ".").path
+            Console.complain("latchctl: \(printable(path)): \(error.localizedDescription)")
             throw Exit.failure
         }
     }
@@ -50,8 +54,8 @@ struct CertCluster: AsyncParsableCommand {
         discussion: """
             Reads the members from a node's configuration file, by asking latchd. Makes the directories ca, node-1, \
             node-2 and so on, and admin in the current directory. Copy each node's directory to its machine, to the \
-            place that the key tls of its configuration names. Certificates that are there already stay as they are. \
-            If the address of a node has changed, delete its directory and run this again.
+            place that the key tls of its configuration names. Certificates that are there already stay as they are, \
+            unless they lack their node's address. latchctl init also writes the configuration files.
 
             gRPC in other languages checks that a node's certificate has the name that it dials. --host adds such a \
             name, of a load balancer or a Kubernetes service. A node's certificate that lacks it is made anew.
@@ -93,8 +97,7 @@ struct CertCluster: AsyncParsableCommand {
                 let words = line.split(separator: " ").map(String.init)
                 try issuer.issue(
                     "node-\(words[0])", .node(UInt16(words[0]) ?? 0),
-                    hosts: words.dropFirst() + ["localhost", "127.0.0.1", "::1"],
-                    further: furtherHosts)
+                    hosts: Array(words.dropFirst()), further: furtherHosts)
             }
             try issuer.issue("admin", .client("admin"))
             issuer.report()
@@ -117,35 +120,6 @@ struct CertCluster: AsyncParsableCommand {
         process.waitUntilExit()
         guard process.terminationStatus == 0 else { throw ExitCode(process.terminationStatus) }
         return String(decoding: text, as: UTF8.self)
-    }
-}
-
-/// `latchctl cert client`.
-struct CertClient: AsyncParsableCommand {
-    static let configuration = CommandConfiguration(
-        commandName: "client",
-        abstract: "Makes a certificate for a program, a team or a person.",
-        discussion: """
-            Makes a directory of that name. Its owner uses it with --tls, or with the variable LATCHCTL_TLS.
-
-            Examples:
-              latchctl cert client payments
-
-            Exit codes: 0 done, 1 something is wrong, and nothing was made.
-            """)
-
-    @Argument(help: "Who it is: lower-case letters, digits, '-', '.' and '_'.")
-    var name: String
-
-    func run() async throws {
-        try await Cert.complaining {
-            var issuer = try Issuer.open()
-            guard !FileManager.default.fileExists(atPath: name) else {
-                throw TLSFailure("\(name) is there already. latchctl cert rotate renews it")
-            }
-            try issuer.issue(name, .client(name))
-            issuer.report()
-        }
     }
 }
 
@@ -182,6 +156,10 @@ struct CertRotate: AsyncParsableCommand {
         try await Cert.complaining {
             var issuer = try Issuer.open()
             if finish {
+                var cluster: ClusterOptions = cluster
+                if cluster.tlsDirectory == nil, Issuer.exists("admin/endpoints") {
+                    cluster.tls = "admin"
+                }
                 if !force { try await cluster.withCluster { try await issuer.askNodes(of: $0) } }
                 try issuer.finishRotation()
                 Console.say("Copy the directories once more: the old authority is out of them.")
@@ -231,6 +209,11 @@ struct CertCheck: AsyncParsableCommand {
             Console.say("\(credentials.identity), until \(month(in: credentials.secondsLeft))")
             for end in credentials.nearEnds { Console.say(end.warning) }
             for risk in credentials.risks(in: directory) { Console.say(risk) }
+            let hosts: [String] = (try? Issuer.hosts(of: directory)) ?? []
+            if !hosts.isEmpty { Console.say("hosts: \(hosts.joined(separator: " "))") }
+            if let endpoints = try DefaultEndpoints.named(in: directory) {
+                Console.say("endpoints: \(endpoints.joined(separator: " "))")
+            }
         }
     }
 }

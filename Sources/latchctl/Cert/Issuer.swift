@@ -12,7 +12,11 @@ struct Issuer {
     private static let key = "ca/ca.key"
     /// The certificate by which the older authority vouches for this one. There only in a rotation.
     private static let voucher = "ca/voucher.crt"
+    /// Every node has these names. Its own stand before them, and further ones behind them.
+    static let localHosts: [String] = ["localhost", "127.0.0.1", "::1"]
 
+    /// New directories go to the owner of the authority, if root works for that user.
+    private let owner: Owner? = Owner(of: Issuer.key)
     private var authority: Authority
     private var voucher: [UInt8]
     private var made = Table([("", .left), ("", .left), ("", .left)])
@@ -23,9 +27,9 @@ struct Issuer {
     }
 
     static func open() throws -> Issuer {
-        guard FileManager.default.fileExists(atPath: key) else {
+        guard FileManager.default.fileExists(atPath: key) || isClosed else {
             throw TLSFailure(
-                "there is no ca/ca.key here. latchctl cert cluster makes one; go to the directory that has it"
+                "there is no ca/ca.key here. latchctl init makes one; go to the directory that has it"
             )
         }
         var issuer = Issuer(
@@ -34,6 +38,9 @@ struct Issuer {
         try issuer.forgetUnfinished()
         return issuer
     }
+
+    /// Whether `ca` belongs to another user.
+    private static var isClosed: Bool { access(key, F_OK) != 0 && errno == EACCES }
 
     /// Forgets a new authority whose key was not saved, because the power or the disk failed. It
     /// has issued nothing.
@@ -48,14 +55,16 @@ struct Issuer {
         if try known[own...].count == 1 || !authority.owns(voucher) { voucher = [] }
     }
 
-    static func openOrCreate(cluster: String) throws -> Issuer {
-        if FileManager.default.fileExists(atPath: key) {
-            let issuer = try open()
-            guard try issuer.authority.cluster == cluster.lowercased() else {
-                throw TLSFailure("the authority in ca is that of \(try issuer.authority.cluster)")
-            }
-            return issuer
+    static func open(cluster: String) throws -> Issuer {
+        let issuer: Issuer = try open()
+        guard try issuer.authority.cluster == cluster.lowercased() else {
+            throw TLSFailure("the authority in ca is that of \(try issuer.authority.cluster)")
         }
+        return issuer
+    }
+
+    static func openOrCreate(cluster: String) throws -> Issuer {
+        if FileManager.default.fileExists(atPath: key) { return try open(cluster: cluster) }
         var issuer = Issuer(try Authority(cluster: cluster))
         try makeDirectory(folder)
         try issuer.save()
@@ -64,33 +73,68 @@ struct Issuer {
         return issuer
     }
 
-    /// Makes a directory with a certificate. Does nothing if one is there that has all names of
-    /// `further`. A certificate that is made anew keeps its names.
+    /// Makes a directory with a certificate. Does nothing if one is there that has all the names. A
+    /// certificate that is made anew keeps its names.
+    ///
+    /// - Parameter texts: Further files of the directory, by their paths.
     mutating func issue(
-        _ directory: String, _ role: PeerIdentity.Role, hosts: [String] = [], further: [String] = []
+        _ directory: String, _ role: PeerIdentity.Role, hosts: [String] = [],
+        further: [String] = [], texts: [String: String] = [:]
     ) throws {
         guard let identity = PeerIdentity(cluster: try authority.cluster, role) else {
             throw TLSFailure(
                 "\(directory) is no name: use lower-case letters, digits, '-', '.' and '_'; anonymous is reserved"
             )
         }
-        var hosts: [String] = hosts + further
+        var known: [String] = []
         if FileManager.default.fileExists(atPath: "\(directory)/tls.crt") {
-            guard !further.isEmpty else { return }
-            let known: [String] = try Authority.hosts(in: Self.read("\(directory)/tls.crt"))
-            guard !further.allSatisfy(known.contains) else { return }
-            hosts = known + hosts
+            guard !further.isEmpty || isIssuer(of: directory) else { return }
+            known = try Self.hosts(of: directory)
+            guard !(hosts + further).allSatisfy(known.contains) else { return }
         }
-        hosts = hosts.reduce(into: []) { if !$0.contains($1) { $0.append($1) } }
-        let issued = try authority.issue(identity, hosts: hosts)
+        let own: [String] = hosts + known.prefix { !Self.localHosts.contains($0) }
+        let all: [String] = own.isEmpty ? [] : own + Self.localHosts + known + further
+        let names: [String] = all.reduce(into: []) { if !$0.contains($1) { $0.append($1) } }
+        let issued = try authority.issue(identity, hosts: names)
+        let isNew: Bool = !Self.exists(directory)
         try Self.makeDirectory(directory)
         let purpose =
             switch role {
-            case .node: hosts.joined(separator: " ")
+            case .node: names.joined(separator: " ")
             case .client("admin"): "may do everything"
             case .client: "may do what the rules say: latchctl access"
             }
-        try write(issued, to: directory, for: purpose)
+        do {
+            for (path, text) in texts { try Self.write(text, to: path) }
+            try write(issued, to: directory, for: purpose)
+        } catch {
+            if isNew { try? FileManager.default.removeItem(atPath: directory) }
+            throw error
+        }
+        guard isNew else { return }
+        owner?.take(folder: directory) { Self.isOwnFile($0) || texts["\(directory)/\($0)"] != nil }
+    }
+
+    mutating func issue(client name: String, endpoints: [String]?) throws {
+        let text: String? = endpoints.map { $0.joined(separator: "\n") + "\n" }
+        try issue(name, .client(name), texts: text.map { ["\(name)/endpoints": $0] } ?? [:])
+    }
+
+    /// Whether the directory `name` has the certificate of that client.
+    func hasClient(_ name: String) throws -> Bool {
+        let found: PeerIdentity? = PeerIdentity(certificate: try Self.read("\(name)/tls.crt"))
+        return isIssuer(of: name) && found?.role == .client(name)
+    }
+
+    private func isIssuer(of directory: String) -> Bool {
+        (try? authority.hasIssued(Self.read("\(directory)/tls.crt"))) == true
+    }
+
+    /// Returns the names and IP addresses in the certificates of a directory.
+    static func hosts(of directory: String) throws -> [String] {
+        try Authority.split(read("\(directory)/tls.crt")).flatMap { certificate in
+            (try? Authority.hosts(in: certificate)) ?? []
+        }
     }
 
     /// Prints what was made.
@@ -174,11 +218,31 @@ struct Issuer {
             authorities: authority.certificate, certificate: issued.certificate + voucher,
             key: issued.key)
         let credentials = try Credentials(files)
+        defer { Owner.giveBack(directory, where: Self.isOwnFile) }
         try files.write(to: directory)
         note(directory, purpose ?? credentials.identity.name, credentials.secondsLeft)
     }
 
+    private static func write(_ text: String, to path: String) throws {
+        do {
+            try FileBytes.write(Array(text.utf8), to: path)
+        } catch {
+            throw TLSFailure("\(path) cannot be written: \(error.message)")
+        }
+    }
+
+    private static func isOwnFile(_ name: String) -> Bool {
+        ["ca.crt", "ca.key", "voucher.crt", "tls.crt", "tls.key"].contains(name)
+    }
+
+    /// Whether the name is taken, even by a link that leads nowhere.
+    static func exists(_ path: String) -> Bool {
+        var facts: stat = stat()
+        return lstat(path, &facts) == 0
+    }
+
     private func save() throws {
+        defer { Owner.giveBack(Self.folder, where: Self.isOwnFile) }
         do {
             // The key comes last. Before that the old authority is still whole.
             if !voucher.isEmpty { try FileBytes.write(voucher, to: Self.voucher) }
@@ -191,7 +255,7 @@ struct Issuer {
     }
 
     /// The directories beside `ca` that have a certificate of this cluster.
-    private func directories() throws -> [String] {
+    func directories() throws -> [String] {
         let cluster = try authority.cluster
         return try FileManager.default.contentsOfDirectory(atPath: ".").sorted().filter { name in
             guard let certificate = try? Self.read("\(name)/tls.crt") else { return false }
@@ -205,8 +269,8 @@ struct Issuer {
 
     /// Makes a directory for its owner only, unless it is there, as a volume of a container is.
     private static func makeDirectory(_ path: String) throws {
-        try FileManager.default.createDirectory(
-            atPath: path, withIntermediateDirectories: true, attributes: [.posixPermissions: 0o700]
-        )
+        guard mkdir(path, 0o700) != 0, errno != EEXIST else { return }
+        let reason: String = String(cString: strerror(errno))
+        throw TLSFailure("\(URL(fileURLWithPath: path).path) cannot be made: \(reason)")
     }
 }

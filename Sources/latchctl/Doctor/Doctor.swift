@@ -57,7 +57,7 @@ struct Doctor: AsyncParsableCommand {
                 throw Exit.failure
             }
         }
-        let options = cluster
+        let options: ClusterOptions = await cluster.orInstalledNode()
         try await options.withCluster { cluster in
             var report = DoctorReport(ttl: ttl.duration)
             report.disk = disk.flatMap { Spread($0.samples) }
@@ -70,7 +70,7 @@ struct Doctor: AsyncParsableCommand {
                 if node.status == nil {
                     report.nodes.append(.init(address: "\(endpoint)", failure: node.failure))
                 } else {
-                    report.nodes.append(try await measure(endpoint))
+                    report.nodes.append(try await measure(endpoint, options.tlsDirectory))
                 }
             }
             do {
@@ -90,9 +90,9 @@ struct Doctor: AsyncParsableCommand {
         }
     }
 
-    private func measure(_ endpoint: Endpoint) async throws -> DoctorReport.Node {
+    private func measure(_ endpoint: Endpoint, _ tls: String?) async throws -> DoctorReport.Node {
         var settings = LatchSettings()
-        settings.tls = cluster.tlsDirectory
+        settings.tls = tls
         let single = try LatchCluster(endpoints: [endpoint.description], settings: settings)
         var node = DoctorReport.Node(address: endpoint.description)
         do {

@@ -9,7 +9,7 @@ struct History: AsyncParsableCommand {
         abstract: "Lists the holders of a latch: from when, to when, and why.",
         discussion: """
             A term is the time of one holder. The cluster keeps the newest 64 terms of every \
-            latch, and fewer if there are more than 15,000 latches.
+            latch, and fewer if there are more than 15,000 latches. BEGAN and ENDED say why a term began and ended.
 
             GAP is the time without a holder before the term. It counts from the last sign of life of the previous \
             holder. OVERLAP is the longest time for which the previous holder may have continued to act. It is 0 \
