@@ -10,7 +10,7 @@ import Testing
 @testable import Sockets
 
 extension GRPCEdgeTests {
-    /// Each test names its attack in `Tests/Faults.md`.
+    /// Each test names its attack in `Docs/Reference/Faults.md`.
     @Suite("Certificates on the client port") struct ClientCertificates {
         private let authority: Authority
         private let node: LiveCredentials

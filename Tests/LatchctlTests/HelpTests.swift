@@ -31,16 +31,17 @@ struct HelpTests {
         }
     }
 
-    @Test("Docs/CommandLine.md names every verb, and every exit code of latchctl")
+    @Test("the manual names every verb, and every exit code of latchctl")
     func documented() throws {
         let document = try Repository.text("Docs/CommandLine.md")
         for verb in Verb.all where verb.isLeaf {
             #expect(document.contains("`\(verb.name)"), "\(verb.name)")
         }
+        let codes = try Repository.text("Docs/Reference/ExitStatus.md")
         for code in [Exit.failure, Exit.unhealthy, Exit.lost, Exit.notFound] {
-            #expect(document.contains("\n| \(code.rawValue) | "), "\(code.rawValue)")
+            #expect(codes.contains("\n| \(code.rawValue) | "), "\(code.rawValue)")
         }
-        #expect(document.contains("\n| \(Exit.interrupted) | "))
+        #expect(codes.contains("\n| \(Exit.interrupted) | "))
     }
 
     @Test("hold and run name the participant with the same option, and do not call names unique")

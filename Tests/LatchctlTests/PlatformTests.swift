@@ -11,7 +11,7 @@ struct PlatformTests {
     @Test("every file names the Swift of the manifest, and no dependency needs a newer one")
     func swift() throws {
         let own = try #require(Self.toolsVersion(Repository.text("Package.swift")))
-        for file in ["README.md", "Docs/Operations.md", ".ci/setup"] {
+        for file in ["README.md", "Docs/Reference/Builds.md", ".ci/setup"] {
             let named = try Repository.text(file).matches(of: /Swift (\d+\.\d+) or newer/)
             #expect(Set(named.map { String($0.1) }) == ["\(own[0]).\(own[1])"], "\(file)")
         }

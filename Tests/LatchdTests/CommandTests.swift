@@ -14,9 +14,9 @@ struct CommandTests {
         }
     }
 
-    @Test("Docs/Operations.md has every exit status with its meaning")
+    @Test("Docs/Reference/ExitStatus.md has every exit status with its meaning")
     func documentedStatuses() throws {
-        let document = try Repository.text("Docs/Operations.md")
+        let document = try Repository.text("Docs/Reference/ExitStatus.md")
         for status in ExitStatus.allCases {
             #expect(document.contains("| \(status.rawValue) | \(status.meaning) |"), "\(status)")
         }

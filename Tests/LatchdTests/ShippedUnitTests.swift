@@ -28,7 +28,7 @@ struct ShippedUnitTests {
         #expect(prevented.compactMap { Int32($0) } == hopeless.map(\.rawValue))
         #expect(prevented.contains("SIGILL") && prevented.contains("SIGTRAP"))
         let row = "| \(prevented.joined(separator: ", ")) | leaves it"
-        #expect(try Repository.text("Docs/Operations.md").contains(row))
+        #expect(try Repository.text("Docs/Reference/ExitStatus.md").contains(row))
         #expect(try values("Restart", in: unit) == ["always"])
         #expect(try values("Type", in: unit) == ["notify"])
         #expect(

@@ -37,11 +37,11 @@ struct DocumentTests {
         expectNone(SourceTree.documents.flatMap { Checks.unknownMakeTargets($0, known: known) })
     }
 
-    @Test("each code in a comment or title is defined (Tests/Faults.md says where)")
+    @Test("each code in a comment or title is defined (Docs/Reference/Faults.md says where)")
     func codes() throws {
         var known: Set<String> = []
-        for path in ["Tests/Faults.md", "Tests/Atomix.md", "Docs/Internals/Testing.md"] {
-            let text = try #require(SourceTree.file(path)).text
+        for page in ["Reference/Faults.md", "Reference/Atomix.md", "Internals/Testing.md"] {
+            let text = try #require(SourceTree.file("Docs/\(page)")).text
             known.formUnion(text.matches(of: #/\| ([A-Z]{1,2}\d+)\*? \|/#).map { String($0.1) })
         }
         let mutants = try #require(SourceTree.file("Tests/Tools/Mutants/mutants.toml")).text

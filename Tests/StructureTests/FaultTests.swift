@@ -1,12 +1,12 @@
 import Foundation
 import Testing
 
-/// Tests/Faults.md names the test for each fault. These tests check that it exists.
-@Suite("Tests/Faults.md names what exists")
+/// Docs/Reference/Faults.md names the test for each fault. These tests check that it exists.
+@Suite("Docs/Reference/Faults.md names what exists")
 struct FaultTests {
     private let document: SourceFile
 
-    init() throws { document = try #require(SourceTree.file("Tests/Faults.md")) }
+    init() throws { document = try #require(SourceTree.file("Docs/Reference/Faults.md")) }
 
     /// The rows that can be checked: `| id | fault | test |`.
     private var rows: [[String]] {

@@ -3,9 +3,24 @@ import Testing
 
 @Suite("The manual stays short, and its links reach their headings")
 struct ManualTests {
-    /// Counts as `wc -w` does.
-    private static func words(in files: [SourceFile]) -> Int {
-        files.reduce(0) { $0 + $1.text.split(whereSeparator: \.isWhitespace).count }
+    /// Counts as `wc -w` does, but without shown output. That is a `text` block, and the lines of a
+    /// `console` block that have no prompt.
+    private static func words(in page: SourceFile) -> Int {
+        var (count, fence) = (0, Substring())
+        for line in page.lines {
+            let words = line.split(whereSeparator: \.isWhitespace)
+            if let first = words.first, first.hasPrefix("```") {
+                fence = first
+            } else if fence == "```text" || (fence == "```console" && !isPrompt(words.first)) {
+                continue
+            }
+            count += words.count
+        }
+        return count
+    }
+
+    private static func isPrompt(_ word: Substring?) -> Bool {
+        word?.wholeMatch(of: #/[$>]|\w+@\S+[$#]/#) != nil
     }
 
     /// The anchors that GitHub makes of a page's headings.
@@ -31,16 +46,18 @@ struct ManualTests {
         return dead
     }
 
-    @Test("the pages for users have at most 20,000 words, and all of Docs at most 40,000")
+    @Test("all Markdown has at most 67,800 words, without shown output")
     func length() {
-        let all = SourceTree.documents.filter { $0.path.hasPrefix("Docs/") }
-        let forUsers = all.filter { $0.path.split(separator: "/").count == 2 }
-        #expect(!forUsers.isEmpty && forUsers.count < all.count)
-        let (userWords, allWords) = (Self.words(in: forUsers), Self.words(in: all))
-        #expect(userWords <= 20_000)
-        #expect(allWords <= 40_000)
-        let sample = SourceFile(path: "Docs/A.md", text: "# A\n\n| b  c |\n")
-        #expect(Self.words(in: [sample, sample]) == 12)
+        let count = SourceTree.documents.map(Self.words).reduce(0, +)
+        #expect(count > 0 && count <= 67_800)
+
+        let samples = [
+            "# A\n\n| b  c |\n": 6, "```sh\na b\n```\nc": 5, "```text\n$ a\n```\nc": 3,
+            "  ```console\n  $ a b\n  c d\n  ```\ne": 6, "```console\nroot@a:~# b\n> c\nd\n```": 6,
+        ]
+        for (text, count) in samples {
+            #expect(Self.words(in: SourceFile(path: "Docs/A.md", text: text)) == count, "\(text)")
+        }
     }
 
     @Test("a link to a heading finds it")

@@ -44,7 +44,8 @@ enum SourceTree {
         .filter { !$0.path.contains("/Generated/") }
 
     static let documents =
-        files(under: ["Docs", "Tests"], extensions: ["md"]) + otherDocuments.compactMap(file)
+        files(under: ["Config", "Docs", "Packaging", "Sources", "Tests"], extensions: ["md"])
+        + otherDocuments.compactMap(file)
 
     /// The folders of these files may also hold the packages that a build has fetched.
     private static let otherDocuments = [

@@ -18,7 +18,7 @@ extension TestCluster {
         return try shim?.environment(orders[id] ?? .init(), in: ordersFile(of: id)) ?? [:]
     }
 
-    /// The exit codes that a fault may cause, as in Docs/Operations.md.
+    /// The exit codes that a fault may cause, as in Docs/Reference/ExitStatus.md.
     package enum End: Int32 {
         case asAsked = 0
         /// The cluster has removed the node, or does not take it.

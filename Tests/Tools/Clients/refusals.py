@@ -1,4 +1,4 @@
-"""The scenarios in which all libraries must treat a refusal alike. Docs/ClientAPI.md has the reasons."""
+"""The scenarios in which all libraries must treat a refusal alike. Clients/README.md has the reasons."""
 import itertools
 import pathlib
 

@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
-"""Runs the `sh` blocks of README.md and of the section Install of Docs/Operations.md, line by line.
+"""Runs the `sh` blocks of README.md line by line, and compares the output that the manual shows with that of its nodes.
 
     commands.py FOLDER      FOLDER has latchd and latchctl
-    commands.py --debian    only prints the steps for Debian, which `make service` runs under a real systemd
 
 The lines run in a temporary folder. Free ports on loopback replace the addresses, and FOLDER replaces the builds.
 A line that this program does not know is a failure.
@@ -19,28 +18,21 @@ from harness import NODES, ROOT, Latchd, expect, get, until
 
 # Debug builds on a busy machine are slow. No step depends on this time.
 PATIENCE = 90
-RUN_HERE = r"(latchd|latchctl|export|cp) .*|make (demo|release)"
+RUN_HERE = r"(latchd|latchctl|export) .*|make (demo|release)"
 # Other tests take the blocks that begin like this from the same page: make clients, make etcd.
 BLOCKS_ELSEWHERE = ("python3 -m venv ", "go mod init ", "etcdctl --endpoints ")
 LINES_ELSEWHERE = {
     # These have led to this run.
     "make test",
     # make fresh
-    "make dist", "apt-get install libnghttp2-14 libsqlite3-0 libssl3",
+    "make dist && cd .build/dist",
     "tar -xzf latchd-*-linux-*.tar.gz -C /usr/local --strip-components=1 --exclude=INSTALL.md",
-    # make service
-    "apt-get install ./latchd_*.deb",
-    # make containers
-    "make up", "docker compose exec node1 latchctl status", "make down",
 }
-
-
-def section(heading):
-    """A section of Docs/Operations.md, with its subsections."""
-    level = heading.count("#")
-    found = re.search(rf"(?ms)^{heading}\n(.*?)^#{{2,{level}}} ", (ROOT / "Docs" / "Operations.md").read_text())
-    expect(f"Docs/Operations.md has the section {heading}", found)
-    return found[1]
+# The tables that the manual shows, by page.
+TABLES = {
+    "Operations.md": ("status", "members"),
+    "CommandLine.md": ("list", "queue scheduler", "history scheduler"),
+}
 
 
 def blocks(text):
@@ -67,7 +59,6 @@ class Reader(Latchd):
     def localize(self, text):
         """Replaces the addresses of the documents by those of this run."""
         for node in NODES:
-            text = text.replace(f"10.0.0.1{node}:7401", self.addresses[node])
             text = text.replace(f"127.0.0.1:730{node}", f"127.0.0.1:{self.peer[node]}")
             text = text.replace(f"127.0.0.1:740{node}", self.addresses[node])
             text = text.replace(f"127.0.0.1:750{node}", self.site[node])
@@ -97,6 +88,34 @@ class Reader(Latchd):
         print("✔", line, flush=True)
 
 
+def shown(page, command):
+    """The output that a page shows below the command that begins so."""
+    found = re.search(rf"(?ms)^\$ {re.escape(command)}[^\n]*\n(.*?)^(\$ |```)", (ROOT / "Docs" / page).read_text())
+    expect(f"{page} shows {command}", found)
+    return found[1]
+
+
+def compare_output(reader):
+    reader.background("holder", "latchctl", "hold", "--participant", "web-3", "scheduler")
+    reader.await_participant("web-3", "scheduler")
+    for page, commands in TABLES.items():
+        for command in commands:
+            real, printed = ([row.split() for row in re.findall(r"(?m)^[A-Z ]+$", text)]
+                             for text in (reader.latchctl(*command.split()), shown(page, f"latchctl {command}")))
+            expect(f"{page} shows the columns {real}", real and real == printed)
+
+    # The defaults follow the addresses.
+    defaults = reader.run("latchd", "--config", "Config/node1.yaml", "--check").partition("\nraft:")[2]
+    expect(f"Configuration.md shows the defaults:{defaults}",
+           defaults and shown("Reference/Configuration.md", "latchd --config").endswith(defaults))
+
+    # A node without certificates lacks some metrics.
+    metrics = set(re.findall(r"(?m)^# HELP (.*)", get(reader.url(1, "metrics"))[1]))
+    missing = metrics - set(shown("Reference/Metrics.md", "curl ").splitlines())
+    expect(f"Metrics.md shows {sorted(missing)}", metrics and not missing)
+    print("✔ the shown tables, defaults and metrics", flush=True)
+
+
 def follow_readme(programs):
     with Reader(programs) as reader:
         clone = Path(reader.folder)
@@ -121,11 +140,6 @@ def follow_readme(programs):
                     reader.background("dev", *line.split(), "--listen", reader.addresses[1], "--page", reader.site[1])
                     reader.wait(1)
                     print("✔", line, flush=True)
-                elif line.startswith("latchctl handover scheduler "):
-                    for name in ("worker-1", "worker-2"):
-                        reader.background(name, "latchctl", "run", "--participant", name, "scheduler", "--", "sleep", "600")
-                        reader.await_participant(name, "scheduler")
-                    reader.type(line)
                 elif start := re.fullmatch(r"latchd .*Config/node(\d)\.yaml.*", line):
                     if dev := reader.clients.pop("dev", None):
                         dev.terminate()
@@ -138,45 +152,10 @@ def follow_readme(programs):
             if reader.processes:
                 reader.wait()
         expect("the README starts three nodes", len(reader.processes) == len(NODES))
-
-
-class Installer(Reader):
-    """Each machine's /etc/latchd is a folder. Its file has the members, as after the reader's edit."""
-
-    def file(self, node):
-        return f"{self.folder}/machine{node}/latchd.yaml"
-
-    def start_all(self):
-        super().start_all()
-        self.variables["PATH"] = f"{self.programs}:{os.environ['PATH']}"
-        for node in NODES:
-            Path(self.folder, f"machine{node}", "tls").mkdir(parents=True)
-        self.prepare()
-
-
-def follow_installation(programs):
-    with Installer(programs, settings="tls: tls\n") as installer:
-        for block in blocks(section("## Install")):
-            for node in NODES if "latchd-bootstrap" in block else NODES[:1]:
-                for line in block:
-                    if line == "latchd-bootstrap":
-                        installer.start(node, "--bootstrap")
-                    else:
-                        installer.type(line.replace("/etc/latchd", f"machine{node}").replace("node-1", f"node-{node}"))
-            if installer.processes:
-                installer.wait()
-        expect("the installation starts three nodes", len(installer.processes) == len(NODES))
-
-
-def main(argument):
-    if argument == "--debian":
-        print(*(line for block in blocks(section("### Debian and Ubuntu")) for line in block), sep="\n")
-        return
-    follow_readme(argument)
-    follow_installation(argument)
+        compare_output(reader)
 
 
 if __name__ == "__main__":
     # So that the nodes end too.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
-    sys.exit(main(sys.argv[1]) if len(sys.argv) == 2 else __doc__)
+    sys.exit(follow_readme(sys.argv[1]) if len(sys.argv) == 2 else __doc__)

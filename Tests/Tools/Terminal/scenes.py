@@ -98,7 +98,7 @@ def expired(t):
 class Scene:
     line: str
     steps: list
-    # The statuses under latchctl, where Docs/CommandLine.md lists a difference.
+    # The statuses under latchctl, where Docs/Reference/Latchctl.md lists a difference.
     statuses: str | None = None
     # The notes in a scene of the guarantee, which flock does not give.
     notes: str | None = None

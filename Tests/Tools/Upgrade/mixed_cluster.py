@@ -57,7 +57,7 @@ class MixedCluster(Latchd):
         return True
 
     def install(self, kind, *nodes):
-        """Replaces the program of one node after the other, as Docs/Operations.md says."""
+        """Replaces the program of one node after the other, as Docs/Runbooks.md says."""
         for n in nodes:
             self.halt(n)
             self.kinds[n] = kind

@@ -71,7 +71,7 @@ class Latchd(Servers):
             self.latchctl("access", "allow", "app", *self.rights)
 
     def restore(self, backup: str) -> None:
-        """Takes the cluster back to a backup, as Docs/Operations.md says."""
+        """Takes the cluster back to a backup, as Docs/Runbooks.md says."""
         for n in self.ids:
             self.kill(n)
         self.run("latchd", "restore", backup, "--config", self.file(1))
