@@ -49,7 +49,9 @@ tests:
         alertname: LatchdNoLeader
         exp_alerts:
           - exp_labels: {severity: critical, job: latchd}
-            exp_annotations: {summary: "No node that answers knows a leader; nobody gets or keeps a latch."}
+            exp_annotations:
+              summary: "No node that answers knows a leader; nobody gets or keeps a latch."
+              runbook: Runbooks.md#two-nodes-are-down
 
   - name: one cluster's leader is no other's
     interval: 5s
@@ -61,7 +63,9 @@ tests:
         alertname: LatchdNoLeader
         exp_alerts:
           - exp_labels: {severity: critical, job: latchd, cluster: y}
-            exp_annotations: {summary: "No node that answers knows a leader; nobody gets or keeps a latch."}
+            exp_annotations:
+              summary: "No node that answers knows a leader; nobody gets or keeps a latch."
+              runbook: Runbooks.md#two-nodes-are-down
 
   - name: nobody of one cluster answers, all is well with another
     interval: 5s
@@ -76,7 +80,9 @@ tests:
         alertname: LatchdNoLeader
         exp_alerts:
           - exp_labels: {severity: critical, job: latchd, cluster: y}
-            exp_annotations: {summary: "No node that answers knows a leader; nobody gets or keeps a latch."}
+            exp_annotations:
+              summary: "No node that answers knows a leader; nobody gets or keeps a latch."
+              runbook: Runbooks.md#two-nodes-are-down
 
   - name: nobody answers at all
     interval: 5s
@@ -87,7 +93,9 @@ tests:
         alertname: LatchdNoLeader
         exp_alerts:
           - exp_labels: {severity: critical, job: latchd}
-            exp_annotations: {summary: "No node that answers knows a leader; nobody gets or keeps a latch."}
+            exp_annotations:
+              summary: "No node that answers knows a leader; nobody gets or keeps a latch."
+              runbook: Runbooks.md#two-nodes-are-down
 
   - name: Prometheus reaches one follower only, and all is well
     interval: 5s
@@ -115,7 +123,9 @@ tests:
         alertname: LatchdNodeDown
         exp_alerts:
           - exp_labels: {severity: warning, job: latchd, peer: "3"}
-            exp_annotations: {summary: "No other node reaches node 3; one more may stop the cluster."}
+            exp_annotations:
+              summary: "No other node reaches node 3; one more may stop the cluster."
+              runbook: Runbooks.md#one-node-is-down
 
   - name: a node that is cut off alone is not ready, and the cluster keeps its quorum
     interval: 5s
@@ -130,7 +140,9 @@ tests:
         alertname: LatchdNodeNotReady
         exp_alerts:
           - exp_labels: {severity: warning, job: latchd, instance: b}
-            exp_annotations: {summary: "b is up and does not serve; its /readyz?verbose says why."}
+            exp_annotations:
+              summary: "b is up and does not serve; its /readyz?verbose says why."
+              runbook: Runbooks.md#alerts
 
   - name: the last of three has no quorum
     interval: 5s
@@ -143,7 +155,9 @@ tests:
         alertname: LatchdNoQuorum
         exp_alerts:
           - exp_labels: {severity: critical, job: latchd}
-            exp_annotations: {summary: "No node sees a majority of the cluster."}
+            exp_annotations:
+              summary: "No node sees a majority of the cluster."
+              runbook: Runbooks.md#two-nodes-are-down
 
   - name: four leaders in ten minutes, seen by the two nodes that lived on
     interval: 30s
@@ -157,7 +171,9 @@ tests:
         alertname: LatchdFlappingLeader
         exp_alerts:
           - exp_labels: {severity: warning, job: latchd}
-            exp_annotations: {summary: "The leader changed more than three times in ten minutes."}
+            exp_annotations:
+              summary: "The leader changed more than three times in ten minutes."
+              runbook: Runbooks.md#alerts
 
   - name: a follower that starts again and again is no unrest of leaders
     interval: 30s
@@ -185,12 +201,16 @@ tests:
         alertname: LatchdDiskSlow
         exp_alerts:
           - exp_labels: {severity: warning, job: latchd, instance: b}
-            exp_annotations: {summary: "Writes of b take more than 100 ms; elections are near."}
+            exp_annotations:
+              summary: "Writes of b take more than 100 ms; elections are near."
+              runbook: Runbooks.md#the-disk-hangs
       - eval_time: 7m
         alertname: LatchdDiskStuck
         exp_alerts:
           - exp_labels: {severity: critical, job: latchd, instance: b}
-            exp_annotations: {summary: "The disk of b does not answer."}
+            exp_annotations:
+              summary: "The disk of b does not answer."
+              runbook: Runbooks.md#the-disk-hangs
 
   - name: the problems that nodes report
     interval: 5s
@@ -208,22 +228,30 @@ tests:
         alertname: LatchdNoCommit
         exp_alerts:
           - exp_labels: {severity: critical, job: latchd}
-            exp_annotations: {summary: "The cluster has a leader, but no majority stores its entries."}
+            exp_annotations:
+              summary: "The cluster has a leader, but no majority stores its entries."
+              runbook: Runbooks.md#the-disk-hangs
       - eval_time: 45s
         alertname: LatchdStateDiffers
         exp_alerts:
           - exp_labels: {severity: critical, job: latchd, instance: b, kind: state}
-            exp_annotations: {summary: "b and a peer have different states."}
+            exp_annotations:
+              summary: "b and a peer have different states."
+              runbook: Runbooks.md#a-node-has-another-state
       - eval_time: 45s
         alertname: LatchdClientsRefused
         exp_alerts:
           - exp_labels: {severity: warning, job: latchd, instance: c, kind: clients}
-            exp_annotations: {summary: "c turns new clients away."}
+            exp_annotations:
+              summary: "c turns new clients away."
+              runbook: Runbooks.md#calls-fail-or-are-slow
       - eval_time: 45s
         alertname: LatchdRival
         exp_alerts:
           - exp_labels: {severity: critical, job: latchd, instance: d, kind: rival}
-            exp_annotations: {summary: "d meets another cluster of its name."}
+            exp_annotations:
+              summary: "d meets another cluster of its name."
+              runbook: Runbooks.md#split-brain
 
   - name: a peer is far behind for two minutes
     interval: 5s
@@ -235,13 +263,18 @@ tests:
         alertname: LatchdPeerBehind
         exp_alerts:
           - exp_labels: {severity: warning, job: latchd, instance: a, peer: "3"}
-            exp_annotations: {summary: "Node 3 is far behind the leader."}
+            exp_annotations:
+              summary: "Node 3 is far behind the leader."
+              runbook: Runbooks.md#one-node-is-down
 
   - name: sessions of one node, and descriptors of another, near their limits
     interval: 5s
     input_series:
       - {series: 'latchd_sessions{job="latchd", instance="a"}', values: '81x30'}
       - {series: 'latchd_sessions_limit{job="latchd", instance="a"}', values: '100x30'}
+      - {series: 'process_open_fds{job="other", instance="c"}', values: '900x30'}
+      - {series: 'process_max_fds{job="other", instance="c"}', values: '1024x30'}
+      - {series: 'latchd_sessions_limit{job="latchd", instance="b"}', values: '100x30'}
       - {series: 'process_open_fds{job="latchd", instance="b"}', values: '900x30'}
       - {series: 'process_max_fds{job="latchd", instance="b"}', values: '1024x30'}
     alert_rule_test:
@@ -249,9 +282,13 @@ tests:
         alertname: LatchdNearLimit
         exp_alerts:
           - exp_labels: {severity: warning, job: latchd, instance: a}
-            exp_annotations: {summary: "a is near one of its limits."}
+            exp_annotations:
+              summary: "a is near one of its limits."
+              runbook: Runbooks.md#calls-fail-or-are-slow
           - exp_labels: {severity: warning, job: latchd, instance: b}
-            exp_annotations: {summary: "b is near one of its limits."}
+            exp_annotations:
+              summary: "b is near one of its limits."
+              runbook: Runbooks.md#calls-fail-or-are-slow
 
   - name: takeovers that take minutes, seen by every node and counted once
     interval: 30s
@@ -265,7 +302,9 @@ tests:
         alertname: LatchdFailoverGap
         exp_alerts:
           - exp_labels: {severity: warning, job: latchd}
-            exp_annotations: {summary: "Latches stay without a living holder for more than a minute."}
+            exp_annotations:
+              summary: "Latches stay without a living holder for more than a minute."
+              runbook: Runbooks.md#alerts
 
   - name: certificates near their end on a released and a newer node, and one of a short life
     interval: 30s
@@ -280,6 +319,124 @@ tests:
         alertname: LatchdCertificateEnds
         exp_alerts:
           - exp_labels: {severity: warning, job: latchd, instance: a}
-            exp_annotations: {summary: "A certificate that a depends on ends soon."}
+            exp_annotations:
+              summary: "A certificate that a depends on ends soon."
+              runbook: Runbooks.md#rotate-certificates
           - exp_labels: {severity: warning, job: latchd, instance: d}
-            exp_annotations: {summary: "A certificate that d depends on ends soon."}
+            exp_annotations:
+              summary: "A certificate that d depends on ends soon."
+              runbook: Runbooks.md#rotate-certificates
+
+  - name: a job of another name falls silent, beside a foreign job that is down
+    interval: 5s
+    input_series:
+      - {series: 'latchd_raft_leader_known{job="locks", instance="a"}', values: '1x5 stale'}
+      - {series: 'up{job="locks", instance="a"}', values: '1x5 0x20'}
+      - {series: 'up{job="web", instance="b"}', values: '0x25'}
+    alert_rule_test:
+      - {eval_time: 20s, alertname: LatchdNoLeader}
+      - eval_time: 1m
+        alertname: LatchdNoLeader
+        exp_alerts:
+          - exp_labels: {severity: critical, job: locks}
+            exp_annotations:
+              summary: "No node that answers knows a leader; nobody gets or keeps a latch."
+              runbook: Runbooks.md#two-nodes-are-down
+
+  - name: all targets are gone
+    interval: 5s
+    input_series:
+      - {series: 'latchd_raft_leader_known{job="locks", instance="a"}', values: '1x5 stale'}
+      - {series: 'up{job="locks", instance="a"}', values: '1x5 stale'}
+    alert_rule_test:
+      - {eval_time: 20s, alertname: LatchdNoLeader}
+      - eval_time: 1m
+        alertname: LatchdNoLeader
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: "No node that answers knows a leader; nobody gets or keeps a latch."
+              runbook: Runbooks.md#two-nodes-are-down
+
+  - name: one voter after a recovery until the others join, and one on purpose
+    interval: 1m
+    input_series:
+      - {series: 'latchd_members{cluster="x", standing="voter"}', values: '1x10 3x5'}
+      - {series: 'latchd_members{cluster="x", standing="learner"}', values: '0x15'}
+      - {series: 'latchd_voters_wanted{cluster="x"}', values: '3x15'}
+      - {series: 'latchd_members{cluster="y", standing="voter"}', values: '1x15'}
+      - {series: 'latchd_voters_wanted{cluster="y"}', values: '1x15'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: LatchdTooFewVoters}
+      - {eval_time: 12m, alertname: LatchdTooFewVoters}
+      - eval_time: 6m
+        alertname: LatchdTooFewVoters
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: x}
+            exp_annotations:
+              summary: "The cluster has fewer voters than it wants, so it survives fewer losses."
+              runbook: Runbooks.md#alerts
+
+  - name: calls fail on one node, are denied on another, and fail once on a third
+    interval: 1m
+    input_series:
+      - {series: 'latchd_grpc_calls_total{instance="a", code="OK"}', values: '0+90x20'}
+      - {series: 'latchd_grpc_calls_total{instance="a", code="UNAVAILABLE"}', values: '0+10x20'}
+      - {series: 'latchd_grpc_calls_total{instance="b", code="PERMISSION_DENIED"}', values: '0+90x20'}
+      - {series: 'latchd_grpc_calls_total{instance="c", code="UNAVAILABLE"}', values: '0x11 500x9'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: LatchdCallsFail}
+      - eval_time: 15m
+        alertname: LatchdCallsFail
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "More than 5 % of the calls to a fail."
+              runbook: Runbooks.md#calls-fail-or-are-slow
+
+  - name: releases are slow on one node, and locks wait for their holders on another
+    interval: 1m
+    input_series:
+      - {series: 'latchd_grpc_call_duration_seconds_bucket{instance="a", method="/latchd.v1.LatchService/Release", le="1"}', values: '0+5x20'}
+      - {series: 'latchd_grpc_call_duration_seconds_bucket{instance="a", method="/latchd.v1.LatchService/Release", le="+Inf"}', values: '0+9x20'}
+      - {series: 'latchd_grpc_call_duration_seconds_bucket{instance="b", method="/v3lockpb.Lock/Lock", le="1"}', values: '0+5x20'}
+      - {series: 'latchd_grpc_call_duration_seconds_bucket{instance="b", method="/v3lockpb.Lock/Lock", le="+Inf"}', values: '0+9x20'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: LatchdCallsSlow}
+      - eval_time: 15m
+        alertname: LatchdCallsSlow
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "Calls to a take more than half a second."
+              runbook: Runbooks.md#calls-fail-or-are-slow
+
+  - name: certificates are half copied for a moment, and then for long
+    interval: 10s
+    input_series:
+      - {series: 'latchd_certificate_unusable{instance="a"}', values: '0 1 0 1x10'}
+    alert_rule_test:
+      - {eval_time: 15s, alertname: LatchdCertificateUnusable}
+      - eval_time: 2m
+        alertname: LatchdCertificateUnusable
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: "a cannot use its new certificate files, and would not start with them."
+              runbook: Runbooks.md#rotate-certificates
+
+  - name: an old backup, and a new one whose node has restarted; the clock begins at 0
+    interval: 1m
+    input_series:
+      - {series: 'latchd_backup_timestamp_seconds{cluster="x", instance="a"}', values: '-180000x70'}
+      - {series: 'latchd_backup_timestamp_seconds{cluster="y", instance="b"}', values: '-3600 -1000000x70'}
+      - {series: 'latchd_backup_timestamp_seconds{cluster="y", instance="c"}', values: '-1000000x70'}
+    alert_rule_test:
+      - {eval_time: 50m, alertname: LatchdBackupOld}
+      - eval_time: 65m
+        alertname: LatchdBackupOld
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: x}
+            exp_annotations:
+              summary: "Nobody has made a backup for two days."
+              runbook: Runbooks.md#back-up

@@ -13,7 +13,8 @@ struct AlertTests {
         "promtool accepts all rules, and every alert fires in its case",
         .enabled(if: promtool != nil, "promtool is not installed"),
         arguments: [
-            ["check", "config", "prometheus.yaml"], ["test", "rules", "alerts.test.yaml"],
+            ["check", "config", "--syntax-only", "prometheus.yaml"],
+            ["test", "rules", "alerts.test.yaml"],
         ])
     func wellFormed(arguments: [String]) throws {
         let process = Process()
@@ -29,17 +30,23 @@ struct AlertTests {
         #expect(process.terminationStatus == 0, "\(String(decoding: said, as: UTF8.self))")
     }
 
-    @Test("every alert fires in a test of its own, and Docs/Operations.md says what to do")
+    @Test("every alert fires in a test of its own, and Docs/Runbooks.md says what to do")
     func complete() throws {
         let names = try text("alerts.yaml").matches(of: /- alert: (\w+)/)
             .map { String($0.output.1) }
         let tests = try text("alerts.test.yaml").components(separatedBy: "eval_time")
-        let document = try text("../../Docs/Operations.md")
+        let document = try text("../../Docs/Runbooks.md")
         #expect(names.count > 5)
         for name in names {
             #expect(tests.contains { $0.contains(name) && $0.contains("exp_alerts") }, "\(name)")
             #expect(document.contains("`\(name)`"), "\(name)")
         }
+        let anchors = document.matches(of: /\n#+ (.+)/)
+            .map { $0.output.1.lowercased().replacing(" ", with: "-") }
+        let links = try text("alerts.yaml").matches(of: /runbook: Runbooks\.md#(\S+)/)
+            .map { String($0.output.1) }
+        #expect(links.count == names.count)
+        #expect(Set(links).subtracting(anchors) == [])
     }
 
     private func text(_ file: String) throws -> String {

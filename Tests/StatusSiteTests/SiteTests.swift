@@ -176,7 +176,7 @@ struct SiteTests {
             contentsOf: Self.monitoring.appendingPathComponent("alerts.yaml"), encoding: .utf8)
         // The test evaluates this rule by hand below.
         let rule =
-            #"max by (job, cluster) (latchd_check_passing{job="latchd", check="quorum"}) == 0"#
+            #"max by (job, cluster) (latchd_check_passing{check="quorum"}) == 0"#
         #expect(rules.contains(rule))
         let passing = "latchd_check_passing{check=\"quorum\"}"
         func waitForQuorum(_ node: RealNode, toBe value: Double) async throws {

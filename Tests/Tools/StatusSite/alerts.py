@@ -34,7 +34,9 @@ class Prometheus:
         rules, shortened = re.subn(r"(?m)^( +for:) \S+$", r"\1 2s", text_of("alerts.yaml"))
         settings, paced = re.subn(r"(?m)_interval: \S+$", "_interval: 1s", text_of("prometheus.yaml"))
         for n in cluster.ids:
-            settings = settings.replace(f"127.0.0.1:750{n}", cluster.site[n])
+            settings = settings.replace(f"10.0.0.1{n}:7501", cluster.site[n])
+        # On loopback the sites have no TLS.
+        settings = re.sub(r"(?m)^ +(scheme|tls_config):.*\n", "", settings)
         expect("the copies differ where they should", shortened > 5 and paced == 2 and ":750" not in settings)
         for name, text in [("alerts.yaml", rules), ("prometheus.yaml", settings)]:
             with open(f"{self.folder}/{name}", "w") as file:
@@ -80,11 +82,13 @@ def expressions(prometheus):
                 # A fallback for older nodes gives nothing here, but its metric must exist.
                 if " unless " in part:
                     part = part.split(" unless ")[0].lstrip("( ")
+                # These give nothing while all nodes work.
+                part = re.sub(r'code=~"[^"]*"', 'code!="OK"', part).replace("== 0 and", "and")
                 if "absent(" not in part:
                     found[re.sub(r" (==|>|<) [0-9.e+]+ *$", "", part.strip())] = rule["name"]
     for panel in json.loads(text_of("grafana-dashboard.json"))["panels"]:
         for target in panel["targets"]:
-            found[target["expr"]] = panel["title"]
+            found[target["expr"].replace("$job", "latchd").replace("$cluster", "payments")] = panel["title"]
     expect(f"all expressions are found: {len(found)}", len(found) > 30)
     return found
 
@@ -112,7 +116,7 @@ def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--bin", required=True)
     options = parser.parse_args()
-    promtool("check", "config", "prometheus.yaml")
+    promtool("check", "config", "--syntax-only", "prometheus.yaml")
     promtool("test", "rules", "alerts.test.yaml")
     cluster = Latchd(options.bin)
     # Only a node with certificates has metrics about them.
@@ -122,6 +126,10 @@ def main():
             promtool("check", "metrics", input=get(cluster.url(n, "metrics"))[1])
         until("scrapes", 20, lambda: prometheus.values('up{job="latchd"}') == ["1"] * 3)
         provoke_everything(cluster)
+        until("the alert for no backup", 30, lambda: ("LatchdBackupOld", None) in prometheus.firing())
+        subprocess.run([f"{cluster.programs}/latchctl", "backup", "-", "--endpoints", cluster.endpoints],
+                       env=cluster.environment(), stdout=subprocess.DEVNULL, check=True)
+        until("its end", 30, lambda: ("LatchdBackupOld", None) not in prometheus.firing())
         for expression, name in expressions(prometheus).items():
             until(f"a number for {name}: {expression}", 40, lambda: prometheus.values(expression))
         print(f"{len(expressions(prometheus))} expressions of alerts and panels give numbers.")
