@@ -2,7 +2,7 @@
 # Installs the Debian package in a small Debian with a real systemd, and does to its services what administrators do.
 #
 # `make service` builds the package first, on Debian 12. The script needs root. The Debian is a folder, which stays for
-# the next run; all changes to it are in memory. The script ends the system at its end.
+# the next run; all changes to it are in memory. The script ends the system at its end. `make lan` runs the manual.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 
@@ -10,13 +10,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../../.."
 debian=.build/debian
 package=.build/package/$(ls -t .build/package | head -n 1)
 
-if [ ! -e "$debian/complete" ]; then
-    echo "== making a Debian with systemd: one or two minutes"
-    rm -rf "$debian"
-    debootstrap --variant=minbase --include=systemd-sysv,dbus,iproute2,adduser,procps,libnghttp2-14,libsqlite3-0,libssl3,libstdc++6 \
-        bookworm "$debian" > .build/debootstrap.log || { tail -n 20 .build/debootstrap.log; exit 1; }
-    touch "$debian/complete"
-fi
+Tests/Tools/Service/debian
 
 systemd-nspawn --quiet -D "$debian" --volatile=overlay --bind-ro="$PWD/$package:/latchd.deb" --private-network \
     --register=no --keep-unit --boot --console=pipe > .build/service.log 2>&1 < /dev/null &
@@ -42,22 +36,6 @@ check() { # WHAT COMMAND: the command must succeed inside, at the latest after 1
 
 check "the system is up" '[ -e /latchd.deb ] && systemctl is-system-running | grep -E "running|degraded"'
 inside ip link set lo up
-
-# The steps of Docs/Operations.md as they stand, for a cluster of one node. The machines' addresses stay in this system.
-steps=$(Tests/Tools/Manual/commands.py --debian)
-for machine in 11 12 13; do inside ip address add "10.0.0.$machine/32" dev lo; done
-inside sh -c 'mkdir /srv/reader && cp /latchd.deb /srv/reader/latchd_1.deb'
-check "the manual's first step installs the package" "cd /srv/reader && $(head -n 1 <<< "$steps")"
-inside sh -c 'cat > /etc/latchd/latchd.yaml' <<'YAML'
-cluster: manual
-node: 1
-data: /var/lib/latchd/data
-tls: tls
-members:
-  - {id: 1, peer: "10.0.0.11:7301", client: "10.0.0.11:7401"}
-YAML
-check "the manual's other steps start a node with certificates" "set -e; cd /srv/reader; $(tail -n +2 <<< "$steps")"
-inside dpkg --purge latchd > /dev/null
 
 check "the package installs, and starts nothing by itself" \
     'dpkg -i /latchd.deb && [ "$(systemctl is-active latchd)" = inactive ]'
