@@ -1,6 +1,6 @@
 package import LatchMachine
 
-// The keys of etcd's API, by the rules of `Docs/Etcd.md`. Keys and values are plain ASCII here, and
+// The keys, by the rules of `Docs/Reference/EtcdAPI.md`. Keys and values are plain ASCII here, and
 // stay below the limits on bytes and on the keys of the whole cluster.
 extension MachineModel {
     package struct Key: Sendable {

@@ -96,6 +96,8 @@ def shown(page, command):
 
 
 def compare_output(reader):
+    # A history has the column EXIT only after a command.
+    reader.type("latchctl run scheduler -- true")
     reader.background("holder", "latchctl", "hold", "--participant", "web-3", "scheduler")
     reader.await_participant("web-3", "scheduler")
     for page, commands in TABLES.items():
