@@ -73,7 +73,8 @@ static void ask_getent(const char *name, char *text, size_t size) {
     pid_t child = start_getent(name, ends[1]);
     close(ends[1]);
     size_t used = 0;
-    for (ssize_t count; (count = TEMP_FAILURE_RETRY(read(ends[0], text + used, size - 1 - used))) > 0;)
+    ssize_t count;
+    while ((count = TEMP_FAILURE_RETRY(read(ends[0], text + used, size - 1 - used))) > 0)
         used += count;
     close(ends[0]);
     if (child) TEMP_FAILURE_RETRY(waitpid(child, NULL, 0));
@@ -88,7 +89,8 @@ int __wrap_getaddrinfo(
     if (code == 0 || !name || numeric.ai_flags & AI_NUMERICHOST) return code;
     numeric.ai_flags |= AI_NUMERICHOST;
     // An empty image has no /etc/hosts.
-    if (!strcasecmp(name, "localhost")) return __real_getaddrinfo("127.0.0.1", service, &numeric, found);
+    if (!strcasecmp(name, "localhost"))
+        return __real_getaddrinfo("127.0.0.1", service, &numeric, found);
 
     char text[8192] = {0}, *rest;
     if (has_other_sources()) ask_getent(name, text, sizeof text);
