@@ -15,11 +15,9 @@ import (
 	"net"
 	"os"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
-	"unicode"
 
 	"example.com/latchd/internal/rules"
 )
@@ -27,7 +25,8 @@ import (
 // Config says how to reach a cluster. The zero value takes the settings of latchctl.
 type Config struct {
 	// Endpoints has the client addresses of some or all nodes, as "host:port,host:port". The client
-	// learns the other members. Default: $LATCHCTL_ENDPOINTS, else the ports 7401 to 7403 of 127.0.0.1.
+	// learns the other members. Default: $LATCHCTL_ENDPOINTS, else the file "endpoints" in the directory
+	// TLS, else the ports 7401 to 7403 of 127.0.0.1.
 	Endpoints string
 	// TLS is the directory with ca.crt, tls.crt and tls.key, in PEM. The client reads it again for
 	// each connection. Default: $LATCHCTL_TLS, else plaintext.
@@ -96,11 +95,6 @@ func (m *mutex) lock(isUrgent bool) {
 
 // New makes a client. It connects at the first call.
 func New(config Config) (*Client, error) {
-	addresses, err := parseEndpoints(either(
-		config.Endpoints, os.Getenv("LATCHCTL_ENDPOINTS"), "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403"))
-	if err != nil {
-		return nil, err
-	}
 	if config.Timeout < 0 {
 		return nil, newError(ErrInvalid, "", "the timeout is negative: %v", config.Timeout)
 	}
@@ -124,11 +118,16 @@ func New(config Config) (*Client, error) {
 	if c.timeout == 0 {
 		c.timeout = 10 * time.Second
 	}
-	if directory := either(config.TLS, os.Getenv("LATCHCTL_TLS")); directory != "" {
+	directory := either(config.TLS, os.Getenv("LATCHCTL_TLS"))
+	if directory != "" {
 		c.certificate = &certificate{directory: directory}
 		if _, err := c.certificate.newest(most(c.timeout, time.Second)); err != nil {
 			return nil, newError(ErrInvalid, "", "the certificate in %q cannot be used: %v", directory, err)
 		}
+	}
+	addresses, err := findEndpoints(either(config.Endpoints, os.Getenv("LATCHCTL_ENDPOINTS")), directory)
+	if err != nil {
+		return nil, err
 	}
 	c.cluster = cluster{name: config.Cluster, doubts: 1}
 	c.cluster.sign()
@@ -209,47 +208,4 @@ func either(texts ...string) string {
 		}
 	}
 	return ""
-}
-
-// parseEndpoints reads a list as latchctl does.
-func parseEndpoints(list string) ([]string, error) {
-	var addresses []string
-	seen := map[string]bool{}
-	for _, text := range strings.FieldsFunc(list, func(r rune) bool {
-		return unicode.IsSpace(r) || strings.ContainsRune(`,;"'`, r)
-	}) {
-		address := parseEndpoint(text)
-		if address == "" {
-			return nil, newError(ErrInvalid, "", "the endpoint %q is not host:port or [ipv6]:port", text)
-		}
-		if !seen[address] {
-			seen[address] = true
-			addresses = append(addresses, address)
-		}
-	}
-	if len(addresses) == 0 {
-		return nil, newError(ErrInvalid, "", "the list of endpoints %q has no address", list)
-	}
-	return addresses, nil
-}
-
-// parseEndpoint returns the one spelling of an address, or "" if it is malformed.
-func parseEndpoint(text string) string {
-	text = strings.ToLower(text)
-	for _, scheme := range []string{"http://", "https://", "grpc://", "tcp://", "dns:///"} {
-		if strings.HasPrefix(text, scheme) {
-			text = strings.TrimSuffix(text[len(scheme):], "/")
-		}
-	}
-	host, digits, err := net.SplitHostPort(text)
-	port, portErr := strconv.ParseUint(digits, 10, 16)
-	if err != nil || portErr != nil || port == 0 || host == "" {
-		return ""
-	}
-	if ip := net.ParseIP(host); ip != nil {
-		host = ip.String()
-	} else if strings.Trim(host, "abcdefghijklmnopqrstuvwxyz0123456789-._") != "" {
-		return ""
-	}
-	return net.JoinHostPort(host, strconv.FormatUint(port, 10))
 }

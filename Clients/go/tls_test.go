@@ -17,6 +17,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"sort"
 	"strings"
 	"syscall"
 	"testing"
@@ -102,6 +103,44 @@ func TestOnlyANodeOfTheOwnClusterIsTrusted(t *testing.T) {
 			t.Errorf("%q does not say %q", err, want)
 		}
 	}
+}
+
+func TestDirectoryNamesTheEndpoints(t *testing.T) {
+	directory := t.TempDir()
+	writeClient(t, directory, issue(t, "spiffe://test", nil))
+	path := filepath.Join(directory, "endpoints")
+	t.Setenv("LATCHCTL_TLS", directory)
+	t.Setenv("LATCHCTL_ENDPOINTS", "")
+	check := func(config Config, want string) {
+		t.Helper()
+		client, err := New(config)
+		must(t, err)
+		defer client.Close()
+		var got []string
+		for _, n := range client.cluster.nodes {
+			got = append(got, n.address)
+		}
+		if sort.Strings(got); strings.Join(got, ",") != want {
+			t.Errorf("got %v, want %s", got, want)
+		}
+	}
+	check(Config{}, localEndpoints)
+	for _, text := range []string{
+		"a:1,b:2", "\ufeffa:1\r\nb:2\r\n", "# x:9\n\na:1 # y, z\n b:2,\n", "\xff\xfea\x00:\x001\x00,\x00b\x00:\x002\x00",
+	} {
+		must(t, os.WriteFile(path, []byte(text), 0o600))
+		check(Config{}, "a:1,b:2")
+	}
+	for _, text := range []string{"", "# a:1", "a"} {
+		must(t, os.WriteFile(path, []byte(text), 0o600))
+		_, err := New(Config{})
+		if expect(t, err, ErrInvalid, ""); !strings.Contains(err.Error(), path) {
+			t.Error(err)
+		}
+	}
+	check(Config{Endpoints: "c:3"}, "c:3")
+	t.Setenv("LATCHCTL_ENDPOINTS", "d:4")
+	check(Config{}, "d:4")
 }
 
 func curveKey(t *testing.T, curve elliptic.Curve) *ecdsa.PrivateKey {

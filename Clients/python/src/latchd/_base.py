@@ -15,7 +15,7 @@ from ._errors import Closed, LatchError
 from ._jobs import Job, finale
 from ._participant import LOSS, Participant
 from ._runtime import now
-from ._settings import Seconds, Settings, certificate_in, endpoints_of, seconds, text
+from ._settings import Seconds, Settings, certificate_in, default_endpoints, endpoints_of, seconds, text
 from .v1 import latch_pb2 as wire
 
 #: During a test of `latchd.testing`, these give the client that works in place of another.
@@ -37,8 +37,8 @@ class BaseClient:
     ) -> None:
         """Makes a client. It connects at its first call.
 
-        endpoints: `host:port` of some or all nodes. Default: `$LATCHCTL_ENDPOINTS`, else ports 7401 to 7403 of this
-            machine. The client learns the other members.
+        endpoints: `host:port` of some or all nodes. Default: `$LATCHCTL_ENDPOINTS`, else the file `endpoints` in the
+            folder `tls`, else ports 7401 to 7403 of this machine. The client learns the other members.
         tls: the folder with `ca.crt`, `tls.crt` and `tls.key`. Default: `$LATCHCTL_TLS`. Empty: plaintext.
         namespace: the namespace of all latches of this client.
         cluster: the expected name of the cluster. Default: the name of the first one that answers.
@@ -46,7 +46,7 @@ class BaseClient:
         """
         tls = os.environ.get("LATCHCTL_TLS") if tls is None else tls
         self._settings = Settings(
-            endpoints_of(endpoints),
+            default_endpoints(Path(tls) if tls else None) if endpoints is None else endpoints_of(endpoints),
             # A daemon may change its working directory later.
             certificate_in(Path(tls).absolute()) if tls else None,
             None if cluster is None else text("cluster", cluster),

@@ -20,14 +20,28 @@ from .v1 import latch_pb2 as wire
 _DEFAULT_ENDPOINTS = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403"
 _ENDPOINT = re.compile(r"(?:(?:https?|grpc|tcp)://|dns:///)?((?:[\w.-]+|\[[\w:.%]+\]):(\d{1,5}))/?", re.ASCII)
 _PEM = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----")
+_LARGEST_FILE = 64 << 10
 _DAY = 86_400
 
 Seconds = float | timedelta
 
 
-def endpoints_of(given: str | list[str] | tuple[str, ...] | None) -> list[str]:
-    if given is None:
-        given = os.environ.get("LATCHCTL_ENDPOINTS", "").strip() or _DEFAULT_ENDPOINTS
+def default_endpoints(folder: Path | None) -> list[str]:
+    """Those of the variable, else of the certificate's folder, else of this machine."""
+    given = os.environ.get("LATCHCTL_ENDPOINTS", "").strip()
+    if given or folder is None or not os.path.lexists(path := folder / "endpoints"):
+        return endpoints_of(given or _DEFAULT_ENDPOINTS)
+    try:
+        if not path.is_file() or path.stat().st_size > _LARGEST_FILE:
+            raise OSError("it is no plain file of at most 64 KiB")
+        data = path.read_bytes()
+        lines = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
+        return endpoints_of(re.sub(r"#[^\r\n]*", "", lines))
+    except (OSError, UnicodeError, Invalid) as error:
+        raise Invalid(f"{str(path)!r} cannot be used: {error}") from None
+
+
+def endpoints_of(given: str | list[str] | tuple[str, ...]) -> list[str]:
     found = []
     for text in re.findall(r"""[^\s,;"']+""", given if isinstance(given, str) else ",".join(given)):
         match = _ENDPOINT.fullmatch(text.lower())

@@ -5,12 +5,14 @@
 import asyncio
 import gc
 import os
+import pathlib
 import re
 import shutil
 import signal
 import subprocess
 import tempfile
 import threading
+from unittest import mock
 
 import latchd
 from real import PATIENCE, RENEWED, ROOT, Case, main, until
@@ -155,6 +157,20 @@ class Threads(Case):
                        capture_output=True)
         with latchd.Client(tls=f"{folder}/admin", call_timeout=600) as client:
             self.assertRaisesRegex(latchd.Denied, "certificate", client.latch, self.name)
+
+    def test_the_folder_names_the_endpoints_unless_something_else_does(self):
+        folder = shutil.copytree(self.nodes.tls, self.enterContext(tempfile.TemporaryDirectory()) + "/app")
+        file = pathlib.Path(folder, "endpoints")
+        with mock.patch.dict(os.environ, LATCHCTL_ENDPOINTS="", LATCHCTL_TLS=folder):
+            for encoding, gap in (("utf-8", ","), ("utf-8-sig", "\r\n"), ("utf-16", " # a, b\n\n")):
+                file.write_bytes(("# nodes\n" + self.nodes.endpoints.replace(",", gap) + gap).encode(encoding))
+                with latchd.Client() as client, client.lock(self.name) as grant:
+                    self.assertTrue(grant.valid)
+            for broken in (b"", b"# a:1", b"a", b"\xff"):
+                file.write_bytes(broken)
+                self.assertRaisesRegex(latchd.Invalid, "app/endpoints", latchd.Client)
+            latchd.Client(self.nodes.endpoints).close()
+        latchd.Client(tls=folder).close()
 
     def test_a_certificate_file_that_blocks_delays_no_renewal(self):
         folder = shutil.copytree(self.nodes.tls, self.enterContext(tempfile.TemporaryDirectory()) + "/app")
