@@ -89,6 +89,22 @@ struct HandshakeTests {
         }
     }
 
+    @Test("a refusal names the address that was dialled, and not the peer's other one")
+    func refusedAddress() async throws {
+        let ports = (FreePorts.takeOne(), FreePorts.takeOne(), FreePorts.takeOne())
+        let moved = PeerTransport.Peer(
+            id: ServerID(1), endpoints: [.loopback(port: ports.2), .loopback(port: ports.0)])
+        let stranger = configuration(2, port: ports.1, peers: []) {
+            $0.memberDigest = 0xBAD
+            $0.peers = [moved].compactMap { $0 }
+        }
+        try await withNodes([configuration(1, port: ports.0, peers: []), stranger]) { nodes in
+            #expect(await eventually { nodes[1].refusals.contains { $0.contains("refused us") } })
+            let refusal = nodes[1].refusals.first { $0.contains("refused us") }
+            #expect(refusal?.hasPrefix("127.0.0.1:\(ports.0): ") == true)
+        }
+    }
+
     @Test("when the level of the cluster rises, an older node is locked out and learns why")
     func outdated() async throws {
         try await withPair { one, two in

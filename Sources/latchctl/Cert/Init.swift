@@ -13,7 +13,8 @@ struct Init: AsyncParsableCommand {
             host count up from there.
 
             It overwrites nothing. A later run writes only the missing directories, for nodes that join. So to \
-            replace a node, delete its directory and name all hosts again, with the new one in its place.
+            replace a node, delete its directory and name all hosts again, with the new one in its place. The other \
+            directories do not learn that address, so write them anew if their nodes must join through it.
 
             Examples:
               latchctl init payments 10.0.0.11 10.0.0.12 10.0.0.13

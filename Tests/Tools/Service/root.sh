@@ -66,6 +66,7 @@ fails 1 'Repeat this command' latchctl cert client report --hold 'report*' --tim
 
 : "A folder starts its node, which root finds, and a client needs only its folder."
 fails 64 'Add --join' latchd-bootstrap node-2
+fails 69 'is for 192.0.2.2' latchd-bootstrap node-2 --join
 [ ! -e /etc/latchd/latchd.yaml ]
 latchd-bootstrap node-1
 soon latchctl status
@@ -78,7 +79,7 @@ latchctl backup --timeout 30s /run/backup
 [ "$(metric latchd_backup_timestamp_seconds)" -ge "$began" ]
 
 : "A node at the default address goes first, and a job never turns to the installed one."
-fails 1 127.0.0.1:7401 latchctl hold report --timeout 100ms
+fails 1 127.0.0.1: latchctl hold report --timeout 100ms
 latchd --dev &
 soon sh -c 'latchctl status | grep "127.0.0.1:7401 *leader"'
 kill $!
@@ -131,6 +132,9 @@ latchd verify $data
 owns root /var/lib/roots
 
 : "--force keeps what it replaces."
-latchd-bootstrap ../other/node-1 --force --install-only
+fails 65 'former node' latchd-bootstrap ../other/node-1 --force
+mv $data $data.old
+latchd-bootstrap ../other/node-1 --force
 cmp ../other/node-1/tls.crt /etc/latchd/tls/tls.crt
 cmp node-1/tls.key /etc/latchd/replaced-*/tls/tls.key
+systemctl stop latchd
