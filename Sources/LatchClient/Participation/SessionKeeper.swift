@@ -36,7 +36,14 @@ final class SessionKeeper: Sendable {
         var fallback: UInt64?
         /// The streams of this race at each endpoint: the first one, and how many.
         var tried: [Endpoint: (first: UInt64, count: Int)] = [:]
+        /// The earliest next try, after another client's try came first.
+        var yieldsUntil: ContinuousClock.Instant = .now
+
+        var nextTry: ContinuousClock.Instant? { book.nextTry.map { max($0, yieldsUntil) } }
     }
+
+    /// The earliest next try of any client in this process.
+    private static let nextTurn: Mutex<ContinuousClock.Instant> = Mutex(.now)
 
     private let calls: Calls
     private let state = Mutex(State())
@@ -140,7 +147,7 @@ final class SessionKeeper: Sendable {
             state.current = open(&state)
         }
         var beats: [BeatBook.Beat] = state.current.map { state.book.takeDue(on: $0, at: now) } ?? []
-        if let next = state.book.nextTry, next <= now {
+        if let next = state.nextTry, next <= now, takeTurn(&state, late: now - next, at: now) {
             if let fallback = state.fallback, state.streams[fallback] != nil,
                 fallback != state.lastStream, state.book.race.open.isEmpty
             {
@@ -152,10 +159,26 @@ final class SessionKeeper: Sendable {
         for beat in beats { state.streams[beat.stream]?.requests.yield(request(beat, in: state)) }
         let isRegular: Bool = state.current != nil || !state.book.race.isRunning
         let moments: [ContinuousClock.Instant?] = [
-            isRegular ? state.book.nextDue : nil, state.book.nextTry,
+            isRegular ? state.book.nextDue : nil, state.nextTry,
             state.book.outstanding.map(limit).min(),
         ]
         return moments.compactMap { $0 }.min() ?? now
+    }
+
+    /// Spaces out the tries of a thread that lags. NIO reads no socket while tasks are ready, so a
+    /// starved process would only make handshakes, and never see its answers.
+    private func takeTurn(_ state: inout State, late: Duration, at now: ContinuousClock.Instant)
+        -> Bool
+    {
+        guard let ttl = state.book.outstanding.map(\.ttl).min() else { return true }
+        let longest: Duration = min(ttl / 100, .milliseconds(100))
+        let isFree: Bool = Self.nextTurn.withLock { turn in
+            guard turn <= now else { return false }
+            turn = now + min(late * 4, longest)
+            return true
+        }
+        if !isFree { state.yieldsUntil = now + longest * Double.random(in: 0.5...2) }
+        return isFree
     }
 
     private func takeAll() -> [Renewed] {

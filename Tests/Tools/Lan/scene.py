@@ -49,12 +49,12 @@ def ask(nodes, question):
     return until("an answer of the majority", PATIENCE, once)[0]
 
 
-def is_released(stage, job, node):
-    """A latch that has only expired does not count."""
+def ending(stage, job, node):
+    """The cause that has ended the job's term. A node that has just started may know none yet."""
     if stage.options.etcd:
-        return stage.nodes.clients[job.name].poll() == 0
+        return "closed" if stage.nodes.clients[job.name].poll() == 0 else "failed"
     terms = stage.latch(node, job.latch).get("terms", ())
-    return [term.get("ended", {}).get("cause") for term in terms if term["holder"] == job.name] == ["closed"]
+    return ",".join(term.get("ended", {}).get("cause", "") for term in terms if term["holder"] == job.name)
 
 
 def verdict(stage, check, job, is_good, seconds=0):
@@ -116,14 +116,18 @@ def play(options, fault, role, size):
             kept = [job for job, one in zip(holders, verdicts) if one["is_good"]]
             stage.spread([job.release for job in kept], 0)
             allow(patience, lambda: all("done" in job.seen for job in leavers + kept))
-            missing = leavers + kept
+            done, ends = [job for job in leavers + kept if "done" in job.seen], {}
 
-            def all_are_released():
-                missing[:] = [job for job in missing if not ask(majority, functools.partial(is_released, stage, job))]
-                return not missing
+            def all_have_ended():
+                for job in done:
+                    if job not in ends and (cause := ask(majority, functools.partial(ending, stage, job))):
+                        ends[job] = cause
+                        stage.tell(job.name, f"its term ended as {cause}")
+                return len(ends) == len(done)
 
-            allow(patience, all_are_released)
-            verdicts += [verdict(stage, "releases", job, job not in missing and not job.has_failed and "done" in job.seen,
+            allow(PATIENCE, all_have_ended)
+            # A latch that has only expired does not count.
+            verdicts += [verdict(stage, "releases", job, ends.get(job) == "closed" and not job.has_failed,
                                  job.seen.get("done", 0) - job.seen.get("release", float("inf")))
                          for job in leavers + kept]
         for node, process in nodes.processes.items():

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from ._calls import KEEP_ALIVE
 from ._connection import Call
 from ._errors import BROKEN, Failure
+from ._hosts import chance
 from ._retry import PATIENCE
 from ._runtime import fulfil, now
 from .v1 import latch_pb2 as wire
@@ -42,7 +43,9 @@ class Renewer:
     async def step(self) -> None:
         """Sends a try that is due, or waits for a second at most."""
         if (left := self._lease.rules.renew_at - now()) <= 0:
-            return self._send(self._choose())
+            if not self._race.open or self._loop.admit_try():
+                return self._send(self._choose())
+            left = self._race.late * chance() / 5
         self._change = self._loop.create_future()
         await asyncio.wait([self._change], timeout=min(left, 1))
 
