@@ -177,7 +177,9 @@ final class SessionKeeper: Sendable {
             turn = now + min(late * 4, longest)
             return true
         }
-        if !isFree { state.yieldsUntil = now + longest * Double.random(in: 0.5...2) }
+        // The wait grows with the lag, because many short ones would be work too.
+        let wait: Duration = min(now - (state.book.nextTry ?? now), longest * 5)
+        if !isFree { state.yieldsUntil = now + wait * Double.random(in: 1...2) }
         return isFree
     }
 

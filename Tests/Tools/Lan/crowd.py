@@ -18,6 +18,8 @@ PERIODS = 6
 ARRIVALS = 100
 # More clients would wait for each other in one interpreter of Python.
 IN_A_PROCESS = 50
+# The shares of the crowd. One core stands for a thousand machines, and Go needs the least of it for a connection.
+SHARES = {"go": 8}
 
 
 @contextlib.contextmanager
@@ -74,7 +76,7 @@ def play(options, way):
             machine.set_rules("dials", f"""chain in {{
                 type filter hook input priority 0; ip saddr != 10.0.0.0/24 tcp dport {CLIENT_PORT} tcp flags == syn counter
             }}""")
-        kinds = [kind for kind in options.kinds if kind not in COMMANDS]
+        kinds = [kind for kind in options.kinds if kind not in COMMANDS for _ in range(SHARES.get(kind, 1))]
         programs = stage.programs(way, kinds * math.ceil(options.crowd / IN_A_PROCESS / len(kinds)), stage.nodes.ids)
         holders = [Job(programs[number % len(programs)], "holder") for number in range(options.crowd)]
         for first in range(0, len(holders), ARRIVALS):

@@ -45,7 +45,8 @@ class Renewer:
         if (left := self._lease.rules.renew_at - now()) <= 0:
             if not self._race.open or self._loop.admit_try():
                 return self._send(self._choose())
-            left = self._race.late * chance() / 5
+            # The wait grows with the lag, because many short ones would be work too.
+            left = -left * (1 + chance())
         self._change = self._loop.create_future()
         await asyncio.wait([self._change], timeout=min(left, 1))
 
