@@ -142,9 +142,9 @@ up: ## Start three nodes in containers, or upgrade them one after the other
 down: ## Stop the containers; their data stays in volumes
 	@.ci/compose down
 
-containers: ## Run the image and docker-compose.yml for real, and break what they rely on
+containers: ## Run the image, docker-compose.yml and the Helm chart, and break what they rely on (needs root)
 	@.ci/setup containers
-	Tests/Tools/Containers/containers.py
+	@[ "$$(id -u)" -eq 0 ] || sudo="sudo -E"; $$sudo env "PATH=$$PATH:/usr/sbin" Tests/Tools/Containers/containers.py
 
 service: package ## Install the package under a real systemd, and try every service (needs root)
 	@.ci/setup service

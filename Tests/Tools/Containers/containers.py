@@ -1,14 +1,14 @@
 #!/usr/bin/env python3
-"""Runs the image and docker-compose.yml on a real engine, and breaks what they rely on (`make containers`).
+"""Runs the image, docker-compose.yml and the Helm chart, and breaks what they rely on (`make containers`).
 
 LATCHD_IMAGE=… uses an image that is there already. Everything that this starts is ended and removed, also
 after Ctrl-C; the ports and volumes of `make up` must be free.
 """
-import json, os, re, signal, sys, time
+import json, os, re, signal, sys, tempfile, time
 
 from harness import expect, get, until
-from engine import Engine, docker, log, run
-import pods
+from engine import ROOT, Engine, docker, log, run
+import chart, page, pods
 
 NODES = ("node1", "node2", "node3")
 VOLUMES = [f"latchd-{name}" for name in ("authority", "certificates", *NODES)]
@@ -149,8 +149,28 @@ def main(image):
     docker("volume", "rm", "latchd-certificates", "latchd-authority")
     expect("it says that all nodes stop", "no certificates yet" in run("make", "up"))
     tell("a cluster without certificates got some, and all nodes are ready again")
+    repair(again)
+    tell("the manual's commands recovered the cluster from one node, and restored a backup; the tokens grew")
     clean_up()
     pods.play(image, tell)
+    pods.clean_up()
+    chart.play(image, tell)
+
+
+def repair(token):
+    functions = f"""
+        make() {{ command make -C '{ROOT}' "$@"; }}
+        docker() {{ if [ "$1" = compose ]; then '{ROOT}/.ci/compose' "${{@:2}}"; else command "$DOCKER" "$@"; fi; }}"""
+    back_up, *repairs = page.blocks("Docker Compose")
+    with tempfile.TemporaryDirectory() as folder:
+        page.shell(back_up, folder, functions)
+        for commands in repairs:
+            page.shell(commands, folder, functions)
+            latchctl = ("exec", container("node2"), "latchctl")
+            latches = docker(*latchctl, "list", "--json")
+            expect(f"only the latch from before the backup: {latches}", '"job"' in latches and '"later"' not in latches)
+            old, token = token, int(docker(*latchctl, "run", "later", "--", "printenv", "LATCHD_FENCING_TOKEN"))
+            expect("the token grew", token > old)
 
 
 def clean_up():

@@ -81,6 +81,7 @@ default_ulimits = ["nofile={limit}:{limit}", "nproc=4096:4096"]
 [engine]
 cgroup_manager = "{'systemd' if has_systemd else 'cgroupfs'}"
 runtime = "runc"
+tmp_dir = "{self.folder}/state"
 helper_binaries_dir = ["{self.folder}", "{HELPERS}", "/usr/libexec/podman"]
 [network]
 network_backend = "netavark"

@@ -27,7 +27,7 @@ metadata:
     {{- include "latchd.labels" $root | nindent 4 }}
 {{- end }}
 
-{{/* What all pods share. */}}
+{{/* The settings of all pods. */}}
 {{- define "latchd.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
@@ -53,7 +53,7 @@ imagePullSecrets:
 {{- end }}
 {{- end }}
 
-{{/* What all containers share. It ends with the list of variables. */}}
+{{/* The settings of all containers. They end with the list of variables. */}}
 {{- define "latchd.container" -}}
 image: {{ print .Values.image.repository ":" (.Values.image.tag | default .Chart.AppVersion) | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
