@@ -37,7 +37,7 @@ struct Backup: AsyncParsableCommand {
     @OptionGroup var telling: TellingOptions
 
     func run() async throws {
-        try await cluster.orInstalledNode().withCluster { cluster in
+        try await cluster.orInstalledNode(needsItsCertificate: true).withCluster { cluster in
             do {
                 let writer = try BackupWriter(path: file)
                 let summary = try await cluster.backup(

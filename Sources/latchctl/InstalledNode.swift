@@ -46,12 +46,15 @@ extension ClusterOptions {
     ///
     /// Only verbs that look at a cluster use this. A job must never take its latch in another
     /// cluster because its own is down.
-    func orInstalledNode() async -> ClusterOptions {
+    /// - Parameter needsItsCertificate: Whether the caller must have named the node's directory.
+    func orInstalledNode(needsItsCertificate: Bool = false) async -> ClusterOptions {
         guard !namesEndpoints, let node = InstalledNode.find(), await members() == nil else {
             return self
         }
+        let named: String? = tls ?? ProcessInfo.processInfo.environment[Self.tlsVariable]
+        if needsItsCertificate, named == nil || named != node.tls { return self }
         var options: ClusterOptions = self
-        if tls ?? ProcessInfo.processInfo.environment[Self.tlsVariable] == nil, let tls = node.tls {
+        if named == nil, let tls = node.tls {
             guard access("\(tls)/tls.crt", R_OK) == 0 else {
                 if errno == EACCES {
                     Console.complain("latchctl: to ask this machine's node, be root or use --tls")

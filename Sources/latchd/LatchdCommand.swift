@@ -155,6 +155,10 @@ struct LatchdCommand: AsyncParsableCommand {
                 ? ConfigurationLoader.read(path: config) : ConfigurationLoader.load(path: config)
         }
         guard !members else { return Terminal.say(MemberList.text(loaded)) }
+        if bootstrap, loaded.onlyJoins {
+            throw refusal(
+                "latchd: this file is for a cluster that exists. Use --join, not --bootstrap.")
+        }
         if !bootstrap, join || !check { loaded.warnings.removeAll(where: \.isForNewCluster) }
         guard !check else {
             // Some check a file before they make certificates, or may not read the key.

@@ -101,7 +101,8 @@ final class NodeLink: Sendable {
                     .channelOption(.tcpOption(.tcp_nodelay), value: 1)
                     .channelInitializer { channel in
                         channel.eventLoop.makeCompletedFuture {
-                            try configure(channel, to: endpoint, credentials, made)
+                            try configure(
+                                channel, to: endpoint, credentials, made, settings.roundTrip)
                         }
                     }
                 return resolver.connect(bootstrap)
@@ -129,7 +130,7 @@ final class NodeLink: Sendable {
 
     private static func configure(
         _ channel: any Channel, to endpoint: Endpoint, _ credentials: Credentials?,
-        _ made: EventLoopPromise<NodeLink>
+        _ made: EventLoopPromise<NodeLink>, _ roundTrip: @escaping @Sendable () -> Duration
     ) throws {
         let pipeline = channel.pipeline.syncOperations
         if let credentials {
@@ -143,7 +144,7 @@ final class NodeLink: Sendable {
         }
         let origin = CallHandler.Origin(
             scheme: credentials == nil ? "http" : "https", authority: "\(endpoint)")
-        try pipeline.addHandler(LinkKeeper(NodeLink(channel, streams, origin), made))
+        try pipeline.addHandler(LinkKeeper(NodeLink(channel, streams, origin), made, roundTrip))
     }
 
     /// Succeeds when the connection is closed.
@@ -256,10 +257,16 @@ private final class LinkKeeper: ChannelInboundHandler {
 
     private let link: NodeLink
     private let ready: EventLoopPromise<NodeLink>
+    /// That of the renewals. A node that answers them slowly answers a ping slowly too.
+    private let roundTrip: @Sendable () -> Duration
     private var pings: RepeatedTask?
     private var deadline: Scheduled<Void>?
 
-    init(_ link: NodeLink, _ ready: EventLoopPromise<NodeLink>) {
+    init(
+        _ link: NodeLink, _ ready: EventLoopPromise<NodeLink>,
+        _ roundTrip: @escaping @Sendable () -> Duration
+    ) {
+        self.roundTrip = roundTrip
         self.link = link
         self.ready = ready
     }
@@ -295,7 +302,8 @@ private final class LinkKeeper: ChannelInboundHandler {
             guard keeper.link.openCalls > 0, keeper.deadline == nil else { return }
             keeper.link.ping()
             let channel = context.channel
-            keeper.deadline = context.eventLoop.scheduleTask(in: Self.patience) {
+            let patience: TimeAmount = max(Self.patience, TimeAmount(keeper.roundTrip() * 4))
+            keeper.deadline = context.eventLoop.scheduleTask(in: patience) {
                 channel.close(promise: nil)
             }
         }

@@ -9,7 +9,7 @@ struct CertClient: AsyncParsableCommand {
         abstract: "Makes a certificate for a program, a team or a person.",
         discussion: """
             Makes a directory of that name. Its owner uses it with --tls, or with the variable LATCHCTL_TLS. It gets \
-            the file endpoints of the directory admin, or else the addresses of --endpoints.
+            the addresses of --endpoints, or else the file endpoints of the directory admin.
 
             --observe, --hold and --operate also give that right, through the directory admin. Each takes a latch, \
             or the begin of names and *, and may be repeated. With them, a directory that is there stays as it is.
@@ -69,9 +69,9 @@ struct CertClient: AsyncParsableCommand {
                 if !rules.isEmpty, try issuer.hasClient(name) { return }
                 throw TLSFailure("\(name) is there already. latchctl cert rotate renews it")
             }
-            let endpoints: [String]? = try DefaultEndpoints.named(in: "admin")
-            try issuer.issue(
-                client: name, endpoints: endpoints ?? cluster.endpoints.map(Endpoint.texts))
+            let endpoints: [String]? =
+                try cluster.endpoints.map(Endpoint.texts) ?? DefaultEndpoints.named(in: "admin")
+            try issuer.issue(client: name, endpoints: endpoints)
             issuer.report()
         }
         guard !rules.isEmpty else { return }

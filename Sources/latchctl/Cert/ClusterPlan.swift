@@ -18,7 +18,7 @@ struct ClusterPlan {
         }
     }
 
-    /// latchd-bootstrap looks for this line, and then founds no cluster.
+    /// latchd and latchd-bootstrap look for this line, and then found no cluster.
     static let joinMark: String = "# This node joins a cluster that exists."
     private static let ports: (peer: Int, client: Int, status: Int) = (7301, 7401, 7501)
 

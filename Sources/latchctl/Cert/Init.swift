@@ -13,7 +13,7 @@ struct Init: AsyncParsableCommand {
             host count up from there.
 
             It overwrites nothing. A later run writes only the missing directories, for nodes that join. So to \
-            replace a node, delete its directory and name all hosts again, with the new one in its place. The other \
+            replace a node, move its directory away and name all hosts again, with the new one in its place. The other \
             directories do not learn that address, so write them anew if their nodes must join through it.
 
             Examples:
@@ -80,10 +80,14 @@ struct Init: AsyncParsableCommand {
         try plan.nodes.filter { Issuer.exists($0.directory) }.flatMap { node -> [String] in
             let known: [String] = try Issuer.hosts(of: node.directory)
             guard known.contains(node.host) else {
+                let step: String =
+                    Issuer.exists("\(node.directory)/data")
+                    ? "stop it, and move the directory with its data elsewhere"
+                    : "rm -r \(node.directory)"
                 throw TLSFailure(
                     """
                     \(node.directory) is there already, for \(known.first ?? "another host") and not for \
-                    \(node.host). To replace that node, first: rm -r \(node.directory)
+                    \(node.host). To replace that node, first: \(step)
                     """)
             }
             return Array(known.drop { !Issuer.localHosts.contains($0) })

@@ -9,10 +9,14 @@ struct LoadedConfiguration: Sendable, Equatable {
     var warnings: [ConfigurationProblem]
     /// The positions of the keys that are in the file.
     var places: [String: Position] = [:]
+    /// Whether `latchctl init` has marked the file as that of a node that joins.
+    var onlyJoins: Bool = false
 }
 
 /// Turns a file into a `NodeConfiguration`, or into a list of all its problems.
 enum ConfigurationLoader {
+    private static let joinMark: String = "# This node joins a cluster that exists."
+
     /// Reads and checks a file. Throws if the file is unreadable or invalid, or if it lets
     /// strangers in without saying so.
     static func load(path: String) throws(ConfigurationFailure) -> LoadedConfiguration {
@@ -68,7 +72,8 @@ enum ConfigurationLoader {
             throw ConfigurationFailure(file: file, problems: sorted(found))
         }
         return LoadedConfiguration(
-            configuration: loaded, warnings: sorted(problems.warnings), places: draft.places)
+            configuration: loaded, warnings: sorted(problems.warnings), places: draft.places,
+            onlyJoins: String(decoding: bytes, as: UTF8.self).contains(joinMark))
     }
 
     private static func draft(_ bytes: [UInt8], directory: String, problems: ProblemList)

@@ -66,6 +66,11 @@ fails 1 'Repeat this command' latchctl cert client report --hold 'report*' --tim
 
 : "A folder starts its node, which root finds, and a client needs only its folder."
 fails 64 'Add --join' latchd-bootstrap node-2
+fails 78 'Use --join' latchd --config node-2/node2.yaml --bootstrap
+install -D /dev/null node-1/data/latchd.sqlite
+fails 1 'with its data' latchctl init payments 192.0.2.9
+fails 65 'has data in' latchd-bootstrap node-1 --install-only
+rm -r node-1/data
 fails 69 'is for 192.0.2.2' latchd-bootstrap node-2 --join
 [ ! -e /etc/latchd/latchd.yaml ]
 latchd-bootstrap node-1
@@ -75,7 +80,8 @@ latchctl cert client report --hold 'report*' --timeout 30s
 [ "$(as_user latchctl run --tls report --timeout 30s --ttl 1m report -- printenv LATCHCTL_ENDPOINTS)" = 192.0.2.1:7401 ]
 [ "$(metric latchd_voters_wanted) $(metric latchd_backup_timestamp_seconds)" = '3 0' ]
 began=$(date +%s)
-latchctl backup --timeout 30s /run/backup
+fails 1 127.0.0.1: latchctl backup --timeout 100ms /run/backup
+latchctl backup --tls /etc/latchd/tls --timeout 30s /run/backup
 [ "$(metric latchd_backup_timestamp_seconds)" -ge "$began" ]
 
 : "A node at the default address goes first, and a job never turns to the installed one."
@@ -86,6 +92,9 @@ kill $!
 wait $!
 
 : "A rotation keeps an edited file, and no other identity is installed by accident."
+cp -a node-1 ../moved
+sed -i 's#^data:.*#data: /var/lib/latchd/other#' ../moved/node1.yaml
+fails 0 'because the data is in' latchd-bootstrap ../moved --install-only
 echo '# edited' >> /etc/latchd/latchd.yaml
 latchctl cert rotate
 owns 65534 .
@@ -134,7 +143,9 @@ owns root /var/lib/roots
 : "--force keeps what it replaces."
 fails 65 'former node' latchd-bootstrap ../other/node-1 --force
 mv $data $data.old
-latchd-bootstrap ../other/node-1 --force
+fails 66 'had a node' latchd-bootstrap ../other/node-1 --force
+latchd-bootstrap ../other/node-1 --force --install-only
+latchd-bootstrap
 cmp ../other/node-1/tls.crt /etc/latchd/tls/tls.crt
 cmp node-1/tls.key /etc/latchd/replaced-*/tls/tls.key
 systemctl stop latchd
