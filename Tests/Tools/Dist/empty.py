@@ -179,7 +179,7 @@ dns.bind(("127.0.0.53", 53))
 threading.Thread(target=serve_names, args=[dns], daemon=True).start()
 write("etc/resolv.conf", "nameserver 127.0.0.53\nsearch lan.test\n")
 write("etc/hosts", "127.0.0.7 in-hosts\n")
-write("etc/passwd", "report:x:1000:1000::/home/report:/bin/sh\n")
+write("etc/passwd", "report:x:1000:1000::/:/bin/sh\n")
 add_modules()
 print("ok  the host's modules end an ordinary static program", flush=True)
 for system, settings in SYSTEMS.items():
