@@ -88,7 +88,7 @@ chaos: release ## Real nodes and clients, real faults, checked histories, for MI
 	.build/release/latchchaos --latchd .build/release/latchd --minutes $$(awk 'BEGIN { print $(MINUTES) * 0.7 }') --whole
 	Tests/Tools/Holders/run --bin .build/release --minutes $$(awk 'BEGIN { print $(MINUTES) * 0.3 }')
 
-lan: release ## No holder loses its latch while machines of a LAN fail; LAN='--faults silent' selects
+lan: release ## Holders on a LAN whose machines fail, and the runbooks; LAN='--parts runbooks' selects
 	@.ci/build -c release --product latchworker
 	Tests/Tools/Lan/run --bin .build/release $(LAN)
 

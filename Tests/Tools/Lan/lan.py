@@ -14,6 +14,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import crowd
+import installed
 import report
 import scene
 from faults import FAULTS
@@ -23,7 +24,7 @@ from stage import WAYS
 
 TOOLS = ROOT / "Tests" / "Tools"
 DEFAULT_TTL = 10
-CHOICES = {"parts": ("table", "crowd"), "ways": WAYS, "faults": tuple(FAULTS), "roles": ("leader", "follower"),
+CHOICES = {"parts": ("table", "crowd", "runbooks"), "ways": WAYS, "faults": tuple(FAULTS), "roles": ("leader", "follower"),
            "sizes": ("3", "5"), "kinds": ("run", "swift", "python", "go")}
 # This way leaves nothing to chance, and with this TTL a stall of some seconds costs no latch.
 SHORT = {"parts": ["table"], "ways": ["name"], "faults": ["frozen"], "roles": ["follower"], "sizes": ["3"],
@@ -60,12 +61,19 @@ def parse_options():
     add("--client-bin", type=os.path.abspath, help="another folder for the clients' latchctl and latchworker")
     add("--etcd", action="store_true", help="the table for `etcdctl lock` on etcd; losses are only reported")
     add("--short", action="store_true", help="the scene of `make test`")
+    add("--package", type=os.path.abspath, help="the Debian package for the runbooks (default: made of --bin)")
+    add("--old-bin", type=os.path.abspath, help="release programs of 0.3 for the runbooks (default: built once)")
+    add("--by-hand", action="store_true", help="only keep the empty machines of the runbooks up")
     add("--logs", type=os.path.abspath, default=f"{ROOT}/.build", help="the folder for the logs of failed scenes")
     if parser.parse_args().short:
         parser.set_defaults(**SHORT)
     options = parser.parse_args()
     if options.etcd:
         options.parts, options.kinds = ["table"], ["etcdctl"]
+    if options.by_hand:
+        options.parts = ["runbooks"]
+    elif options.release:
+        options.parts = [part for part in options.parts if part != "runbooks"]
     return options
 
 
@@ -119,12 +127,14 @@ def main():
     table = list(map("-".join, itertools.product(options.faults, options.roles, options.sizes))) * ("table" in options.parts)
     has_crowd = "crowd" in options.parts and options.kinds != ["run"]
     crowds = [f"crowd-{way}" for way in ("list", "dnat") if has_crowd and way in options.ways]
-    expect("no scene is chosen: the crowd needs a library, and the way list or dnat", table + crowds)
-    options.commands, options.flood = prepare_clients(options), f"{ROOT}/.build/lockload"
+    books = ["runbooks"] * ("runbooks" in options.parts)
+    expect("no scene is chosen: the crowd needs a library, and the way list or dnat", table + crowds + books)
+    if table + crowds:
+        options.commands, options.flood = prepare_clients(options), f"{ROOT}/.build/lockload"
     if crowds:
         must("env", "-C", f"{TOOLS}/Bench/lockload", f"{ROOT}/Clients/go/debian-go", "build", "-o", options.flood)
     folder = f"{options.logs}/lan-{options.seed}"
-    print(f"lan: seed {options.seed}, {len(table + crowds)} scenes, TTL {options.ttl} s; a figure is failed/all", flush=True)
+    print(f"lan: seed {options.seed}, {len(table + crowds + books)} scenes, TTL {options.ttl} s; a figure is failed/all", flush=True)
 
     def play(title):
         own = vars(options) | {"title": title, "logs": f"{folder}/{title}"}
@@ -146,6 +156,8 @@ def main():
         results = dict(pool.map(play, table))
     results.update(map(play, crowds))
     report.print_tables(results)
+    for title in books:
+        results[title] = {"verdicts": [], "failure": not installed.play(options, f"{folder}/{title}")}
     is_judged = options.ttl >= DEFAULT_TTL and not options.etcd
     failed = sum(bool(one.get("failure") or (is_judged and report.bad(one["verdicts"]))) for one in results.values())
     if os.path.isdir(folder):

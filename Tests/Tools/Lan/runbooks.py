@@ -1,0 +1,209 @@
+"""Causes the trouble of each runbook, follows the page, and checks the job and the alerts."""
+import contextlib
+import doctest
+import json
+import shlex
+import time
+import urllib.parse
+from concurrent.futures import ThreadPoolExecutor
+
+import pages
+from harness import PATIENCE, NoAnswer, expect, get, until
+from hosts import boot
+from reader import Reader
+
+MOST_COMMANDS = 10
+# Only the times change: 2 s for every `for`, 8 s for every window of minutes, and a scrape each second.
+HURRY = (r"cd /etc/prometheus && sed -Ei 's/^( +for:) .*/\1 2s/; s/\[[0-9]+m\]/[8s]/g' alerts.yaml && "
+         "sed -i 's/_interval: .*/_interval: 1s/' prometheus.yml && systemctl reload prometheus")
+# The steps of the manual of 0.3, with the same certificates.
+INSTALL_RELEASED = ("dpkg -i /srv/released.deb && cp node-{n}/*.crt node-{n}/*.key /etc/latchd/tls && "
+                    r"sed -Ei 's/^cluster: .*/cluster: payments/; s/^node: .*/node: {n}/; "
+                    r"s/127.0.0.1:(7[345]0)([123])/10.0.0.1\2:\11/g' /etc/latchd/latchd.yaml && latchd-bootstrap")
+
+
+class Runbooks(Reader):
+    def __init__(self, hosts, logs):
+        super().__init__(hosts, logs)
+        self.desk, self.app, self.token, self.fired = hosts["desk"], hosts["app"], 0, []
+
+    def nodes(self, *numbers):
+        return [self.hosts[f"host{n}"] for n in numbers]
+
+    def destroy(self, *numbers):
+        for host in self.nodes(*numbers):
+            host.destroy()
+
+    def run_job(self):
+        self.take(self.steps("Run a fenced job")[-1])
+        before, self.token = self.token, int(self.app.must("sqlite3 report.db 'SELECT token FROM report'", "alice"))
+        expect(f"the store has the token {self.token}, after {before}", self.token > before)
+
+    @contextlib.contextmanager
+    def holder(self):
+        """A command runs under a latch all the time."""
+        self.app.must("systemd-run --unit latch-holder --uid alice latchctl run --tls ~alice/report report-long -- sleep 1d")
+        pid = until("the holder", PATIENCE, lambda: self.app.shell("pgrep -x sleep").stdout)
+        yield
+        expect(f"the holder lost its latch:\n{self.app.must('journalctl -u latch-holder')}",
+               self.app.shell("pgrep -x sleep").stdout == pid)
+        self.app.must(f"kill {pid.strip()}; systemctl stop latch-holder; systemctl reset-failed")
+
+    def query(self, expression):
+        status, text = get(f"http://{self.desk.address}:9090/api/v1/query?query={urllib.parse.quote(expression)}")
+        expect(f"Prometheus refuses {expression}: {text}", status == 200)
+        return [sample["metric"] for sample in json.loads(text)["data"]["result"]]
+
+    def firing(self):
+        return {one["alertname"].removeprefix("Latchd") for one in self.query('ALERTS{alertstate="firing"}')}
+
+    def await_alerts(self, what, is_right):
+        def check():
+            if not is_right(found := self.firing()):
+                raise NoAnswer(f"these fire: {sorted(found)}")
+            return True
+
+        until(what, 2 * PATIENCE, check)
+
+    def fires(self, *names, without=()):
+        self.await_alerts(f"{names} without {without}", lambda found: found >= set(names) and not found & set(without))
+        self.fired += names
+
+    def await_health(self):
+        """Three nodes were scraped from now on, each sees three voters and no other member, and no alert fires."""
+        well = (f'latchd_members{{standing="voter"}} == 3 and on (instance) timestamp(up) > {time.time()} '
+                "and on (instance) sum by (instance) (latchd_members) == 3 "
+                "and on (instance) sum by (instance) (latchd_peer_connected) == 2")
+        self.await_alerts("three voters and no alert", lambda found: not found and len(self.query(well)) == 3)
+
+    def getting_started(self):
+        counted = ("Start three nodes", "Run a fenced job")
+        count = sum(pages.count(step) for heading in counted for step in self.steps(heading))
+        print(f"runbooks: {count} commands from the installed packages to the job", flush=True)
+        expect(f"that is more than {MOST_COMMANDS}", count <= MOST_COMMANDS)
+        boot(self.desk, self.app, *self.nodes(1, 2, 3))
+        for heading in ("Install", *counted):
+            self.follow(heading)
+        self.obey("desk", "latchctl run")
+        self.obey("desk", "latchctl access")
+        other = "latchctl run --tls report --min-interval 1m other -- true"
+        self.obey("desk", "latchctl access allow", self.app.shell(other, "alice").stdout)
+        self.app.must(other, "alice")
+        with self.holder():
+            self.follow("Kill a node")
+        self.follow("Monitor with Prometheus")
+
+    def one_node_is_down(self):
+        """This alert fires with the shipped times."""
+        self.hosts["host3"].must("systemctl stop latchd")
+        self.fires("NodeDown", without=("NoLeader", "NoQuorum", "TooFewVoters"))
+        self.follow("One node is down")
+
+    def back_up(self):
+        self.desk.must(HURRY)
+        self.fires("BackupOld")
+        self.follow("Back up")
+
+    def two_nodes_are_down(self):
+        for host in self.nodes(2, 3):
+            host.must("systemctl stop latchd")
+        self.fires("NoLeader", "NoQuorum", "NodeNotReady")
+        self.follow("Two nodes are down")
+
+    def rotate_certificates(self):
+        self.app.must("cp -r ~alice/report stolen && latchctl run --tls stolen report -- true")
+        self.hosts["host2"].must("echo half > /etc/latchd/tls/tls.crt")
+        self.fires("CertificateUnusable")
+        self.follow("Rotate certificates", 0)
+        # An earlier holder would delay the second step by five minutes.
+        with self.holder():
+            self.follow("Rotate certificates", 1)
+            self.app.must("cat ~alice/report/ca.crt >> stolen/ca.crt")
+            until("the refusal of the old key by all nodes", PATIENCE, lambda: self.app.shell(
+                "latchctl status --tls stolen").stdout.count("from here: it refuses our certificate") == 3)
+
+    def lose_a_disk(self):
+        self.hosts["host3"].must("systemctl stop latchd && rm -r /var/lib/latchd/data && ! systemctl start latchd")
+        self.fires("NodeDown", without=("NoLeader",))
+        self.follow("A node has lost its disk")
+
+    def lose_a_majority(self):
+        self.destroy(2, 3)
+        self.fires("NoLeader", "NoQuorum")
+        self.follow("A majority is lost", 0)
+        self.run_job()
+        boot(*self.nodes(2, 3))
+        self.fires("TooFewVoters", without=("NoLeader", "NoQuorum"))
+        self.follow("A majority is lost", 1)
+
+    def split_brain(self):
+        for host in self.nodes(2, 3):
+            host.drop([self.hosts["host1"].address, self.app.address])
+        self.obey("host1", "systemctl stop latchd && latchd recover", answer="payments")
+        self.obey("host1", "systemctl enable")
+        self.run_job()
+        for host in self.nodes(2, 3):
+            host.reconnect()
+        self.fires("Rival")
+        self.follow("Split brain")
+
+    def upgrade(self):
+        """A new cluster of 0.3 replaces the old one, so the store begins anew too."""
+        self.destroy(1, 2, 3)
+        boot(*self.nodes(1, 2, 3))
+        installs = (f"scp -r node-{n} host{n}: && ssh host{n} {shlex.quote(INSTALL_RELEASED.format(n=n))}"
+                    for n in (1, 2, 3))
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(self.desk.must, installs))
+        self.app.must("sqlite3 report.db 'UPDATE report SET token = 0'", "alice")
+        self.token = 0
+        self.follow("Upgrade", 0)
+        self.obey("desk", "latchctl cert client")
+        self.run_job()
+        until("three nodes of 0.3", PATIENCE, lambda: len(self.query('latchd_build_info{version="0.3.0"}')) == 3)
+        with self.holder():
+            self.follow("Upgrade", 1, 2)
+            self.obey("desk", "latchctl upgrade")
+        until("the new cluster version", PATIENCE, lambda: len(self.query("latchd_level == latchd_known_level > 3")) == 3)
+
+    def replace_a_node(self):
+        with self.holder():
+            self.destroy(3)
+            boot(*self.nodes(4))
+            self.fires("NodeDown", without=("NoLeader",))
+            self.follow("Replace a node")
+
+    def restore_a_backup(self):
+        hourly = "latchctl run --tls report --if-free --min-interval 1h --conflict-exit-code 0 --quiet report -- echo ran"
+        self.app.must(hourly, "alice")
+        self.follow("Back up", 0)
+        # The store now has a token that the backup does not know.
+        self.run_job()
+        self.destroy(1, 2, 4)
+        boot(*self.nodes(5, 6, 7))
+        self.fires("NoLeader")
+        self.follow("Restore a backup")
+        self.obey("desk", "latchctl access show")
+        # init cannot know that no node is left. The page says not to run this.
+        self.advised.pop("latchd-bootstrap node-1 --join", None)
+        expect("the restored cluster has forgotten the interval", not self.app.must(hourly, "alice"))
+
+
+def play(hosts, logs):
+    expect("pages.py misjudges its samples", not doctest.testmod(pages).failed)
+    books = Runbooks(hosts, logs)
+    try:
+        for runbook in (books.getting_started, books.one_node_is_down, books.back_up, books.two_nodes_are_down,
+                        books.rotate_certificates, books.lose_a_disk, books.lose_a_majority, books.split_brain,
+                        books.upgrade, books.replace_a_node, books.restore_a_backup):
+            began, books.fired = time.monotonic(), []
+            runbook()
+            books.run_job()
+            books.await_health()
+            print(f"{runbook.__name__.replace('_', ' '):20}{time.monotonic() - began:4.0f} s  token {books.token:<19}"
+                  f"fired and cleared: {', '.join(books.fired) or '-'}", flush=True)
+        books.complaints += books.omissions()
+    finally:
+        for complaint in books.complaints:
+            print(f"FAILED: {complaint}", flush=True)
+    return 1 if books.complaints else 0
