@@ -68,8 +68,14 @@ struct Init: AsyncParsableCommand {
             }
             try publish(missing) { try write(missing, of: plan, by: issuer, further) }.report()
             let nodes: [ClusterPlan.Node] = plan.nodes.filter { missing.contains($0.directory) }
+            let warning: [String] =
+                isNew || nodes.count < plan.nodes.count
+                ? []
+                : [
+                    "These steps need a running node. Without one, see Docs/Runbooks.md#restore-a-backup"
+                ]
             let steps: [String] =
-                starts(of: nodes, in: plan, joins: !isNew)
+                warning + starts(of: nodes, in: plan, joins: !isNew)
                 + (isNew ? firstSteps(plan) : corrections(plan))
             if !steps.isEmpty { Console.say("\n" + steps.joined(separator: "\n")) }
         }

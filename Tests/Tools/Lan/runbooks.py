@@ -184,7 +184,7 @@ class Runbooks(Reader):
         self.fires("NoLeader")
         self.follow("Restore a backup")
         self.obey("desk", "latchctl access show")
-        # init cannot know that no node is left. The page says not to run this.
+        # init cannot know that no node is left. It says that this step needs one.
         self.advised.pop("latchd-bootstrap node-1 --join", None)
         expect("the restored cluster has forgotten the interval", not self.app.must(hourly, "alice"))
 
