@@ -232,7 +232,7 @@ struct AccessStoryTests {
             #expect(try await hold().text.contains("payments may not hold"))
 
             let said = try await cluster.restore("old.latch")
-            #expect(said.contains("look at the rules: latchctl access show"), "\(said)")
+            #expect(said.contains("as an administrator: latchctl access show"), "\(said)")
             #expect(said.contains("rights that you withdrew later are back"), "\(said)")
             #expect(try await cluster.access("show").contains("payments"))
             let held = try await hold()
