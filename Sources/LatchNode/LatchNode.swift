@@ -208,7 +208,7 @@ package final class LatchNode: @unchecked Sendable {
     }
 
     func wake() {
-        loop.execute { [self] in turn() }
+        loop.execute { [self] in turnUnlessResting() }
     }
 
     // MARK: The turn
@@ -220,7 +220,7 @@ package final class LatchNode: @unchecked Sendable {
         guard life.isRunning else { return }
         schedule.queue(on: loop) { [self] in
             schedule.queuedTurnBegan()
-            turn()
+            turnUnlessResting()
         }
     }
 
@@ -283,7 +283,7 @@ package final class LatchNode: @unchecked Sendable {
         } else {
             next = min(next, now.advanced(byMilliseconds: StatusPublication.interval))
         }
-        schedule.wake(at: next, on: loop, now: now) { [self] in turn() }
+        schedule.wake(at: next, on: loop, now: now) { [self] in turnUnlessResting() }
         if calls.renewals.due != nil { inbox.collectRenewals() }
         let awaitsDisk =
             raft.role != .leader || !envelopesAfterPersist.isEmpty || raft.awaitsOwnDisk
@@ -291,9 +291,22 @@ package final class LatchNode: @unchecked Sendable {
         continueRetirement()
         countTurn()
         turnObserver?.didTurn(self)
-        if let slice = schedule.takeNextSlice(after: loop.now) {
-            loop.scheduleTask(deadline: slice) { [self] in turn() }
+        scheduleNextSlice()
+    }
+
+    private func scheduleNextSlice() {
+        let end: NIODeadline = loop.now
+        let rests: Bool = schedule.beginsRest(after: end - slowTurns.began, hasInput: inbox.isAwake)
+        guard let slice = schedule.takeNextSlice(after: end) else { return }
+        loop.scheduleTask(deadline: slice) { [self] in
+            if rests { schedule.endRest() }
+            turnUnlessResting()
         }
+    }
+
+    /// A rest ends with a turn, so no input is forgotten.
+    private func turnUnlessResting() {
+        if !schedule.isResting { turn() }
     }
 
     private func handleCompletions(_ contents: Inbox.Contents, at now: Instant) {

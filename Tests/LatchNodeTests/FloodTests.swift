@@ -42,6 +42,36 @@ struct FloodTests {
         #expect(stage.apply(join(session, 1_000)) != nil)
     }
 
+    /// Brings a new call during each turn.
+    private final class Tide: TurnObserver {
+        var sinks: [ResultSink] = []
+
+        func willExecute(_ effects: Effects, of node: LatchNode) {
+            guard sinks.count < 200 else { return }
+            let sink = ResultSink(loop: node.loop)
+            sinks.append(sink)
+            node.submit(.command(.openSession(.demo, timeoutMilliseconds: 60_000), sink))
+        }
+        func didTurn(_ node: LatchNode) {}
+    }
+
+    @Test("calls that come during every turn leave the loop time for its sockets")
+    func rests() throws {
+        let stage = try NodeStage(running: { InterruptedLoop($0) })
+        stage.node.startOnLoop()
+        stage.wait { stage.node.raft.isReadyToServe }
+        let (tide, loop) = (Tide(), try #require(stage.node.loop as? InterruptedLoop))
+        (stage.node.turnObserver, loop.pace) = (tide, .microseconds(100))
+        stage.node.wake()
+        // Each step runs until no task is due, as a real loop does before it reads.
+        for _ in 0..<200 {
+            let before = loop.skipped
+            stage.loop.advanceTime(by: .microseconds(500))
+            #expect(loop.skipped - before < LatchNode.slice * 2)
+        }
+        #expect(tide.sinks.count { $0.result != nil && $0.failure == nil } == 200)
+    }
+
     /// Lets the disk finish its writes once, after 300 ms.
     private func tick(_ stage: NodeStage) {
         stage.disk.isBusy = true

@@ -11,6 +11,7 @@ extension LatchNode {
         case .received(let frame, let server):
             arrivals.frames.append((frame, server))
         case .batchEnded:
+            schedule.peerWasHeard()
             turn()
         case .introduced(let member):
             introductions.note(member)

@@ -56,6 +56,9 @@ final class Inbox: Sendable {
         state = Mutex(State(capacity: capacity))
     }
 
+    /// Whether input waits for a turn that is on its way.
+    var isAwake: Bool { state.withLock { $0.isAwake } }
+
     func resize(to capacity: Int) {
         state.withLock { $0.capacity = capacity }
     }

@@ -13,6 +13,10 @@ struct TurnSchedule {
     private var isWorkLeft = false
     private var nextSlice = NIODeadline.uptimeNanoseconds(0)
     private var wakeUp: (moment: Instant, task: Scheduled<Void>)?
+    /// The time of the turns that have followed each other since the loop last read its sockets.
+    private var deafTime: TimeAmount = .zero
+    /// Whether no task may begin a turn before the next slice.
+    private(set) var isResting: Bool = false
 
     /// Runs `turn` soon, after the tasks that are already queued on the loop. One such turn is
     /// enough, so ``queuedTurnBegan()`` must come before the next one.
@@ -39,6 +43,21 @@ struct TurnSchedule {
         nextSlice = now + Self.timeBetweenSlices
         return nextSlice
     }
+
+    // MARK: Rests
+
+    /// Counts a turn, and returns whether a rest begins. In a flood each turn finds the next one
+    /// due, so without a rest the node would not hear its peers.
+    mutating func beginsRest(after turn: TimeAmount, hasInput: Bool) -> Bool {
+        deafTime = hasInput || isWorkLeft || isTurnQueued ? deafTime + turn : .zero
+        guard deafTime >= LatchNode.slice, !isResting else { return false }
+        (isResting, isWorkLeft) = (true, true)
+        return true
+    }
+
+    mutating func endRest() { (isResting, deafTime) = (false, .zero) }
+
+    mutating func peerWasHeard() { deafTime = .zero }
 
     // MARK: Deadlines
 

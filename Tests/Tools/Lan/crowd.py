@@ -43,7 +43,7 @@ def overloaded(stage, seconds):
     """The benchmark's flood sends more than the nodes can do. It has no certificate."""
     stage.nodes.latchctl("access", "allow", "anonymous", "hold", "*", "--namespace", "bench")
     flood = stage.nodes.clients["flood"] = subprocess.Popen(
-        [stage.options.flood, f"-endpoints={stage.nodes.endpoints}", "-connections=48", "-rate=1000000", "-ttl=1h",
+        [stage.options.flood, f"-endpoints={stage.nodes.endpoints}", "-connections=192", "-rate=1000000", "-ttl=1h",
          f"-duration={seconds}s", "flood"], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True)
     expect("the flood begins", flood.stdout.readline())
     yield
@@ -69,8 +69,7 @@ def play(options, way):
     # The nodes and the flood get one half of the cores, and the clients the other.
     cores = sorted(os.sched_getaffinity(0))
     os.sched_setaffinity(0, cores[len(cores) // 2:])
-    # A node has a quarter of a core, so it takes a quarter of the default number of calls.
-    with Stage(options, 3, has_faulty_disks=True, settings="limits: {requests_in_flight: 12500}\n") as stage:
+    with Stage(options, 3, has_faulty_disks=True) as stage:
         stage.client_share = ["taskset", "-c", ",".join(map(str, cores[:len(cores) // 2] or cores))]
         period, phases, failures = stage.ttl / 3, [], []
         for machine in stage.nodes.machines.values():
@@ -86,6 +85,7 @@ def play(options, way):
         time.sleep(2 * period)
         expect_health(stage, holders)
         stage.begin("all hold")
+        links_lost = stage.total(stage.nodes.ids, "latchd_peer_links_lost_total")
         for phase, (most_renewals, most_tries) in LIMITS.items():
             stage.tell("-", phase.__name__)
             with phase(stage, PERIODS * period):
@@ -100,5 +100,7 @@ def play(options, way):
             # A loss may come late, and the clients forget the slow round trips.
             time.sleep(0 if phase is healthy else stage.ttl)
             phases.append([f"{way}, {phase.__name__}", due, renewals, streams, dials, sum(job.has_failed for job in holders)])
+        if lost := stage.total(stage.nodes.ids, "latchd_peer_links_lost_total") - links_lost:
+            failures.append(f"the nodes have lost {lost} links")
         return {"verdicts": [verdict(stage, "crowd", job, not job.has_failed) for job in holders],
                 "stall": stage.stall, "phases": phases, "failure": "; ".join(failures)}

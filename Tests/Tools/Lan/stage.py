@@ -22,7 +22,7 @@ RENEWAL = 'method="/latchd.v1.LatchService/KeepAlive"'
 class Stage(contextlib.ExitStack):
     """At its end the logs and `story.txt` are in `options.logs`."""
 
-    def __init__(self, options, size, has_faulty_disks, settings=""):
+    def __init__(self, options, size, has_faulty_disks):
         super().__init__()
         self.options, self.ttl, self.dice = options, options.ttl, random.Random(f"{options.seed} {options.title}")
         self.network = None if options.on_loopback else Network()
@@ -35,7 +35,7 @@ class Stage(contextlib.ExitStack):
         if options.etcd:
             self.nodes = Etcd(on=machines, certified_by=options.bin, aliases=aliases)
         else:
-            self.nodes = Latchd(options.bin, machines or size, settings=CALM_RAFT if options.short else settings,
+            self.nodes = Latchd(options.bin, machines or size, settings=CALM_RAFT if options.short else "",
                                 is_secure=True, rights=("hold", "*"), aliases=aliases)
         self.balancers, self.story, self.began, self.stall = {}, [], time.monotonic(), 0
         self.is_over = False
