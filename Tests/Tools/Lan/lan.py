@@ -152,9 +152,11 @@ def main():
 
     # The scenes end with this process.
     signal.signal(signal.SIGINT, signal.SIG_DFL)
+    # All clients of a rolling restart make new connections all the time, which takes two cores.
+    alone = [title for title in table if title.startswith("restart")] + crowds
     with ThreadPoolExecutor(options.width) as pool:
-        results = dict(pool.map(play, table))
-    results.update(map(play, crowds))
+        results = dict(pool.map(play, [title for title in table if title not in alone]))
+    results.update(map(play, alone))
     report.print_tables(results)
     for title in books:
         results[title] = {"verdicts": [], "failure": not installed.play(options, f"{folder}/{title}")}

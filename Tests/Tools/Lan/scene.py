@@ -107,7 +107,9 @@ def play(options, fault, role, size):
             # A lease without a renewal has ended by then, also after an election and its grace.
             time.sleep(max(0, stage.began + stage.ttl + 5 - time.monotonic()))
             allow(patience, lambda: all(job.has_answer for job in waiters + requests))
-            lengths = ask(majority, lambda node: stage.queue_lengths(node, [job.latch for job in holders]))
+            # A node of a rolling restart may not live long enough for all questions.
+            lengths = [length for first in range(0, len(holders), 12) for length in ask(
+                majority, functools.partial(stage.queue_lengths, names=[job.latch for job in holders[first:first + 12]]))]
             verdicts = [verdict(stage, "holders", job, length and not job.has_failed) for job, length in zip(holders, lengths)]
             verdicts += [arrival(stage, "waiters", job, leaver.seen.get("release", stage.began))
                          for job, leaver in zip(waiters, leavers)]
