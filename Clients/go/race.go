@@ -134,6 +134,10 @@ func (r *race) conclude(at instant, s *beatStream, b beat, result rules.Renewal,
 		r.follow(s, b.request.Sequence)
 	} else if result == rules.Failed || s != r.carrier {
 		r.isTurnedAway = result == rules.Failed && s.isOpen && !s.node.isDirect
+		if result == rules.Alive && s.node.isDirect && s.node.first(ownLane) == nil {
+			// A member that was only slow needs no new handshake.
+			s.node.adopt(s.conn)
+		}
 		r.dismiss(s)
 	}
 	select {

@@ -28,7 +28,7 @@ spec:
   containers:
     - name: report
       image: debian:bookworm-slim
-      command: [/tools/latchctl, run, report, --, sh, -c, 'echo "working with token $LATCHD_FENCING_TOKEN"']
+      command: [/tools/latchctl, run, report, --no-preempt, --, sh, -c, 'echo "working with token $LATCHD_FENCING_TOKEN"']
       env:
         - {name: LATCHCTL_TLS, value: /tls}
         - name: LATCHCTL_ENDPOINTS

@@ -51,6 +51,7 @@ struct FloodTests {
             let sink = ResultSink(loop: node.loop)
             sinks.append(sink)
             node.submit(.command(.openSession(.demo, timeoutMilliseconds: 60_000), sink))
+            node.queueTurn()
         }
         func didTurn(_ node: LatchNode) {}
     }

@@ -73,6 +73,24 @@ struct TurnScheduleTests {
         #expect(schedule.wasPaused(until: now.advanced(byMilliseconds: 501)))
     }
 
+    @Test("turns in a row begin one rest, unless a peer is heard or the loop is idle in between")
+    func rest() {
+        var schedule = TurnSchedule()
+        func rests(hasInput: Bool = true) -> Bool {
+            schedule.beginsRest(after: .milliseconds(6), hasInput: hasInput)
+        }
+        #expect([rests(), rests(hasInput: false), rests()] == [false, false, false])
+        schedule.peerWasHeard()
+        #expect([rests(), rests()] == [false, true])
+        #expect(schedule.takeNextSlice(after: loop.now) != nil)
+        // The frames of a peer begin turns during the rest. They neither end nor double it.
+        schedule.peerWasHeard()
+        #expect([rests(), rests(), schedule.isResting] == [false, false, true])
+        schedule.endRest()
+        schedule.leaveWork()
+        #expect([rests(hasInput: false), rests(hasInput: false)] == [false, true])
+    }
+
     @Test("the next slice of long work waits until the sockets were read")
     func slices() throws {
         var schedule = TurnSchedule()

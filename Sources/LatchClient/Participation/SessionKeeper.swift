@@ -346,7 +346,12 @@ final class SessionKeeper: Sendable {
             switch state.book.answer(beat, decided: decided, at: .now) {
             case .won: deliveries += follow(beat, by: path, in: &state)
             case .failed: giveUp(stream, &state)
-            case .late: break
+            case .late:
+                // A member that was only slow needs no new handshake.
+                let loser: Endpoint = path.transport.endpoint
+                if calls.isDirect(loser), state.tried[loser] == nil {
+                    deliveries.append(path.prefer)
+                }
             }
         }
         for deliver in deliveries { deliver() }

@@ -1,6 +1,7 @@
 """The scenarios in which a renewal gets no answer in time, although the cluster is well."""
 import collections
 import contextlib
+import functools
 import math
 import socket
 import threading
@@ -170,6 +171,31 @@ def two_silent_of_five(stage):
         until(f"the release of {name}", PATIENCE, lambda node=node: node.seen["release"])
         expect(f"{name} has met two silent nodes", len(balancers[name].dead_addresses) == 2)
     expect_dials(stage, balancers, 4)
+
+
+def slow_members(stage):
+    """Two members overtake each other in turn. Each answers late, so neither needs a new connection."""
+    def delay_first(name, _):
+        if gate := gates.pop(name, None):
+            gate.wait(PATIENCE)
+
+    nodes, gates = {name: Node() for name in stage.commands}, {}
+    balancers = {name: Balancer([port_of(node.address)] * 2) for name, node in nodes.items()}
+    for name, node in nodes.items():
+        stage.stack.callback(node.server.stop, 0)
+        node.members, node.on_beat = balancers[name].endpoints.split(","), functools.partial(delay_first, name)
+    team = team_behind(stage, balancers, None)
+    team.take("a", ttl=TTL)
+    team.held("a")
+    team.renewed("a", TTL)
+    for balancer in balancers.values():
+        balancer.dials = 0
+    for _ in range(2):
+        overtaken = threading.Event()
+        gates.update(dict.fromkeys(nodes, overtaken))
+        team.renewed("a", TTL)
+        overtaken.set()
+    expect_dials(stage, balancers, 0)
 
 
 def queue_waiters(node, team, ttl, then):

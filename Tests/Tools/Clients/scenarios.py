@@ -48,6 +48,7 @@ from renewals import (
     late_answer,
     late_answer_for_a_session,
     races_leave_no_connection,
+    slow_members,
     slow_node,
     two_silent_of_five,
     unlucky_balancer,
@@ -381,7 +382,7 @@ MAIN = (basics, slots_and_interval, refusals, late_answer, unlucky_balancer, kil
         eviction, withdrawn_right, blind_site, preferred_leader, modes_at_old_nodes)
 OTHERS = (late_answer_for_a_session, frozen_node, full_latch, outage, hand_over, returned_right, rotated_certificate,
           restore, two_clusters, level_1, forgotten_after_an_outage, readers, groups, drained_hand_over, forced_drains,
-          slow_node, forgotten_connections, unlucky_new_client, races_leave_no_connection, two_silent_of_five,
+          slow_node, slow_members, forgotten_connections, unlucky_new_client, races_leave_no_connection, two_silent_of_five,
           asked_holder, refused_preemption,
           jeopardy_in_a_full_proxy, idle_stream_ends, hung_disk_behind_a_balancer)
 SCENARIOS = {scenario.__name__.replace("_", "-"): scenario for scenario in MAIN + OTHERS}

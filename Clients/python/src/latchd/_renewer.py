@@ -96,6 +96,9 @@ class Renewer:
         if may_win and not self._race.tries and not self._lease.rules.is_over:
             self._win(stream, sent)
         elif stream is not self._long:
+            if answer and stream.endpoint in self._nodes.direct and stream.endpoint != self._nodes.order[0]:
+                # A member that was only slow needs no new handshake.
+                stream.connection.trust()
             stream.finish()
         fulfil(self._change)
 

@@ -1,6 +1,7 @@
 """How the Python package finds a way that works. ../renewals.py has the scenarios for all libraries."""
 import asyncio
 import collections
+import contextlib
 import socket
 import time
 import unittest
@@ -10,6 +11,8 @@ import grpc
 import latchd
 from harness import PATIENCE, Relay, until
 from harness.scripted import Node, holding, refuse, wire
+from latchd._renewer import Renewer
+from latchd._runtime import Loop
 from patient import RENEWED
 
 
@@ -82,6 +85,30 @@ class Races(unittest.TestCase):
             for relay in (old, dead):
                 relay.requests.clear()
         self.assertEqual(self.node.seen["release"], [1])
+
+    def test_a_turn_of_the_loop_makes_one_further_try_at_most(self):
+        def run_once(loop):
+            turns.append(0)
+            usual_turn(loop)
+            # The process lags, so the tries of all clients are due in each turn.
+            time.sleep(0.05)
+
+        def send(renewer, stream):
+            turns[-1] += bool(renewer._race.open)
+            usual_send(renewer, stream)
+
+        usual_turn, usual_send, turns, relay = Loop._run_once, Renewer._send, [], self.relay()
+        address = "{}:{}".format(*relay.listeners[0].getsockname())
+        for _ in range(8):
+            self.enterContext(contextlib.suppress(latchd.GrantLost))
+            self.enterContext(self.client(address).latch("a", ttl=RENEWED))
+        self.addCleanup(relay.requests.set)
+        with mock.patch.object(Loop, "_run_once", run_once):
+            until("a turn", PATIENCE, lambda: turns)
+            with mock.patch.object(Renewer, "_send", send):
+                relay.requests.clear()
+                until("a further try for each client", PATIENCE, lambda: sum(turns) >= 8)
+        self.assertEqual(max(turns), 1)
 
     def test_a_crowd_that_finds_no_leader_shares_its_new_connections(self):
         def answer(request, context):

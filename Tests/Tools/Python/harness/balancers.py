@@ -49,7 +49,7 @@ def nginx(machine: Machine, nodes: Servers) -> None:
                 ssl_verify_client on; ssl_client_certificate {front}/ca.crt;
                 grpc_ssl_protocols TLSv1.2 TLSv1.3;
                 grpc_ssl_certificate {back}/tls.crt; grpc_ssl_certificate_key {back}/tls.key;
-                location ~ /(GrantLease|Acquire)$ {{ grpc_pass grpcs://nodes; grpc_connect_timeout 500ms; }}
+                location ~ /(GrantLease|Acquire) {{ grpc_pass grpcs://nodes; grpc_connect_timeout 500ms; }}
                 location / {{ grpc_pass grpcs://nodes; }}
             }}
         }}""")
