@@ -1,5 +1,9 @@
 import NIOCore
 
+#if canImport(Glibc)
+import Glibc
+#endif
+
 // The limits on frames that cost the server more than the client. Real work raises them again, so
 // a busy client or a proxy never reaches them.
 
@@ -103,6 +107,18 @@ extension Connection {
         let excess = max(0, inflation.bytes.count - 32 * compressed.count)
         if !allowances.inflatedBytes.spend(excess) { endFlood("too many decompressed bytes") }
         return inflation
+    }
+
+    /// Closes the connection after a large read, if its client has hung up. NIO would read all the
+    /// rest at once. So the calls of a flood that nobody awaits any more would hold renewals up.
+    func dropAbandonedBacklog(of channel: any Channel) {
+        defer { readBytes = 0 }
+        #if canImport(Glibc)
+        guard readBytes >= 2 << 10, !isClosing else { return }
+        (channel as? any SocketOptionProvider)?.getTCPInfo().whenSuccess { [self] info in
+            if Int(info.tcpi_state) != Int(TCP_ESTABLISHED) { close() }
+        }
+        #endif
     }
 
     private func endFlood(_ reason: String) {

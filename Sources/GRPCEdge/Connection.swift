@@ -46,6 +46,8 @@ final class Connection: @unchecked Sendable {
     var liveness: Liveness
     var readerPace = ReaderPace()
     var allowances: Allowances
+    /// The bytes of HTTP/2 in the present read.
+    var readBytes: Int = 0
     var isDraining = false
     var isClosing = false
     var isReported = false
@@ -138,6 +140,7 @@ extension Connection: ChannelInboundHandler, ChannelOutboundHandler {
         liveness.ponged()
         let buffer = unwrapInboundIn(data)
         if http2 != nil {
+            readBytes &+= buffer.readableBytes
             buffer.withUnsafeReadableBytes { receive($0) }
         } else if let http1 {
             http1.willRead(buffer)
@@ -150,6 +153,7 @@ extension Connection: ChannelInboundHandler, ChannelOutboundHandler {
     func channelReadComplete(context: ChannelHandlerContext) {
         isReading = false
         flushNow()
+        dropAbandonedBacklog(of: context.channel)
     }
 
     func channelWritabilityChanged(context: ChannelHandlerContext) {

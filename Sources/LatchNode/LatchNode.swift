@@ -296,11 +296,17 @@ package final class LatchNode: @unchecked Sendable {
 
     private func scheduleNextSlice() {
         let end: NIODeadline = loop.now
-        let rests: Bool = schedule.beginsRest(after: end - slowTurns.began, hasInput: inbox.isAwake)
-        guard let slice = schedule.takeNextSlice(after: end) else { return }
-        loop.scheduleTask(deadline: slice) { [self] in
-            if rests { schedule.endRest() }
-            turnUnlessResting()
+        if schedule.beginsRest(after: end - slowTurns.began, hasInput: inbox.isAwake) {
+            // The rest begins when the turn has freed its input, and other tasks have run.
+            loop.execute { [self] in
+                loop.scheduleTask(in: TurnSchedule.timeBetweenSlices) { [self] in
+                    schedule.endRest()
+                    turn()
+                }
+            }
+            _ = schedule.takeNextSlice(after: end)
+        } else if let slice = schedule.takeNextSlice(after: end) {
+            loop.scheduleTask(deadline: slice) { [self] in turnUnlessResting() }
         }
     }
 

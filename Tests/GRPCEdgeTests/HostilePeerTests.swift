@@ -40,6 +40,28 @@ extension GRPCEdgeTests {
             }
         }
 
+        #if os(Linux)
+        @Test(
+            "a client that has hung up gets a few calls served, but no flood", arguments: [5, 300])
+        func abandonedBacklog(calls: UInt32) async throws {
+            try await withServer { test in
+                nonisolated(unsafe) var peer: RawPeer? = try RawPeer(port: test.port)
+                try peer?.catchUp()
+                let bytes = (0..<calls).flatMap { RawPeer.call("/t.T/Hold", stream: 2 * $0 + 1) }
+                for shard in test.server.shards.values {
+                    // The loop of the connection reads nothing meanwhile.
+                    try await shard.loop.submit {
+                        guard !shard.members.isEmpty else { return }
+                        peer?.send(bytes)
+                        peer = nil
+                    }.get()
+                }
+                try eventually("the end of the connection") { try test.members() == 0 }
+                #expect((5...100).contains(test.service.opened))
+            }
+        }
+        #endif
+
         @Test("A few streams that the server resets for client errors do not end the connection")
         func fewResets() async throws {
             try await withClient { test, client in

@@ -65,12 +65,13 @@ struct FloodTests {
         (stage.node.turnObserver, loop.pace) = (tide, .microseconds(100))
         stage.node.wake()
         // Each step runs until no task is due, as a real loop does before it reads.
-        for _ in 0..<200 {
+        for _ in 0..<400 {
             let before = loop.skipped
-            stage.loop.advanceTime(by: .microseconds(500))
+            stage.loop.advanceTime(by: .microseconds(250))
             #expect(loop.skipped - before < LatchNode.slice * 2)
         }
-        #expect(tide.sinks.count { $0.result != nil && $0.failure == nil } == 200)
+        #expect(stage.node.machine.sessionCount == 200)
+        #expect(!tide.sinks.contains { $0.isWaiting })
     }
 
     /// Lets the disk finish its writes once, after 300 ms.

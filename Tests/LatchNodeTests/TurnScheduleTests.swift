@@ -82,7 +82,6 @@ struct TurnScheduleTests {
         #expect([rests(), rests(hasInput: false), rests()] == [false, false, false])
         schedule.peerWasHeard()
         #expect([rests(), rests()] == [false, true])
-        #expect(schedule.takeNextSlice(after: loop.now) != nil)
         // The frames of a peer begin turns during the rest. They neither end nor double it.
         schedule.peerWasHeard()
         #expect([rests(), rests(), schedule.isResting] == [false, false, true])

@@ -7,7 +7,7 @@ struct TurnSchedule {
     private static let pause: UInt64 = 500
     /// The time between two slices of long work. A loop reads its sockets only when no task is due,
     /// so peers would otherwise wait until all work is done.
-    private static let timeBetweenSlices = TimeAmount.microseconds(500)
+    static let timeBetweenSlices = TimeAmount.microseconds(500)
 
     private var isTurnQueued = false
     private var isWorkLeft = false
@@ -15,7 +15,7 @@ struct TurnSchedule {
     private var wakeUp: (moment: Instant, task: Scheduled<Void>)?
     /// The time of the turns that have followed each other since the loop last read its sockets.
     private var deafTime: TimeAmount = .zero
-    /// Whether no task may begin a turn before the next slice.
+    /// Whether no task may begin a turn, so that the loop reads its sockets.
     private(set) var isResting: Bool = false
 
     /// Runs `turn` soon, after the tasks that are already queued on the loop. One such turn is
@@ -51,7 +51,7 @@ struct TurnSchedule {
     mutating func beginsRest(after turn: TimeAmount, hasInput: Bool) -> Bool {
         deafTime = hasInput || isWorkLeft || isTurnQueued ? deafTime + turn : .zero
         guard deafTime >= LatchNode.slice, !isResting else { return false }
-        (isResting, isWorkLeft) = (true, true)
+        isResting = true
         return true
     }
 
