@@ -167,6 +167,8 @@ extension MachineModel {
         var tally = Tally()
         var ended: [SessionID: Session] = [:]
         defer { deleteKeys(of: ended, cause) }
+        // A session settles its latch, even if nobody leaves it.
+        let names: Set<PrimitiveName> = Set(ids.compactMap { sessions[$0]?.latch })
         for id in ids.sorted() {
             guard let session = remove(session: id) else { continue }
             if !keepsStays(of: id, session, cause, &tally) {
@@ -182,6 +184,10 @@ extension MachineModel {
             if Set(session.stays.values.map(\.latch)).count > 1 {
                 marks.append(.endedSeveralLatches)
             }
+        }
+        for name in names.sorted()
+        where latches[name]?.queue.contains(where: { idleSince[$0.key.owner] != nil }) == false {
+            settle(name)
         }
         if !idleSince.isEmpty { takeOut(cause) { idleSince[$0.owner] } }
     }
