@@ -6,8 +6,8 @@ set -eu
 [ $$ = 1 ] || exec unshare --mount --net --pid --fork --kill-child --mount-proc "$0" "$@"
 mount -t tmpfs -o mode=755 none /run
 for folder in etc usr/bin usr/sbin var/lib; do
-    mkdir -p "/run/upper/$folder" "/run/work/$folder"
-    mount -t overlay none -o "lowerdir=/$folder,upperdir=/run/upper/$folder,workdir=/run/work/$folder" "/$folder"
+    mkdir -p "/run/upper/$folder" "/run/overlay/$folder"
+    mount -t overlay none -o "lowerdir=/$folder,upperdir=/run/upper/$folder,workdir=/run/overlay/$folder" "/$folder"
 done
 rm -rf /etc/latchd /var/lib/latchd /usr/bin/{latchd,latchctl,systemctl}
 ip link set lo up
