@@ -81,6 +81,16 @@ def balanced_team(stage, unlucky=0):
     return team_behind(stage, balancers, stage.nodes.tls), balancers
 
 
+def scripted_members(stage, count):
+    """Each library gets a scripted node, whose members are so many ports of a balancer."""
+    nodes = {name: Node() for name in stage.commands}
+    balancers = {name: Balancer([port_of(node.address)] * count) for name, node in nodes.items()}
+    for name, node in nodes.items():
+        stage.stack.callback(node.server.stop, 0)
+        node.members = balancers[name].endpoints.split(",")
+    return nodes, balancers
+
+
 def expect_dials(stage, balancers, most):
     """A stall of the machine makes a renewal late too, so only a quiet one shows the count."""
     dials = {name: balancer.dials for name, balancer in balancers.items()}
@@ -147,11 +157,7 @@ def two_silent_of_five(stage):
         asked = time.monotonic()
         return {latch: asked + int(words[0]) / 1000 for latch, words in team.check("a", "valid").items()}
 
-    nodes = {name: Node() for name in stage.commands}
-    balancers = {name: Balancer([port_of(node.address)] * 5) for name, node in nodes.items()}
-    for name, node in nodes.items():
-        stage.stack.callback(node.server.stop, 0)
-        node.members = balancers[name].endpoints.split(",")
+    nodes, balancers = scripted_members(stage, 5)
     team, began = team_behind(stage, balancers, None), time.monotonic()
     team.take("a", ttl=TTL)
     team.held("a")
@@ -179,11 +185,9 @@ def slow_members(stage):
         if gate := gates.pop(name, None):
             gate.wait(PATIENCE)
 
-    nodes, gates = {name: Node() for name in stage.commands}, {}
-    balancers = {name: Balancer([port_of(node.address)] * 2) for name, node in nodes.items()}
+    (nodes, balancers), gates = scripted_members(stage, 2), {}
     for name, node in nodes.items():
-        stage.stack.callback(node.server.stop, 0)
-        node.members, node.on_beat = balancers[name].endpoints.split(","), functools.partial(delay_first, name)
+        node.on_beat = functools.partial(delay_first, name)
     team = team_behind(stage, balancers, None)
     team.take("a", ttl=TTL)
     team.held("a")

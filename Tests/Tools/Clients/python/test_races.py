@@ -98,10 +98,9 @@ class Races(unittest.TestCase):
             usual_send(renewer, stream)
 
         usual_turn, usual_send, turns, relay = Loop._run_once, Renewer._send, [], self.relay()
-        address = "{}:{}".format(*relay.listeners[0].getsockname())
         for _ in range(8):
             self.enterContext(contextlib.suppress(latchd.GrantLost))
-            self.enterContext(self.client(address).latch("a", ttl=RENEWED))
+            self.enterContext(self.client(relay.endpoints).latch("a", ttl=RENEWED))
         self.addCleanup(relay.requests.set)
         with mock.patch.object(Loop, "_run_once", run_once):
             until("a turn", PATIENCE, lambda: turns)
