@@ -2,6 +2,7 @@ package latchd
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"example.com/latchd/internal/rules"
@@ -20,6 +21,8 @@ type race struct {
 	lastTry uint64
 	// isTurnedAway is set if a proxy may have refused a new stream since the last try.
 	isTurnedAway bool
+	// yieldsUntil ends the wait for a turn.
+	yieldsUntil instant
 	// changed wakes run.
 	changed chan struct{}
 }
@@ -45,7 +48,7 @@ func (r *race) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		var pause time.Duration
 		r.stepFirst(func(at instant) {
-			if pause = r.core.RenewAt() - at; pause <= 0 && r.over == nil {
+			if pause = r.nextTry() - at; pause <= 0 && r.over == nil && r.takeTurn(at) {
 				r.try(at)
 			}
 		})
@@ -58,6 +61,26 @@ func (r *race) run(ctx context.Context) {
 		}
 		timer.Stop()
 	}
+}
+
+// turns is shared by all clients of the process.
+var turns struct {
+	sync.Mutex
+	rules.Turns
+}
+
+func (r *race) nextTry() instant { return rules.Most(r.core.RenewAt(), r.yieldsUntil) }
+
+// takeTurn reports whether a try may be sent now. The first one of a race never waits.
+func (r *race) takeTurn(at instant) bool {
+	if len(r.tried) == 0 {
+		return true
+	}
+	turns.Lock()
+	defer turns.Unlock()
+	wait := turns.Take(at, r.core.RenewAt(), r.nextTry(), r.core.TTL)
+	r.yieldsUntil = at + time.Duration(float64(wait)*(1+dice()))
+	return wait == 0
 }
 
 func (r *race) try(at instant) {
@@ -178,7 +201,7 @@ func (r *race) follow(winner *beatStream, try uint64) {
 		}
 	}
 	winner.node.adopt(winner.conn)
-	r.carrier, r.tried = winner, map[*node]trial{}
+	r.carrier, r.tried, r.yieldsUntil = winner, map[*node]trial{}, 0
 	if len(left) == 0 {
 		return
 	}

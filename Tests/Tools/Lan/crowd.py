@@ -1,8 +1,9 @@
-"""Many clients on a cluster that is healthy, then slow, then overloaded. The nodes count what they get."""
+"""Many clients on a cluster that is healthy, paused, slow and overloaded. The nodes count what they get."""
 import contextlib
 import json
 import math
 import os
+import signal
 import subprocess
 import time
 
@@ -24,6 +25,17 @@ SHARES = {"go": 8}
 
 @contextlib.contextmanager
 def healthy(stage, seconds):
+    yield
+
+
+@contextlib.contextmanager
+def paused(stage, seconds):
+    """All nodes stand still until each client has a late renewal. The handshakes must not starve the clients."""
+    for process in stage.nodes.processes.values():
+        os.kill(process.pid, signal.SIGSTOP)
+    time.sleep(stage.ttl / 3)
+    for process in stage.nodes.processes.values():
+        os.kill(process.pid, signal.SIGCONT)
     yield
 
 
@@ -54,7 +66,7 @@ def overloaded(stage, seconds):
 
 # The most that a phase may bring for each renewal that is due: renewals in the log, and new streams or connections.
 # A phase cuts a period in two at each end, and that explains the 5 %.
-LIMITS = {healthy: (1.05, 0), slow: (2, 1), overloaded: (2, 1)}
+LIMITS = {healthy: (1.05, 0), paused: (2, 1), slow: (2, 1), overloaded: (2, 1)}
 
 
 def counts(stage):
@@ -102,7 +114,7 @@ def play(options, way):
             if renewals < due / 2:
                 failures.append(f"the {phase.__name__} cluster has counted too few renewals")
             # A loss may come late, and the clients forget the slow round trips.
-            time.sleep(0 if phase is healthy else stage.ttl)
+            time.sleep(0 if phase in (healthy, paused) else stage.ttl)
             phases.append([f"{way}, {phase.__name__}", due, renewals, streams, dials, sum(job.has_failed for job in holders)])
         if lost := stage.total(stage.nodes.ids, "latchd_peer_links_lost_total") - links_lost:
             failures.append(f"the nodes have lost {lost} links")

@@ -69,3 +69,19 @@ func (r *race) due(end Instant) Instant {
 	}
 	return r.last + gap
 }
+
+// Turns spaces out the further tries of one process, by the lag of its timers. A starved process would
+// otherwise only make handshakes, and read its answers too late.
+type Turns struct{ next Instant }
+
+// Take returns 0 if a try may be sent, and else the time to wait. The try was first due at due, and its
+// last timer was set for planned.
+func (t *Turns) Take(at, due, planned Instant, ttl time.Duration) time.Duration {
+	longest := Least(ttl/100, 100*time.Millisecond)
+	if at < t.next {
+		// The wait grows with the lag, because many short ones would be work too.
+		return Least(at-due, 5*longest)
+	}
+	t.next = at + Least(4*(at-planned), longest)
+	return 0
+}

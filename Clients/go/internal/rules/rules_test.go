@@ -172,3 +172,18 @@ func TestTrailCountsFromTheFirstRequestThatMayHaveHadAnEffect(t *testing.T) {
 	trail.Add(stand(l, 4*s, Never, 0))
 	equal(t, []bool{trail.MayOwn(12*s, 10_011*ms), trail.MayOwn(12*s, 10_012*ms)}, []bool{true, false})
 }
+
+func TestAStarvedProcessSpacesOutItsTries(t *testing.T) {
+	// In one second 500 tries are due, and each timer is late by the lag.
+	for lag, want := range map[time.Duration]int{ms / 10: 500, 5 * ms: 50, s: 10} {
+		turns, sent := Turns{}, 0
+		for due := s; due < 2*s; due += 2 * ms {
+			if wait := turns.Take(due+lag, due, due, 10*s); wait == 0 {
+				sent++
+			} else {
+				equal(t, wait, Least(lag, 500*ms))
+			}
+		}
+		equal(t, sent, want)
+	}
+}

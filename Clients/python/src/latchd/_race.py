@@ -56,3 +56,22 @@ class Race:
         self._credit = _MOST_CREDIT if self.tries == 1 else min(self._credit + 1, _MOST_CREDIT)
         self.tries, self.open = 0, {}
         return True
+
+
+class Turns:
+    """Spaces out the further tries of one process, by the lag of its timers.
+
+    A starved process would otherwise only make handshakes, and read its answers too late.
+    """
+
+    def __init__(self) -> None:
+        self._next = -math.inf
+
+    def take(self, now: float, due: float, planned: float, ttl: float) -> float:
+        """Returns 0 if a try may be sent, and else the time to wait. Its last timer was set for `planned`."""
+        longest = min(ttl / 100, 0.1)
+        if now < self._next:
+            # The wait grows with the lag, because many short ones would be work too.
+            return min(now - due, 5 * longest)
+        self._next = now + min(4 * (now - planned), longest)
+        return 0

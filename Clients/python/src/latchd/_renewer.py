@@ -32,6 +32,7 @@ class Renewer:
         self._counts: collections.Counter[str] = collections.Counter()
         self._firsts: dict[str, float] = {}
         self._newest = 0.0
+        self._yields_until = 0.0
         self._change: asyncio.Future[None] = self._loop.create_future()
 
     def long_stream(self) -> Stream:
@@ -42,11 +43,13 @@ class Renewer:
 
     async def step(self) -> None:
         """Sends a try that is due, or waits for a second at most."""
-        if (left := self._lease.rules.renew_at - now()) <= 0:
-            if not self._race.open or self._loop.admit_try():
+        moment, due = now(), self._lease.rules.renew_at
+        planned = max(due, self._yields_until) if self._race.open else due
+        if (left := planned - moment) <= 0:
+            if not self._race.open or not (wait := self._loop.turns.take(moment, due, planned, self._lease.ttl)):
                 return self._send(self._choose())
-            # The wait grows with the lag, because many short ones would be work too.
-            left = -left * (1 + chance())
+            left = wait * (1 + chance())
+            self._yields_until = moment + left
         self._change = self._loop.create_future()
         await asyncio.wait([self._change], timeout=min(left, 1))
 

@@ -21,6 +21,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any, Protocol, TypeVar
 
 from ._hosts import Bell, Log, check_host, native, start_thread
+from ._race import Turns
 from ._way import Way
 
 T = TypeVar("T")
@@ -72,8 +73,7 @@ class Loop(asyncio.SelectorEventLoop):
         self.renewals, self.answers, self.releases, self.calls, self.writes = lanes = [Lane() for _ in range(5)]
         self._lanes = {id(lane.context): lane for lane in lanes}
         self._woken: dict[asyncio.AbstractEventLoop, list[asyncio.Future[None]]] = {}
-        self.way = Way(now)
-        self._has_tried = False
+        self.way, self.turns = Way(now), Turns()
         super().__init__(_selector(self.way))
         self.set_debug(False)
         self._dummy = asyncio.Handle(print, (), self)
@@ -94,11 +94,6 @@ class Loop(asyncio.SelectorEventLoop):
     def defer(self, lane: Lane, callback: Callable[..., object], *arguments: object) -> None:
         lane.backlog.append((callback, arguments))
 
-    def admit_try(self) -> bool:
-        """Allows one further try in each turn. A starved process must read its answers before it makes handshakes."""
-        has_tried, self._has_tried = self._has_tried, True
-        return not has_tried
-
     def wake(self, waiter: asyncio.Future[None]) -> None:
         """Fulfils a future of a caller's loop. Those of one turn wake that loop once."""
         if not self._woken:
@@ -112,7 +107,6 @@ class Loop(asyncio.SelectorEventLoop):
 
     def _run_once(self) -> None:
         """The lanes follow the sockets and timers within one turn, because each turn costs a system call."""
-        self._has_tried = False
         super()._run_once()  # type: ignore[misc]
         for lane in self._lanes.values():
             if lane.backlog:

@@ -11,6 +11,7 @@ import grpc
 import latchd
 from harness import PATIENCE, Relay, until
 from harness.scripted import Node, holding, refuse, wire
+from latchd._race import Turns
 from latchd._renewer import Renewer
 from latchd._runtime import Loop
 from patient import RENEWED
@@ -123,6 +124,15 @@ class Races(unittest.TestCase):
         peers, self.node.on_acquire = collections.Counter(), answer
         asyncio.run(crowd())
         self.assertLess(len(peers), 12)
+
+
+class Starved(unittest.TestCase):
+    def test_tries_are_spaced_out_by_the_lag(self):
+        """In one second 512 tries are due, and each timer is late."""
+        for lag, sent in (2**-13, 512), (2**-8, 64), (1, 10):
+            turns, dues = Turns(), [number / 512 for number in range(512)]
+            waits = collections.Counter(turns.take(due + lag, due, due, 10) for due in dues)
+            self.assertEqual((waits[0], waits[min(lag, 0.5)]), (sent, 512 - sent))
 
 
 if __name__ == "__main__":
