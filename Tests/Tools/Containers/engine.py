@@ -1,6 +1,8 @@
 """A container engine for the tests of this folder: the running one, or else a temporary podman."""
 import os, resource, subprocess, sys, tempfile, time
 
+from harness import until
+
 ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", ".."))
 HELPERS = "/usr/lib/podman"
 # A bridge takes the lowest MAC address of its ports, unless it has one of its own. Debian 12's netavark gives it none.
@@ -62,6 +64,9 @@ class Engine:
             self.service.wait()
             # This also unmounts folders, and removes layers that belong to other users.
             docker("system", "reset", "--force", may_fail=True)
+            # Podman's monitors clean up minutes after an exec, which would fill the folder again.
+            until("the end of podman's monitors", 30,
+                  lambda: run("pkill", "-KILL", "-f", f"{self.folder}/", may_fail=True) is None)
         else:
             docker("image", "rm", "--force", *reversed(self.images), may_fail=True)
         run("rm", "-rf", self.folder)
