@@ -196,6 +196,19 @@ let package = Package(
         .executableTarget(
             name: "latchsim", dependencies: ["RaftSimulation"], path: "Tests/Tools/latchsim",
             swiftSettings: strict),
+        .target(
+            name: "Stage",
+            dependencies: [
+                "LatchNode", "PeerTransport", "RaftCore", "RaftStorage", "Sockets", nioCore,
+                logging,
+            ],
+            path: "Tests/Support/Stage", swiftSettings: strict),
+        .executableTarget(
+            name: "latchcount",
+            dependencies: [
+                "Stage", "LatchService", "StatusSite", product("NIOEmbedded", "swift-nio"),
+            ],
+            path: "Tests/Tools/Bench/latchcount", swiftSettings: strict),
         .executableTarget(
             name: "latchbench", dependencies: ["LatchClient"], path: "Tests/Tools/Bench/latchbench",
             swiftSettings: strict),

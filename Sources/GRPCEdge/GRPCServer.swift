@@ -118,6 +118,11 @@ package final class GRPCServer: Sendable {
             }
     }
 
+    /// Serves a channel that no listener has accepted, such as one in memory. Call it on its loop.
+    package func serve(_ channel: any Channel) throws {
+        try Self.configure(channel, shared, shards)
+    }
+
     /// Sets up a newly accepted channel. NIO closes the channel if this throws.
     private static func configure(
         _ channel: any Channel, _ shared: EdgeShared, _ shards: [ObjectIdentifier: ConnectionShard]
