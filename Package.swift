@@ -99,9 +99,7 @@ let package = Package(
             name: "LatchNode",
             dependencies: [
                 "Meters", "BinaryCoding", "RaftCore", "LatchMachine", "RaftStorage",
-                "PeerTransport",
-                "Sockets",
-                nioCore, nioPosix, logging, deque, heap,
+                "PeerTransport", "Sockets", nioCore, nioPosix, logging, deque, heap,
             ],
             swiftSettings: strict),
         .target(
@@ -129,8 +127,7 @@ let package = Package(
             name: "StatusSite",
             dependencies: [
                 "Meters", "LatchNode", "GRPCEdge", "LatchMachine", "RaftCore", "Sockets", nioCore,
-                nioPosix,
-                nioHTTP1,
+                nioPosix, nioHTTP1,
             ],
             resources: [
                 .embedInCode("Page/index.html"), .embedInCode("Page/page.css"),
@@ -147,8 +144,7 @@ let package = Package(
             name: "LatchClient",
             dependencies: [
                 "LatchAPI", "Sockets", grpcCore, grpcProtobuf, protobuf, nioCore, nioPosix,
-                nioHTTP2, logging, heap,
-                product("ServiceLifecycle", "swift-service-lifecycle"),
+                nioHTTP2, logging, heap, product("ServiceLifecycle", "swift-service-lifecycle"),
             ],
             swiftSettings: strict),
         .target(name: "CProgram"),
@@ -169,8 +165,8 @@ let package = Package(
             dependencies: [
                 "RaftCore", "RaftStorage", "PeerTransport", "LatchMachine", "LatchNode",
                 "LatchService", "EtcdService", "GRPCEdge", "StatusSite", "Sockets", "Files",
-                "CProgram", arguments, logging, nioCore, nioPosix,
-                product("Yams", "Yams"), product("ServiceLifecycle", "swift-service-lifecycle"),
+                "CProgram", arguments, logging, nioCore, nioPosix, product("Yams", "Yams"),
+                product("ServiceLifecycle", "swift-service-lifecycle"),
                 product("UnixSignals", "swift-service-lifecycle"),
             ],
             swiftSettings: strict),
@@ -188,20 +184,15 @@ let package = Package(
         .target(
             name: "RaftSimulation",
             dependencies: [
-                "MachineModel",
-                "HistoryChecker", "BinaryCoding", "RaftCore", "LatchMachine", "LatchNode",
-                "RaftStorage", "PeerTransport", "Sockets", nioCore, logging,
+                "MachineModel", "HistoryChecker", "BinaryCoding", "RaftCore", "LatchMachine",
+                "LatchNode", "RaftStorage", "PeerTransport", "Sockets", nioCore, logging,
             ],
             path: "Tests/Support/RaftSimulation", swiftSettings: strict),
         .executableTarget(
             name: "latchsim", dependencies: ["RaftSimulation"], path: "Tests/Tools/latchsim",
             swiftSettings: strict),
         .target(
-            name: "Stage",
-            dependencies: [
-                "LatchNode", "PeerTransport", "RaftCore", "RaftStorage", "Sockets", nioCore,
-                logging,
-            ],
+            name: "Stage", dependencies: ["LatchNode"],
             path: "Tests/Support/Stage", swiftSettings: strict),
         .executableTarget(
             name: "latchcount",
@@ -233,8 +224,8 @@ let package = Package(
         .target(
             name: "Chaos",
             dependencies: [
-                "ClusterHarness", "HistoryChecker", "SeededRandom", "AtomixAPI",
-                "LatchAPI", "LatchClient", "Sockets", grpcCore, protobuf,
+                "ClusterHarness", "HistoryChecker", "SeededRandom", "AtomixAPI", "LatchAPI",
+                "LatchClient", "Sockets", grpcCore, protobuf,
             ],
             path: "Tests/Tools/Chaos/Kit", swiftSettings: strict),
         .executableTarget(
@@ -279,16 +270,14 @@ let package = Package(
             name: "SocketsTests",
             dependencies: [
                 "Files", "CertificateAuthority", "Sockets", "COpenSSL", "LocalMachine", nioCore,
-                nioPosix,
-                product("NIOEmbedded", "swift-nio"),
+                nioPosix, product("NIOEmbedded", "swift-nio"),
             ],
             swiftSettings: strict),
         .testTarget(
             name: "PeerTransportTests",
             dependencies: [
                 "Meters", "CertificateAuthority", "PeerTransport", "RaftCore", "BinaryCoding",
-                "Sockets", "SeededRandom",
-                "LocalMachine", nioCore, nioPosix,
+                "Sockets", "SeededRandom", "LocalMachine", nioCore, nioPosix,
             ],
             swiftSettings: strict),
         .testTarget(
@@ -301,11 +290,10 @@ let package = Package(
         .testTarget(
             name: "FuzzCorpusTests",
             dependencies: [
-                "CertificateAuthority", "BinaryCoding", "RaftCore", "LatchMachine", "RaftStorage",
-                "PeerTransport",
-                "LatchNode", "GRPCEdge", "AtomixAPI", "LatchAPI", "LatchService", "latchd",
-                "EtcdService", "SeededRandom", "Sockets", nioCore, protobuf, logging,
-                product("NIOEmbedded", "swift-nio"),
+                "Stage", "CertificateAuthority", "BinaryCoding", "RaftCore", "LatchMachine",
+                "RaftStorage", "PeerTransport", "LatchNode", "GRPCEdge", "AtomixAPI", "LatchAPI",
+                "LatchService", "latchd", "EtcdService", "SeededRandom", "Sockets", nioCore,
+                protobuf, logging, product("NIOEmbedded", "swift-nio"),
             ],
             swiftSettings: strict),
         .testTarget(
@@ -315,7 +303,7 @@ let package = Package(
         .testTarget(
             name: "LatchNodeTests",
             dependencies: [
-                "LatchNode", "LatchMachine", "BinaryCoding", "PeerTransport", "RaftCore",
+                "Stage", "LatchNode", "LatchMachine", "BinaryCoding", "PeerTransport", "RaftCore",
                 "RaftStorage", "SeededRandom", "CMalloc", "Sockets", "Meters", nioCore, logging,
                 product("NIOEmbedded", "swift-nio"),
             ],
@@ -324,25 +312,23 @@ let package = Package(
             name: "LatchServiceTests",
             dependencies: [
                 "LatchService", "AtomixAPI", "LatchAPI", "LatchMachine", "LatchNode", "GRPCEdge",
-                nioCore,
-                protobuf, product("NIOEmbedded", "swift-nio"),
+                nioCore, protobuf, product("NIOEmbedded", "swift-nio"),
             ],
             swiftSettings: strict),
         .testTarget(
             name: "EtcdServiceTests",
             dependencies: [
-                "EtcdService", "GRPCEdge", "LatchNode", "LatchMachine", "PeerTransport", "RaftCore",
-                "RaftStorage", "Sockets", "FaultyDisk", "SeededRandom", nioCore, protobuf, logging,
-                product("NIOEmbedded", "swift-nio"),
+                "Stage", "EtcdService", "GRPCEdge", "LatchNode", "LatchMachine", "PeerTransport",
+                "RaftCore", "RaftStorage", "Sockets", "FaultyDisk", "SeededRandom", nioCore,
+                protobuf, logging, product("NIOEmbedded", "swift-nio"),
             ],
             swiftSettings: strict),
         .testTarget(
             name: "StatusSiteTests",
             dependencies: [
-                "Meters", "CertificateAuthority", "StatusSite", "GRPCEdge", "LatchNode",
-                "LatchMachine", "PeerTransport", "RaftCore",
-                "RaftStorage", "Sockets", "LocalMachine", nioCore, nioPosix, logging,
-                product("Yams", "Yams"),
+                "Stage", "Meters", "CertificateAuthority", "StatusSite", "GRPCEdge", "LatchNode",
+                "LatchMachine", "PeerTransport", "RaftCore", "RaftStorage", "Sockets",
+                "LocalMachine", nioCore, nioPosix, logging, product("Yams", "Yams"),
             ],
             swiftSettings: strict),
         .testTarget(
@@ -357,8 +343,7 @@ let package = Package(
             name: "LatchctlTests",
             dependencies: [
                 "ConsoleOutput", "latchctl", "CommandGuard", "LatchClient", "LatchAPI",
-                "LocalMachine", protobuf,
-                arguments,
+                "LocalMachine", protobuf, arguments,
             ],
             swiftSettings: strict),
         .testTarget(
@@ -366,26 +351,25 @@ let package = Package(
             dependencies: [
                 "ConsoleOutput", "LatchAPI", "LatchClient", "latchctl", "CommandGuard",
                 "SeededRandom", "GRPCEdge", "LocalMachine", "ClusterHarness",
-                "CertificateAuthority", "Sockets",
-                arguments, grpcCore, logging, nioCore, nioPosix, protobuf,
+                "CertificateAuthority", "Sockets", arguments, grpcCore, logging, nioCore, nioPosix,
+                protobuf,
             ],
             swiftSettings: strict),
         .testTarget(
             name: "LatchdTests",
             dependencies: [
-                "CertificateAuthority", "latchd", "LatchNode", "PeerTransport", "RaftCore",
-                "RaftStorage", "Sockets",
-                "SeededRandom", "LocalMachine", arguments, logging, nioCore, nioPosix,
-                product("NIOEmbedded", "swift-nio"),
+                "Stage", "CertificateAuthority", "latchd", "LatchNode", "PeerTransport", "RaftCore",
+                "RaftStorage", "Sockets", "SeededRandom", "LocalMachine", arguments, logging,
+                nioCore, nioPosix, product("NIOEmbedded", "swift-nio"),
             ],
             swiftSettings: strict),
         .testTarget(
             name: "ClusterTests",
             dependencies: [
                 "Files", "CertificateAuthority", "ClusterHarness", "Chaos", "LocalMachine",
-                "SeededRandom", "LatchClient",
-                "CommandGuard", "AtomixAPI", "LatchAPI", "Sockets", grpcCore, protobuf, arguments,
-                logging, nioCore, nioPosix, product("ServiceLifecycle", "swift-service-lifecycle"),
+                "SeededRandom", "LatchClient", "CommandGuard", "AtomixAPI", "LatchAPI", "Sockets",
+                grpcCore, protobuf, arguments, logging, nioCore, nioPosix,
+                product("ServiceLifecycle", "swift-service-lifecycle"),
                 // They are run, not imported.
                 "latchd", "latchctl",
             ],
@@ -393,8 +377,8 @@ let package = Package(
         .testTarget(
             name: "ChaosTests",
             dependencies: [
-                "Chaos", "ClusterHarness", "LatchClient", "SeededRandom", "HistoryChecker",
-                nioCore, nioPosix,
+                "Chaos", "ClusterHarness", "LatchClient", "SeededRandom", "HistoryChecker", nioCore,
+                nioPosix,
             ],
             swiftSettings: strict),
         .testTarget(name: "StructureTests", swiftSettings: strict),

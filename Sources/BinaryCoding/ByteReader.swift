@@ -152,9 +152,10 @@ package struct ByteReader {
             throw .tooLong(field: "\(field)", length: UInt64(length), limit: limit)
         }
         let raw = try readRaw(count: Int(length), field)
+        if raw.isEmpty { return "" }
         // Bytes that are not UTF-8 are replaced, so the text then differs.
         var text = String(decoding: raw, as: UTF8.self)
-        guard text.withUTF8({ $0.elementsEqual(raw) }) else {
+        guard raw.reduce(0, |) < 0x80 || text.withUTF8({ $0.elementsEqual(raw) }) else {
             throw .invalid(field: "\(field)", reason: "the bytes are not UTF-8")
         }
         return text

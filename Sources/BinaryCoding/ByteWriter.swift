@@ -65,6 +65,6 @@ package struct ByteWriter: Sendable {
     package mutating func write(_ text: String) {
         let utf8 = text.utf8
         write(UInt32(utf8.count))
-        bytes.append(contentsOf: utf8)
+        if !utf8.isEmpty { bytes.append(contentsOf: utf8) }
     }
 }

@@ -7,11 +7,13 @@ package struct FramedMessage: Sendable {
 
     /// Copies `message` and puts the prefix before it.
     package init(prefixing message: [UInt8]) {
-        var framed: [UInt8] = []
-        framed.reserveCapacity(message.count &+ Self.prefixBytes)
-        framed.append(contentsOf: [0, 0, 0, 0, 0])
-        framed.append(contentsOf: message)
-        self.init(framed: framed)
+        bytes = []
+        bytes.reserveCapacity(message.count &+ Self.prefixBytes)
+        bytes.append(0)
+        for shift in [24, 16, 8, 0] {
+            bytes.append(UInt8(truncatingIfNeeded: message.count >> shift))
+        }
+        bytes.append(contentsOf: message)
     }
 
     /// Takes bytes that start with five reserved bytes, and writes the prefix there. This copies

@@ -3,7 +3,7 @@ import Sockets
 /// One method of a service, registered by its path "/package.Service/Method".
 ///
 /// One "*" in the path stands for any text. The first method that fits a path gets the call.
-package struct Method: Sendable {
+package final class Method: Sendable {
     /// The number of messages in each direction.
     package enum Kind: Sendable {
         /// One message each way.
@@ -91,7 +91,11 @@ package struct Method: Sendable {
     /// Returns whether this method handles calls to `path`.
     func answers(_ path: UnsafeBufferPointer<UInt8>) -> Bool {
         guard let wildcard else {
-            return pathBytes.count == path.count && pathBytes.elementsEqual(path)
+            // The paths of a service differ at their ends.
+            return pathBytes.count == path.count && pathBytes.last == path.last
+                && pathBytes.withUnsafeBufferPointer { own in
+                    own.indices.reduce(0) { $0 | (own[$1] ^ path[$1]) } == 0
+                }
         }
         let tail = pathBytes[(wildcard + 1)...]
         return path.count >= wildcard + tail.count

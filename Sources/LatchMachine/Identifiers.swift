@@ -12,13 +12,14 @@ package struct PrimitiveName: Hashable, Comparable, Sendable, CustomStringConver
         self.name = name
     }
 
+    @_effects(readonly) @inline(never)
     package static func == (left: Self, right: Self) -> Bool {
         left.name.hasSameBytes(as: right.name) && left.namespace.hasSameBytes(as: right.namespace)
     }
 
     package func hash(into hasher: inout Hasher) {
         namespace.hashBytes(into: &hasher)
-        name.hashBytes(into: &hasher)
+        name.withBytes { hasher.combine(bytes: $0) }
     }
 
     /// Compares the UTF-8 bytes, namespace first. The order is the same in every locale.

@@ -62,21 +62,26 @@ package struct LatchMachine: Sendable {
         state.digest.write(index)
         state.digest.write(record)
         let lackedKeyHistory = lacksKeyHistory
-        state.layout = max(state.layout, record.command.layout)
+        state.layout = max(state.layout, record.envelope.layout)
         if lackedKeyHistory { dropKeyHistory(through: index - 1) }
 
+        let envelope: CommandEnvelope = record.envelope
+        var command: Command = envelope.command
+        if let caller = envelope.caller { command = hidingSessions(in: command, from: caller) }
         var step = Step(
             index: index, raftTerm: raftTerm, wallTimeMilliseconds: record.wallTimeMilliseconds,
-            level: state.level)
+            level: state.level, caller: envelope.caller ?? "", slot: envelope.slot,
+            isPortioned: envelope.isPortioned)
         swap(&step.outcomes, &outcomes)
         let first = step.outcomes.count
-        let answer = perform(record.command, &step)
+        let answer = perform(command, &step)
         if step.finishesGroups { finishGroups(&step) }
         for position in first..<step.outcomes.count {
             state.digest.write(step.outcomes[position])
         }
         state.digest.write(.answer(answer))
         for name in step.changed { step.outcomes.append(.changed(name)) }
+        if let name = step.lastChanged.take() { step.outcomes.append(.changed(name)) }
         step.outcomes.append(.answer(answer))
         swap(&step.outcomes, &outcomes)
         return step.deleted
@@ -90,8 +95,9 @@ package struct LatchMachine: Sendable {
         /// See ``ReplicatedState/level``.
         let level: UInt8
         var outcomes: [Outcome] = []
-        /// The latches whose view this entry has changed.
+        /// The latches whose view this entry has changed. Most change one, which needs no array.
         var changed: [PrimitiveName] = []
+        var lastChanged: PrimitiveName?
         var deleted: [DeletedLatch] = []
         /// The name of the caller; empty if it does not matter.
         var caller = ""
@@ -109,7 +115,8 @@ package struct LatchMachine: Sendable {
 
         /// Notes a change. One entry mostly changes its latches one after the other.
         mutating func latchChanged(_ name: PrimitiveName) {
-            if changed.last != name { changed.append(name) }
+            if let lastChanged, lastChanged != name { changed.append(lastChanged) }
+            lastChanged = name
         }
     }
 
@@ -148,12 +155,6 @@ package struct LatchMachine: Sendable {
             return release(key, exitStatus: exitStatus, &step)
         case .keyed(let command):
             return .keyed(perform(keys: command, &step), revision: revision)
-        case .inSlot(let slot, let command):
-            step.slot = slot
-            return perform(command, &step)
-        case .inPortions(let command):
-            step.isPortioned = true
-            return perform(command, &step)
         case .sweep:
             sweep(&step)
             return .done
@@ -185,9 +186,6 @@ package struct LatchMachine: Sendable {
                 added: added, removed: removed, by: step.caller,
                 wallTimeMilliseconds: step.wallTimeMilliseconds)
             return state.access.apply(change, replacing: revision).map { .refused($0) } ?? .done
-        case .by(let caller, let command):
-            step.caller = caller
-            return perform(hidingSessions(in: command, from: caller), &step)
         }
     }
 

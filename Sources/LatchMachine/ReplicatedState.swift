@@ -90,13 +90,7 @@ struct ReplicatedState: Sendable {
     mutating func change<Result>(
         _ name: PrimitiveName, _ body: (inout Primitive) -> Result
     ) -> Result? {
-        var gained = 0
-        defer { holders += gained }
-        return primitives.update(name) { box in
-            let before = box.value.queue.holderCount
-            defer { gained = box.value.queue.holderCount - before }
-            return body(&box.value)
-        }
+        primitives.change(name, holders: &holders, body)
     }
 
     /// Adds a session. Returns false if its id was taken.
@@ -126,5 +120,19 @@ struct ReplicatedState: Sendable {
     func session(_ id: SessionID, of primitive: PrimitiveName) -> Session? {
         guard let session = sessions[id], session.primitive == primitive else { return nil }
         return session
+    }
+}
+
+extension SortedTable<PrimitiveName, Boxed<Primitive>> {
+    /// Like ``ReplicatedState/change(_:_:)``, for a change that reads other parts of the state.
+    mutating func change<Result>(
+        _ name: PrimitiveName, holders: inout Int, _ body: (inout Primitive) -> Result
+    ) -> Result? {
+        func counting(_ latch: inout Primitive) -> Result {
+            holders -= latch.queue.holderCount
+            defer { holders += latch.queue.holderCount }
+            return body(&latch)
+        }
+        return update(name) { counting(&$0.value) }
     }
 }

@@ -5,7 +5,6 @@ package import PeerTransport
 package import RaftCore
 package import RaftStorage
 package import Sockets
-import Synchronization
 
 /// One node. It alone owns its `Raft` and its `LatchMachine`.
 ///
@@ -20,54 +19,30 @@ package final class LatchNode: @unchecked Sendable {
     let transport: any PeerLinks
     package let runInBackground: BackgroundRunner
     let inbox: Inbox
-    let room: RequestRoom
-    let viewBacklog: Backlog
-    let listBacklog: Backlog
     let publication: StatusPublication
-    package let beacon: Beacon = Beacon()
-    /// The moment from which the next refusal for a limit may get a log line.
-    let nextLimitReport: Atomic<UInt64> = Atomic(0)
-    let publishedAccess: Mutex<(rules: AccessRules, areKnown: Bool)>
 
-    // Everything below is used on `loop` only.
+    // Everything below is used on `loop` only. A request passes the first five in their order.
+    let gate: Gate
+    let requests: OpenRequests
     package internal(set) var raft: Raft
     package internal(set) var machine: LatchMachine
+    var watchers: Watchers
+
     var effects = Effects()
     var outbox = Outbox()
-    var tuning: NodeTuning
-    var file: FileStatus
-    var arrivals = Arrivals()
+    var peers: Peers
     var proposals: ProposalQueue = ProposalQueue()
-    var envelopesAfterPersist: [(id: PersistID, envelopes: [Envelope])] = []
-
-    var calls: CallTable
-    var lateAnswers: LateAnswers = LateAnswers()
-    var reads: ReadTable
-    var watchers: Watchers
-    var largeRequests: LargeRequests = LargeRequests()
-    var gate = AccessGate()
-    /// Draws the ids that no other cluster may give out.
-    var ids: SeededGenerator
-    /// The rules of `machine`. Swift would copy the whole machine for each look at them there.
-    var rules: RuleTable
     var committed: CommittedLog
     var duties: LeaderDuties
-    var digests: DigestLedger
-    var wishes = MemberWishes()
-    var introductions = Introductions()
-    var rivalWatch: RivalWatch = RivalWatch()
-    /// The members to which the links go, and whether their configuration was committed.
-    var linked: (configuration: ClusterConfiguration, isCommitted: Bool)?
+    /// Draws the ids that no other cluster may give out.
+    var ids: SeededGenerator
 
+    var tuning: NodeTuning
     var leadership = Leadership()
-    var route = LeaderRoute()
     var life: Life
     var schedule = TurnSchedule()
     var meters = NodeMeters()
     var slowTurns: SlowTurns = SlowTurns()
-    var elections: Elections
-    /// The last entry that the node had at its start.
-    package let lastOldIndex: UInt64
     var watch: ProblemWatch = ProblemWatch()
     /// Optional. Set it before the start.
     package var turnObserver: (any TurnObserver)?
@@ -114,47 +89,36 @@ package final class LatchNode: @unchecked Sendable {
         } else {
             machine = LatchMachine(limits: settings.limits)
         }
-        publishedAccess = Mutex((machine.access, false))
-        rules = machine.access.table
+        gate = Gate(machine.access, settings, loop: loop, logger: logger)
         // The clock is read after the snapshot is decoded. Otherwise the election timeout would be
         // over at the start, on all nodes at once, and they would split their votes.
         let now = Instant(loop.now)
         let cluster = ClusterConfiguration(voters: settings.members.map(\.id))
         self.settings = settings
         tuning = settings.tuning
-        file = FileStatus(readAt: now)
         self.storage = disk
         self.runInBackground = runInBackground
         self.loop = loop
         self.logger = logger
-        inbox = Inbox(capacity: settings.tuning.maximumPendingCalls)
-        room = RequestRoom(settings.thresholds)
-        viewBacklog = Backlog(room: settings.thresholds.deliveriesUnderWay)
-        listBacklog = Backlog(room: settings.thresholds.deliveriesUnderWay)
+        inbox = Inbox(
+            capacity: settings.tuning.maximumPendingCalls, thresholds: settings.thresholds)
         raft = try Raft(
             id: settings.server, configuration: cluster, settings: settings.raft, seed: seed,
             restoring: recovered,
             at: now)
         var numbers = SeededGenerator(seed: ~seed)
-        calls = CallTable(
-            firstNumber: numbers.next(), thresholds: settings.thresholds,
-            level: settings.levelOfCommand)
-        reads = ReadTable(
-            firstNumber: numbers.next(),
-            patienceMilliseconds: settings.raft.electionTimeoutMilliseconds.lowerBound)
+        requests = OpenRequests(settings, numbers: &numbers)
         ids = SeededGenerator(seed: numbers.next())
         watchers = Watchers(
-            keys: KeyWatches(room: settings.keyEffortAtOnce, few: settings.thresholds.fewWatches))
+            keys: KeyWatches(room: settings.keyEffortAtOnce, few: settings.thresholds.fewWatches),
+            viewBacklog: Backlog(room: settings.thresholds.deliveriesUnderWay))
         duties = LeaderDuties(
             LogClock(
                 maximumStepMilliseconds: settings.raft.electionTimeoutMilliseconds.lowerBound),
             firstCommand: .leaderElected(graceMilliseconds: settings.tuning.graceMilliseconds))
-        digests = DigestLedger(server: settings.server)
-        introductions.note(settings.introduction)
-        committed = CommittedLog(after: recovered.snapshot)
-        elections = Elections(behind: recovered)
-        lastOldIndex =
-            (recovered.entries.last?.index ?? recovered.snapshot?.lastIncludedIndex)?.rawValue ?? 0
+        peers = Peers(digests: DigestLedger(server: settings.server))
+        peers.introductions.note(settings.introduction)
+        committed = CommittedLog(after: recovered)
         publication = StatusPublication(
             NodeStatus(
                 raft: raft.status, sessions: machine.sessionCount, leases: machine.leaseCount,
@@ -164,7 +128,7 @@ package final class LatchNode: @unchecked Sendable {
                 digest: machine.digest, uptimeMilliseconds: 0, connectedPeers: [],
                 readiness: .notReady, moment: now, members: settings.members,
                 tuning: settings.tuning, file: FileStatus(readAt: now)))
-        life = Life(onHalt: onHalt)
+        life = Life(onHalt: onHalt, file: FileStatus(readAt: now))
         let relay = PeerEventRelay()
         transport = links { relay.node?.handle($0) }
         relay.node = self
@@ -179,37 +143,39 @@ package final class LatchNode: @unchecked Sendable {
 
     /// Takes one call. The node completes its sink exactly once, on the sink's own loop.
     package func submit(_ request: NodeRequest, from caller: Caller) {
-        guard let request = room.admit(request) else {
-            let text = "this node has \(room.capacity) bytes of large requests waiting"
-            return refuse(request, .overloaded(text))
+        guard let request = inbox.room.admit(request) else {
+            let text = "this node has \(inbox.room.capacity) bytes of large requests waiting"
+            return request.refuse(.overloaded(text))
         }
         switch inbox.offer(Submission(request: request, caller: caller)) {
         case .wake: wake()
         case .taken: break
         case .full(let capacity):
-            refuse(
-                request, .overloaded("this node has \(counted(capacity, "call", "calls")) waiting"))
-        case .closed: refuse(request, .shuttingDown)
+            request.refuse(
+                .overloaded("this node has \(counted(capacity, "call", "calls")) waiting"))
+        case .closed: request.refuse(.shuttingDown)
         }
     }
 
-    func refuse(_ request: NodeRequest, _ failure: NodeFailure) {
-        if let sink = request.caller {
-            return sink.loop.execute { sink.complete(.failed(failure)) }
-        }
-        switch request {
-        case .observe(_, _, let sink): sink.loop.execute { sink.end(failure) }
-        case .status(let reply): reply.loop.execute { reply.complete(.failure(failure)) }
-        case .localView(_, let reply): reply.loop.execute { reply.complete(.failure(failure)) }
-        case .localCopy(let reply): reply.loop.execute { reply.complete(.failure(failure)) }
-        case .changeMembers(_, let reply): reply.loop.execute { reply.complete(.failure(failure)) }
-        case .command, .join, .renew, .read, .subscribe, .cancel, .keyed: break
-        }
-    }
+    package var beacon: Beacon { publication.beacon }
 
     func wake() {
         loop.execute { [self] in turnUnlessResting() }
     }
+
+    // MARK: Questions without a copy
+
+    /// Asks the machine in its place. Swift would copy it for a question that only borrows it.
+    @inline(__always)
+    func ask<Value>(_ question: (inout LatchMachine) -> Value) -> Value { question(&machine) }
+
+    @inline(__always)
+    func askRaft<Value>(_ question: (inout Raft) -> Value) -> Value { question(&raft) }
+
+    var lastApplied: UInt64 { ask { $0.lastApplied } }
+    var configuration: ClusterConfiguration { askRaft { $0.configuration } }
+    var isTransferring: Bool { askRaft { $0.isTransferring } }
+    var isReadyToServe: Bool { askRaft { $0.isReadyToServe } }
 
     // MARK: The turn
 
@@ -284,9 +250,10 @@ package final class LatchNode: @unchecked Sendable {
             next = min(next, now.advanced(byMilliseconds: StatusPublication.interval))
         }
         schedule.wake(at: next, on: loop, now: now) { [self] in turnUnlessResting() }
-        if calls.renewals.due != nil { inbox.collectRenewals() }
+        if requests.calls.renewals.due != nil { inbox.collectRenewals() }
         let awaitsDisk =
-            raft.role != .leader || !envelopesAfterPersist.isEmpty || raft.awaitsOwnDisk
+            raft.role != .leader || !peers.envelopesAfterPersist.isEmpty
+            || askRaft { $0.awaitsOwnDisk }
         if inbox.awaitDisk(awaitsDisk) { wake() }
         continueRetirement()
         countTurn()
@@ -317,8 +284,10 @@ package final class LatchNode: @unchecked Sendable {
 
     private func handleCompletions(_ contents: Inbox.Contents, at now: Instant) {
         if let (id, moment) = contents.persisted {
-            while let first = envelopesAfterPersist.first, first.id <= id {
-                for envelope in envelopesAfterPersist.removeFirst().envelopes { send(envelope) }
+            while let first = peers.envelopesAfterPersist.first, first.id <= id {
+                for envelope in peers.envelopesAfterPersist.removeFirst().envelopes {
+                    send(envelope)
+                }
             }
             meters.persistEnded(id, at: moment.uptimeNanoseconds)
             raft.step(.persisted(id), at: now, into: &effects)
@@ -332,11 +301,11 @@ package final class LatchNode: @unchecked Sendable {
     }
 
     private func receiveFrames(at now: Instant) {
-        for (frame, server) in arrivals.frames.takeAll() where life.isRunning {
+        for (frame, server) in peers.arrivals.frames.takeAll() where life.isRunning {
             receive(frame, from: server, at: now)
         }
         guard life.isRunning else { return }
-        for input in arrivals.inputs.takeAll() { raft.step(input, at: now, into: &effects) }
+        for input in peers.arrivals.inputs.takeAll() { raft.step(input, at: now, into: &effects) }
     }
 }
 
@@ -344,7 +313,7 @@ extension Instant {
     static let never = Instant(milliseconds: .max)
 
     /// The same moment, from a loop's clock.
-    fileprivate init(_ deadline: NIODeadline) {
+    init(_ deadline: NIODeadline) {
         self.init(milliseconds: deadline.uptimeNanoseconds / 1_000_000)
     }
 }

@@ -143,8 +143,8 @@ package enum WatcherHandle: Sendable {
 
 /// One call of a client.
 package enum NodeRequest: Sendable {
-    /// A command for the log.
-    case command(Command, any ReplySink)
+    /// A command for the log. See ``CommandEnvelope/slot``.
+    case command(Command, slot: Int = 0, any ReplySink)
     /// A command that joins or acquires a latch. Once it is applied, the sink follows the
     /// participant.
     case join(Command, any PlaceSink)
@@ -152,30 +152,45 @@ package enum NodeRequest: Sendable {
     /// node.
     case subscribe(Command, any SubscriberSink)
     /// A keep-alive. The node puts several of them into one entry.
-    case renew(Renewal, any ReplySink)
+    indirect case renew(Renewal, any ReplySink)
     /// A linearizable read.
-    case read(ReadQuery, any ReplySink)
+    indirect case read(ReadQuery, any ReplySink)
     /// The node's current status.
-    case status(Reply<NodeStatus>)
+    indirect case status(Reply<NodeStatus>)
     /// Shows the latch to the sink, first and after every change. The first time comes once this
     /// node has applied the entry at `minimumIndex` and everything that is already committed.
-    case observe(PrimitiveName, minimumIndex: UInt64, any ObserverSink)
+    indirect case observe(PrimitiveName, minimumIndex: UInt64, any ObserverSink)
     /// The watcher's client is gone, or wants no more news.
-    case cancel(WatcherHandle)
+    indirect case cancel(WatcherHandle)
     /// The latch as this node has applied it, at once, even if it is old.
-    case localView(PrimitiveName, Reply<LocalView>)
+    indirect case localView(PrimitiveName, Reply<LocalView>)
     /// The whole state as this node has applied it, at once, even if it is old.
-    case localCopy(Reply<MachineCopy>)
+    indirect case localCopy(Reply<MachineCopy>)
     /// A change of the members. Only the leader fulfils it.
-    case changeMembers(MemberRequest, Reply<MemberAnswer>)
-    case keyed(KeyRequest)
+    indirect case changeMembers(MemberRequest, Reply<MemberAnswer>)
+    indirect case keyed(KeyRequest)
 }
 
 extension NodeRequest {
+    /// Tells the caller at once. Any thread may call this.
+    func refuse(_ failure: NodeFailure) {
+        if let sink = caller {
+            return sink.loop.execute { sink.complete(.failed(failure)) }
+        }
+        switch self {
+        case .observe(_, _, let sink): sink.loop.execute { sink.end(failure) }
+        case .status(let reply): reply.loop.execute { reply.complete(.failure(failure)) }
+        case .localView(_, let reply): reply.loop.execute { reply.complete(.failure(failure)) }
+        case .localCopy(let reply): reply.loop.execute { reply.complete(.failure(failure)) }
+        case .changeMembers(_, let reply): reply.loop.execute { reply.complete(.failure(failure)) }
+        case .command, .join, .renew, .read, .subscribe, .cancel, .keyed: break
+        }
+    }
+
     /// The caller that waits for a decision of the cluster; nil if the node acts by itself.
     var caller: (any ReplySink)? {
         switch self {
-        case .command(_, let sink), .renew(_, let sink), .read(_, let sink): sink
+        case .command(_, _, let sink), .renew(_, let sink), .read(_, let sink): sink
         case .join(_, let sink): sink
         case .subscribe(_, let sink): sink
         case .keyed(let request): request.caller
@@ -213,20 +228,20 @@ package enum NodeResult: Sendable {
     /// A keep-alive was applied. The values are: whether its session is alive, how long it lives
     /// after the renewal (in log time), and its latch right after the renewal. If it is not alive,
     /// the last two are 0 and nil.
-    case renewed(Bool, timeoutMilliseconds: UInt64, LatchView?)
+    indirect case renewed(Bool, timeoutMilliseconds: UInt64, LatchView?)
     /// The answer to the renewal or the read of a lease.
-    case lease(LeaseReport)
+    indirect case lease(LeaseReport)
     /// The answer to a Get: the latch, read at `index`.
-    case latch(LatchState, index: UInt64)
+    indirect case latch(LatchState, index: UInt64)
     case unknownSession
     /// The latch with its ledger, at `index`; nil if it does not exist. Also the answer to a
     /// command whose caller wants to see the latch.
-    case view(LatchView?, index: UInt64)
-    case history(LatchView?, deletedBy: String?)
+    indirect case view(LatchView?, index: UInt64)
+    indirect case history(LatchView?, deletedBy: String?)
     case latches([LatchView], index: UInt64)
     case primitives([PrimitiveName])
-    case access(AccessRules, index: UInt64)
-    case failed(NodeFailure)
+    indirect case access(AccessRules, index: UInt64)
+    indirect case failed(NodeFailure)
 }
 
 /// A latch as one node has applied it.

@@ -90,30 +90,25 @@ package protocol TurnObserver: AnyObject {
 // Only simulations use these.
 extension LatchNode {
     /// Whether commands of the node itself take room among the calls.
-    package var hasOwnCommands: Bool { calls.hasOwnCommands }
+    package var hasOwnCommands: Bool { requests.calls.hasOwnCommands }
 
     /// Whether the node counts no bytes for any call.
-    package var countsNoBytes: Bool { room.isEmpty && calls.bytesInFlight + calls.urgentBytes == 0 }
+    package var countsNoBytes: Bool {
+        inbox.room.isEmpty && requests.calls.bytesInFlight + requests.calls.urgentBytes == 0
+    }
 
     /// Drops all calls without an answer, as the end of the process would. Some refer to the node.
-    package func forgetCalls() { (calls, outbox) = (CallTable(firstNumber: 0), Outbox()) }
+    package func forgetCalls() { (requests.calls, outbox) = (CallTable(firstNumber: 0), Outbox()) }
 }
 
 /// Observes the terms of latches, on the node's loop, for metrics.
 package protocol TermObserver: AnyObject, Sendable {
-    /// Called when this node has applied the entry that began a term.
-    func termBegan(_ record: TermRecord, of name: PrimitiveName)
-    /// Called when this node has applied the entry that ended a term and left the latch without a
-    /// holder.
-    func termEnded(_ record: TermRecord, of name: PrimitiveName)
-    /// Called after `termBegan` if the same entry ended the term before.
-    func termPassedOn(_ record: TermRecord, of name: PrimitiveName, to next: TermRecord)
+    /// Called when this node has applied the entry that began or ended a term.
+    func termChanged(_ change: TermChange)
     /// Called when this node has applied the entry that deleted a latch.
     func latchDeleted(_ deleted: DeletedLatch)
 }
 
 extension TermObserver {
-    package func termEnded(_ record: TermRecord, of name: PrimitiveName) {}
-    package func termPassedOn(_ record: TermRecord, of name: PrimitiveName, to next: TermRecord) {}
     package func latchDeleted(_ deleted: DeletedLatch) {}
 }

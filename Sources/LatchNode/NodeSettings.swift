@@ -13,7 +13,7 @@ package struct NodeSettings: Sendable {
     /// The newest level that this node knows. Only tests change it: they play the next release.
     package var level = ClusterConfiguration.newestLevel
     /// The level that brought a command. Only tests change it, like `level`.
-    package var levelOfCommand: @Sendable (Command) -> UInt8 = { $0.level }
+    package var levelOfCommand: @Sendable (CommandEnvelope) -> UInt8 = { $0.level }
     package var raft = RaftSettings()
     package var tuning = NodeTuning()
     /// The time for which an early command waits for missing request ids of its session (AQ3).

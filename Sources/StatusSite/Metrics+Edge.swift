@@ -6,7 +6,7 @@ extension Metrics {
     static func terms(_ reading: TermMeter.Reading, _ page: inout Exposition) {
         page.counters(
             "latchd_terms_total", "Terms of latches that began, by cause.",
-            Cause.allCases.map { (["cause": $0.word], reading.terms[$0] ?? 0) })
+            Cause.allCases.map { (["cause": $0.word], reading.terms[Int($0.rawValue)]) })
         let ends: [DrainEnd] = [false, true].flatMap { isPreemption in
             [false, true].map { DrainEnd(isForced: $0, isPreemption: isPreemption) }
         }

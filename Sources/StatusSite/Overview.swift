@@ -146,23 +146,22 @@ extension Overview.Event {
     }
 
     init(_ change: TermMeter.Change) {
-        let record = change.record
-        let edge = change.isEnd ? record.ended ?? record.began : record.began
+        let (record, edge) = (change.term, change.term.edge)
         key = "l\(change.number)"
         time = edge.wallTimeMilliseconds
         kind = "latch"
         text =
-            change.isEnd
+            record.isEnd
             ? "no longer holds: it \(edge.cause.ending)"
             : edge.cause == .joined
                 ? "holds: nobody held it" : "holds: the previous holder \(edge.cause.ending)"
-        namespace = change.name.namespace
-        name = change.name.name
+        namespace = record.name.namespace
+        name = record.name.name
         participant = record.holder
         cause = edge.cause.word
         token = "\(record.fencingToken)"
         if record.slot > 0 { slot = record.slot }
-        if !change.isEnd, edge.cause != .joined { gapMs = record.gapMilliseconds }
+        if !record.isEnd, edge.cause != .joined { gapMs = record.gapMilliseconds }
     }
 }
 

@@ -10,20 +10,13 @@ import Sockets
 /// Only the node's loop may use it. A node applies old entries again after a start, so terms of
 /// those entries are not counted.
 package final class TermMeter: TermObserver, @unchecked Sendable {
-    /// One line of the timeline: the beginning of a term, or an end after which the latch is empty.
-    struct Change: Sendable {
-        /// Counts from 1.
-        let number: UInt64
-        let name: PrimitiveName
-        let record: TermRecord
-        /// Whether the term ended and left the latch empty.
-        let isEnd: Bool
-    }
+    /// One line of the timeline. The numbers count from 1.
+    typealias Change = (number: UInt64, term: TermChange)
 
     /// A copy of the collected data.
     struct Reading: Sendable {
-        /// The number of terms, by the cause of their beginning.
-        var terms: [Cause: UInt64] = [:]
+        /// The number of terms, by the number of the cause of their beginning.
+        var terms: [UInt64] = Array(repeating: 0, count: Cause.allCases.count + 1)
         /// The time from the last sign of life of an expired holder to the next grant, in
         /// milliseconds.
         var gaps = Histogram(bounds: Histogram.millisecondBounds)
@@ -37,11 +30,11 @@ package final class TermMeter: TermObserver, @unchecked Sendable {
         /// The newest deleted latches, oldest first. Their numbers count with those of `changes`.
         var deletions: [(number: UInt64, deleted: DeletedLatch)] = []
         var incidents = Incidents()
+        fileprivate var count: UInt64 = 0
     }
 
     private let lastOldIndex: UInt64
     private var reading = Reading()
-    private var count: UInt64 = 0
 
     /// - Parameter lastOldIndex: The last log entry that the node had at its start. A time would
     ///   not work here, because each entry has the wall clock of a different leader.
@@ -49,57 +42,47 @@ package final class TermMeter: TermObserver, @unchecked Sendable {
         self.lastOldIndex = lastOldIndex
     }
 
-    package func termBegan(_ record: TermRecord, of name: PrimitiveName) {
-        append(Change(number: count + 1, name: name, record: record, isEnd: false))
-        guard record.began.index > lastOldIndex else { return }
-        reading.terms[record.began.cause, default: 0] &+= 1
-        switch record.began.cause {
-        case .expired:
-            reading.gaps.record(record.gapMilliseconds)
-        case .evicted, .handedOver:
-            reading.overlaps.record(record.overlapBoundMilliseconds)
-        case .joined, .resigned, .closed, .deleted, .restored:
-            break
-        }
-    }
-
-    package func termEnded(_ record: TermRecord, of name: PrimitiveName) {
-        append(Change(number: count + 1, name: name, record: record, isEnd: true))
-        noteEnd(record, of: name, overlap: 0)
-    }
-
-    package func termPassedOn(_ record: TermRecord, of name: PrimitiveName, to next: TermRecord) {
-        noteEnd(record, of: name, overlap: next.overlapBoundMilliseconds)
-    }
-
-    private func noteEnd(_ record: TermRecord, of name: PrimitiveName, overlap: UInt64) {
-        reading.incidents.note(record, of: name, overlap: overlap)
-        guard let drain = record.drain, record.ended?.index ?? 0 > lastOldIndex else { return }
-        reading.drains[drain, default: 0] &+= 1
+    package func termChanged(_ change: TermChange) {
+        reading.note(change, after: lastOldIndex)
     }
 
     package func latchDeleted(_ deleted: DeletedLatch) {
-        count += 1
+        reading.count += 1
         if reading.deletions.count == Self.deletionsKept { reading.deletions.removeFirst() }
-        reading.deletions.append((count, deleted))
+        reading.deletions.append((reading.count, deleted))
         if let slot = deleted.latch.holders.first?.slot, let last = deleted.ledger(of: slot).last {
             reading.incidents.note(last, of: deleted.latch.name)
         }
     }
 
-    private static let changesKept = 512
     private static let deletionsKept = 128
-
-    private func append(_ change: Change) {
-        count = change.number
-        if reading.changes.count >= Self.changesKept {
-            reading.changes.removeFirst(Self.changesKept / 4)
-        }
-        reading.changes.append(change)
-    }
 
     /// Returns a copy of the collected data, made on the node's loop.
     func read(on loop: any EventLoop) async throws -> Reading {
         try await loop.submit { [self] in reading }.get()
+    }
+}
+
+extension TermMeter.Reading {
+    /// The page shows fewer than half of them.
+    private static let changesKept = 256
+
+    fileprivate mutating func note(_ change: TermChange, after lastOldIndex: UInt64) {
+        let (cause, isNews) = (change.edge.cause, change.edge.index > lastOldIndex)
+        for record in change.unusualEnds {
+            incidents.note(record, of: change.name, overlap: change.overlapBoundMilliseconds)
+            if let drain = record.drain, isNews { drains[drain, default: 0] &+= 1 }
+        }
+        if isNews, !change.isEnd {
+            terms[Int(cause.rawValue)] &+= 1
+            switch cause {
+            case .expired: gaps.record(change.gapMilliseconds)
+            case .evicted, .handedOver: overlaps.record(change.overlapBoundMilliseconds)
+            case .joined, .resigned, .closed, .deleted, .restored: break
+            }
+        }
+        count += 1
+        if changes.count >= Self.changesKept { changes.removeFirst(Self.changesKept / 2) }
+        changes.append((count, change))
     }
 }

@@ -7,6 +7,7 @@ import PeerTransport
 import RaftCore
 import RaftStorage
 import Sockets
+import Stage
 import SwiftProtobuf
 
 @testable import GRPCEdge
@@ -19,7 +20,7 @@ final class EtcdStage {
     let service: EtcdService
     let methods: [Method]
     let links = StageLinks()
-    let disk: PromptDisk
+    let disk: StageDisk
     private let connection: Connection
     private var calls: [EtcdCall] = []
 
@@ -30,7 +31,7 @@ final class EtcdStage {
         _ change: (inout NodeSettings) -> Void = { _ in }
     ) throws {
         try self.init(
-            1, of: count, on: EmbeddedEventLoop(), disk: PromptDisk(), from: .init(), seed: seed,
+            1, of: count, on: EmbeddedEventLoop(), disk: StageDisk(), from: .init(), seed: seed,
             log: log, change)
         for _ in 0..<(count == 1 ? 60 : 20) where node.status.readiness != .ready {
             pass(milliseconds: 50)
@@ -39,26 +40,20 @@ final class EtcdStage {
 
     /// Starts one member, and lets no time pass.
     init(
-        _ number: UInt16, of count: UInt16, on loop: EmbeddedEventLoop, disk: PromptDisk,
+        _ number: UInt16, of count: UInt16, on loop: EmbeddedEventLoop, disk: StageDisk,
         from recovered: PersistentState, seed: UInt64,
         log: any LogHandler = SwiftLogNoOpLogHandler(), _ change: (inout NodeSettings) -> Void
     ) throws {
         self.loop = loop
         self.disk = disk
-        let members = (1...count).map {
-            Member(id: ServerID($0), peer: .loopback(port: 1), client: .loopback(port: 2))
-        }
-        var settings = NodeSettings(server: ServerID(number), members: members)
-        settings.introduction = members[Int(number) - 1]
-        settings.introduction.disk = 6 + UInt64(number)
+        var settings = NodeSettings(member: number, of: count)
+        settings.introduce()
         // Time stands still during a call.
         settings.releasePatienceMilliseconds = 0
         change(&settings)
-        node = try LatchNode(
-            settings: settings, disk: disk, recovered: recovered, loop: loop,
-            seed: seed, logger: Logger(label: "test") { _ in log },
-            runInBackground: { $0() }, onHalt: { preconditionFailure("halted: \($0)") },
-            links: { [links] _ in links })
+        node = try LatchNode.staged(
+            settings, on: loop, disk: disk, links: links, from: recovered, seed: seed,
+            logger: Logger(label: "test") { _ in log })
         service = EtcdService(node: node, life: 99)
         methods = service.methods
         let shared = EdgeShared(
@@ -178,45 +173,4 @@ final class EtcdCall {
                 .joined(separator: " ")
         }
     }
-}
-
-final class PromptDisk: NodeDisk, @unchecked Sendable {
-    var isHung = false
-    var onWrite: (Persist) -> Void = { _ in }
-    private var unfinished: [Persist] = []
-    private var onPersisted: (PersistID) -> Void = { _ in }
-
-    func start(
-        onPersisted: @escaping @Sendable (PersistID) -> Void,
-        onFailure: @escaping @Sendable (StorageFailure) -> Void
-    ) { self.onPersisted = onPersisted }
-    func persist(_ persist: Persist) {
-        unfinished.append(persist)
-        if !isHung { finishWrites() }
-    }
-    func finishWrites() {
-        while !unfinished.isEmpty {
-            let persist = unfinished.removeFirst()
-            onWrite(persist)
-            onPersisted(persist.id)
-        }
-    }
-    func close() {}
-}
-
-final class StageLinks: PeerLinks {
-    /// The frames that the node has sent; nil while the links are down.
-    var sent: [PeerFrame]?
-    /// The links that lead to other nodes.
-    var wires: [ServerID: (PeerFrame) -> Void] = [:]
-
-    func start() async throws {}
-    func shutdown() async {}
-    func send(_ frame: PeerFrame, to server: ServerID) -> Bool {
-        sent?.append(frame)
-        wires[server]?(frame)
-        return isConnected(server)
-    }
-    func flush() {}
-    func isConnected(_ server: ServerID) -> Bool { sent != nil || wires[server] != nil }
 }

@@ -4,6 +4,7 @@ import LatchMachine
 import NIOEmbedded
 import PeerTransport
 import RaftCore
+import Stage
 import SwiftProtobuf
 import Testing
 
@@ -19,7 +20,7 @@ final class FollowerTests {
         stage = try EtcdStage(members: 3) {
             ($0.keyEffortAtOnce, $0.requestTimeoutMilliseconds) = (1, 200)
         }
-        stage.links.sent = []
+        stage.links.areUp = true
         commit(.grant(1, seconds: 9), .grant(2, seconds: 9))
     }
 
@@ -49,8 +50,7 @@ final class FollowerTests {
     }
 
     private func takeSent() -> [PeerFrame] {
-        defer { stage.links.sent = [] }
-        return stage.links.sent ?? []
+        stage.links.takeSent()
     }
 
     private func takeForwarded() throws -> [LogRecord] {
@@ -59,7 +59,7 @@ final class FollowerTests {
             records += try forwarded.proposals.map {
                 LogRecord(
                     origin: 1, number: $0.number, logTimeMilliseconds: 0,
-                    command: try Command(decoding: $0.command))
+                    envelope: try CommandEnvelope(decoding: $0.command))
             }
         }
         return records
@@ -219,7 +219,7 @@ final class FollowerTests {
     @Test("a node whose disk hangs sends waiters and reads to the others, once it is behind")
     func hungDisk() throws {
         let calls = try waitingCalls()
-        stage.disk.isHung = true
+        stage.disk.isBusy = true
         commit(.renew(1))
         for step in 0..<30 {
             if step == 15 { #expect(calls.allSatisfy { $0.end == nil }) }
@@ -255,6 +255,6 @@ final class FollowerTests {
         #expect(calls[1].end == nil)
         stage.pass(milliseconds: 40)
         #expect(calls[1].end == "14 etcdserver: request timed out")
-        #expect(try takeForwarded().isEmpty && stage.node.largeRequests.effortUnderWay == 0)
+        #expect(try takeForwarded().isEmpty && stage.node.requests.large.effortUnderWay == 0)
     }
 }

@@ -4,6 +4,7 @@ import LatchMachine
 import LatchNode
 import NIOCore
 import NIOEmbedded
+import Stage
 import SwiftProtobuf
 import Testing
 
@@ -89,7 +90,7 @@ struct LeaseCallTests {
     func lateRenewal(delay: Int64, ttl: Int64) throws {
         let stage = try EtcdStage()
         try stage.grant(1, ttl: 10)
-        stage.disk.isHung = true
+        stage.disk.isBusy = true
         let stream = stage.open("Lease/LeaseKeepAlive").send(renewal(of: 1))
         stall(stage, milliseconds: delay)
         #expect(try stream.read(Etcd_LeaseKeepAliveResponse.self).map(\.ttl) == [ttl])
@@ -101,7 +102,7 @@ struct LeaseCallTests {
     func spentRenewal(secondDelay: Int64) throws {
         let stage = try EtcdStage()
         try stage.grant(1, ttl: 2)
-        stage.disk.isHung = true
+        stage.disk.isBusy = true
         let stream = stage.open("Lease/LeaseKeepAlive").send(renewal(of: 1))
         stall(stage, milliseconds: 1_600)
         #expect(try stream.read(Etcd_LeaseKeepAliveResponse.self) == [] && stream.end == nil)
@@ -116,7 +117,7 @@ struct LeaseCallTests {
         arguments: [(0, 10), (3_000, 7)] as [(Int64, Int64)])
     func lateGrant(secondDelay: Int64, ttl: Int64) throws {
         let stage = try EtcdStage()
-        stage.disk.isHung = true
+        stage.disk.isBusy = true
         let call = stage.open("Lease/LeaseGrant").send(grantRequest(ttl: 10))
         stall(stage, milliseconds: 2_000)
         #expect(call.end == nil)
@@ -128,11 +129,11 @@ struct LeaseCallTests {
     func spentCrowd() throws {
         let stage = try EtcdStage()
         for id: Int64 in 1...50 { try stage.grant(id, ttl: 2) }
-        stage.disk.isHung = true
+        stage.disk.isBusy = true
         let stream = stage.open("Lease/LeaseKeepAlive")
         for id: Int64 in 1...50 { stream.send(renewal(of: id), waits: false) }
         stage.pass(milliseconds: 1_600)
-        stage.disk.isHung = false
+        stage.disk.isBusy = false
         stall(stage, milliseconds: 0)
         stage.pass(milliseconds: 90)
         #expect(try stream.read(Etcd_LeaseKeepAliveResponse.self).map(\.id) == Array(1...50))
@@ -141,7 +142,7 @@ struct LeaseCallTests {
     @Test("a late grant is answered even if its renewal fails")
     func lateGrantWithoutRenewal() throws {
         let stage = try EtcdStage()
-        stage.disk.isHung = true
+        stage.disk.isBusy = true
         let call = stage.open("Lease/LeaseGrant").send(grantRequest(ttl: 60))
         stall(stage, milliseconds: 2_000)
         stage.pass(milliseconds: 5_050)

@@ -6,6 +6,7 @@ import NIOCore
 import NIOEmbedded
 import PeerTransport
 import RaftCore
+import Stage
 import SwiftProtobuf
 import Testing
 
@@ -103,7 +104,7 @@ final class StageCluster: @unchecked Sendable {
     // MARK: Processes
 
     func start(_ number: Int) throws {
-        let disk = PromptDisk()
+        let disk = StageDisk()
         disk.onWrite = { [weak self] in self?.disks[number, default: .init()].apply($0) }
         let stage = try EtcdStage(
             UInt16(number), of: UInt16(numbers.count), on: loop, disk: disk,
@@ -138,7 +139,7 @@ final class StageCluster: @unchecked Sendable {
 
     func kill(_ number: Int) {
         guard let stage = running.removeValue(forKey: number) else { return }
-        stage.disk.isHung = true
+        stage.disk.isBusy = true
         stage.links.wires = [:]
         stage.dropCalls()
         stage.node.stopOnLoop()

@@ -104,7 +104,7 @@ struct AtomixRefusalTests {
         ] {
             let stage = try ServiceStage(Self.service + "Latch")
             stage.send(request)
-            guard case .command(let command, _)? = stage.takeRequests().first else {
+            guard case .command(let command, _, _)? = stage.takeRequests().first else {
                 Issue.record("the id is not used up")
                 return
             }
@@ -136,7 +136,7 @@ struct AtomixRefusalTests {
             for part in [message[..<5], message[5..<4_000], message[4_000..<20_000]] {
                 Array(part).withUnsafeBytes { stage.call.receive($0, isFinal: false) }
             }
-            guard case .command(let command, _)? = stage.takeRequests().first else {
+            guard case .command(let command, _, _)? = stage.takeRequests().first else {
                 Issue.record("the id is not used up")
                 return
             }

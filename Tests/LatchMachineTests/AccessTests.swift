@@ -220,7 +220,7 @@ extension LatchMachine {
     fileprivate mutating func apply(_ command: Command, by caller: String) -> [Outcome] {
         var outcomes: [Outcome] = []
         let record = LogRecord(
-            origin: 1, number: lastApplied, logTimeMilliseconds: 0, command: .by(caller, command))
+            origin: 1, number: lastApplied, logTimeMilliseconds: 0, envelope: .by(caller, command))
         apply(record, at: lastApplied + 1, raftTerm: 1, into: &outcomes)
         return outcomes
     }

@@ -69,8 +69,6 @@ struct DrillTests {
     static func marks(of command: Command, _ outcomes: [Outcome], _ machine: LatchMachine)
         -> [String]
     {
-        if case .by(_, let inner) = command { return marks(of: inner, outcomes, machine) }
-        let command = command.whole
         var found: [String] = []
         for outcome in outcomes {
             if case .answer(let answer) = outcome { found += Self.marks(of: answer, machine) }

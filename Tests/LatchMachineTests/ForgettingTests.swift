@@ -112,7 +112,7 @@ struct ForgettingTests {
             var (machine, outcomes) = (replica.machine, [Outcome]())
             let record = LogRecord(
                 origin: 1, number: 1, logTimeMilliseconds: 0,
-                command: .by("ann", .delete(names, evenIfHeld: evenIfHeld)))
+                envelope: .by("ann", .delete(names, evenIfHeld: evenIfHeld)))
             return machine.apply(record, at: 20, raftTerm: 1, into: &outcomes).map {
                 "\($0.latch.name.name) \($0.latch.head.holder ?? "-") \($0.author) \($0.edge.index)"
             }

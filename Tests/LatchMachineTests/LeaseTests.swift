@@ -282,7 +282,7 @@ struct LeaseTests {
             case 15:
                 let command = Command.handOverByOperator(
                     name, fencingToken: token, to: "p\(number)")
-                replica.apply(command.addressed(toSlot: slot))
+                replica.apply(CommandEnvelope(command, slot: slot))
             case 16:
                 replica.apply(
                     Command.handOver(name, lease, requestID: 0, fencingToken: token, to: "s")

@@ -29,8 +29,10 @@ struct ModeMixTests {
                 leases[position] = replica.grant()
             }
             replica.time += .random(in: 0...120, using: &random)
-            let next = command(10 * number, leases[position], &replica, &random).portioned
-            #expect(try Command(decoding: next.encoded()) == next)
+            var slot = 0
+            let drawn = command(10 * number, leases[position], &replica, &random, &slot)
+            let next = CommandEnvelope(drawn, slot: slot).portioned
+            #expect(try CommandEnvelope(decoding: next.encoded()) == next)
             replica.apply(next)
         }
         var restored = replica
@@ -55,7 +57,8 @@ struct ModeMixTests {
     }
 
     private func command(
-        _ id: UInt64, _ lease: LeaseID, _ replica: inout Replica, _ random: inout SplitMix
+        _ id: UInt64, _ lease: LeaseID, _ replica: inout Replica, _ random: inout SplitMix,
+        _ namedSlot: inout Int
     ) -> Command {
         let names = Self.names.shuffled(using: &random)
         let (name, view) = (names[0], replica.machine.view(names[0]))
@@ -88,8 +91,8 @@ struct ModeMixTests {
                     milliseconds: 200))
         case 33: return .evict(name, participant: somebody, session: 0, fencingToken: 0)
         case 34:
-            return Command.handOverByOperator(name, fencingToken: token, to: somebody)
-                .addressed(toSlot: slot)
+            namedSlot = slot
+            return .handOverByOperator(name, fencingToken: token, to: somebody)
         case 35: return .withdraw(lease, requestIDs: [requestID])
         case 36: return .delete([name])
         case 37: return .revokeLease(lease)

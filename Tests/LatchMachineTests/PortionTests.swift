@@ -61,7 +61,9 @@ struct PortionTests {
         let revoke = Command.revokeLease(lease).portioned
         #expect(replica.apply(revoke).contains(.leaseChanged(lease)))
         #expect(replica.machine.holderCount == 5 && replica.machine.leaseCount == 0)
-        #expect(replica.machine.isUnfinished(revoke) && replica.machine.losses(of: lease) == nil)
+        #expect(
+            replica.machine.isUnfinished(revoke.command) && replica.machine.losses(of: lease) == nil
+        )
         #expect(replica.machine.view(name(1))?.hasLiveHolder(in: 0) == false)
         let key = ParticipantKey(lease: lease, requestID: 1)
         #expect(replica.machine.place(of: key, named: "p1", in: name(1)).standing == .out(.closed))
@@ -70,7 +72,8 @@ struct PortionTests {
         let publish = Command.publish(name(1), lease, requestID: 0, fencingToken: 2, value: "v")
         #expect(replica.answer(publish) == .refused(.unknownSession))
         #expect(sweepAll() == 3)
-        #expect(!replica.machine.isUnfinished(revoke) && replica.machine.acquisitionCount == 0)
+        #expect(
+            !replica.machine.isUnfinished(revoke.command) && replica.machine.acquisitionCount == 0)
     }
 
     @Test("the waiter of an ended lease gets no grant, and the one behind it does")
@@ -109,16 +112,16 @@ struct PortionTests {
     mutating func deletion() {
         let sessions = (0..<5).map { _ in replica.open() }
         for session in sessions.suffix(2).reversed() { replica.latch(session, 1, "s\(session)") }
-        let delete = Command.by("eve", .delete([.demo, .other])).portioned
+        let delete = CommandEnvelope.by("eve", .delete([.demo, .other])).portioned
         #expect(replica.answer(delete) == .deleted([.deleted, .missing]))
         let lease = replica.grant()
         #expect(replica.open() == 0 && replica.acquire(lease, 1) == nil)
         #expect(replica.latch(sessions[0], 1, "more") == .refused(.beingDeleted))
         for _ in 0..<2 { replica.apply(.sweep) }
         #expect(replica.state()?.participants == ["s5", "s4"])
-        #expect(replica.machine.isUnfinished(delete))
+        #expect(replica.machine.isUnfinished(delete.command))
         replica.apply(.sweep)
-        #expect(!replica.machine.isUnfinished(delete) && replica.state() == nil)
+        #expect(!replica.machine.isUnfinished(delete.command) && replica.state() == nil)
         #expect(replica.machine.deleter(of: .demo) == "eve" && replica.open() != 0)
         // The refusal has not used the request id.
         let token = replica.machine.lastApplied + 1
@@ -196,11 +199,13 @@ struct PortionTests {
         #expect(Command.sweep.encoded() == [24])
         #expect(Command.expire([]).portioned.encoded() == [23, 8, 0, 0, 0, 0])
         let revoke = Command.revokeLease(1)
-        let signed = Command.by("ann", revoke).portioned
-        #expect(try Command(decoding: signed.encoded()) == .by("ann", .inPortions(revoke)))
-        for inner in [.sweep, revoke.portioned, .by("ann", revoke), .closeSession(.demo, 1)] {
+        let signed = CommandEnvelope.by("ann", revoke).portioned
+        #expect(try CommandEnvelope(decoding: signed.encoded()) == signed && signed.isPortioned)
+        for inner in [
+            .init(.sweep), revoke.portioned, .by("ann", revoke), .init(.closeSession(.demo, 1)),
+        ] {
             #expect(throws: DecodingFailure.self) {
-                try Command(decoding: Command.inPortions(inner).encoded())
+                try CommandEnvelope(decoding: [23] + inner.encoded())
             }
         }
     }

@@ -13,7 +13,7 @@ struct ReleasedLog {
 
     private(set) var machine = LatchMachine()
     /// The command of each entry, by its index.
-    private(set) var commands: [UInt64: Command] = [:]
+    private(set) var commands: [UInt64: CommandEnvelope] = [:]
     private var limits = Limits.standard
 
     /// Replays the log up to its end, or throws at the first difference.
@@ -47,7 +47,7 @@ struct ReleasedLog {
         let (index, term) = (machine.lastApplied + 1, try #require(UInt64(words[1])))
         var outcomes: [Outcome] = []
         machine.apply(record, at: index, raftTerm: term, into: &outcomes)
-        commands[index] = record.command
+        commands[index] = record.envelope
 
         try #require(record.encoded() == bytes, "entry \(index): \(record.command)")
         // A real node tells its digest only between calls, and never the hash of the details.

@@ -55,10 +55,13 @@ struct ReleasedLogTests {
     }
 
     /// The codes in the first bytes of a command and of those inside it, such as `21 14 4`.
+    private func codes(of envelope: CommandEnvelope) -> [UInt8] {
+        (envelope.caller == nil ? [] : [13]) + (envelope.slot == 0 ? [] : [21])
+            + (envelope.isPortioned ? [23] : codes(of: envelope.command))
+    }
+
     private func codes(of command: Command) -> [UInt8] {
         let bytes = command.encoded()
-        if case .by(_, let inner) = command { return [bytes[0]] + codes(of: inner) }
-        if case .inSlot(_, let inner) = command { return [bytes[0]] + codes(of: inner) }
         guard case .brief(let name, _, _, _) = command else { return [bytes[0]] }
         // Two lengths, the session and the request id come before the code of a session's command.
         return [bytes[0], bytes[25 + name.namespace.utf8.count + name.name.utf8.count]]
@@ -68,7 +71,10 @@ struct ReleasedLogTests {
     func everyCommand() throws {
         let log = try ReleasedLog(replaying: ReleasedLog.lines(of: Self.logOfNode), restarts: false)
         // `data-7` ends at index 169, and `latchd restore` writes its command into no log.
-        let commands = (101...169).compactMap { log.commands[$0] } + [.restore(incarnation: 0)]
+        let commands =
+            (101...169).compactMap { log.commands[$0] } + [
+                CommandEnvelope(.restore(incarnation: 0))
+            ]
         let found: [[UInt8]] = commands.map(codes(of:))
         let released = Set<UInt8>(1...21).union(30...33)
         let unsigned: [[UInt8]] = found.map { $0[0] == 13 ? Array($0.dropFirst()) : $0 }
@@ -101,7 +107,8 @@ struct ReleasedLogTests {
     private func expectLaterLevel(than level: UInt8, outside released: Set<UInt8>) {
         for code in Set(UInt8.min...UInt8.max).subtracting(released) {
             for length in 0..<64 {
-                let command = try? Command(decoding: [code] + [UInt8](repeating: 0, count: length))
+                let command = try? CommandEnvelope(
+                    decoding: [code] + [UInt8](repeating: 0, count: length))
                 if let command { #expect(command.level > level, "no entry has the code \(code)") }
             }
         }

@@ -25,11 +25,14 @@ struct Replica {
 
     /// Applies a command at the next index.
     @discardableResult
-    mutating func apply(_ command: Command) -> [Outcome] {
+    mutating func apply(_ command: Command) -> [Outcome] { apply(CommandEnvelope(command)) }
+
+    @discardableResult
+    mutating func apply(_ command: CommandEnvelope) -> [Outcome] {
         let index = machine.lastApplied + 1
         let record = LogRecord(
             origin: 1, number: index, logTimeMilliseconds: time, wallTimeMilliseconds: wallTime,
-            command: command)
+            envelope: command)
         var copy =
             checksRestore
             ? try? LatchMachine(snapshot: machine.encodeSnapshot(), limits: limits) : nil
@@ -48,7 +51,10 @@ struct Replica {
 
     /// Applies a command and returns its answer, the last outcome.
     @discardableResult
-    mutating func answer(_ command: Command) -> Answer? {
+    mutating func answer(_ command: Command) -> Answer? { answer(CommandEnvelope(command)) }
+
+    @discardableResult
+    mutating func answer(_ command: CommandEnvelope) -> Answer? {
         guard case .answer(let answer)? = apply(command).last else { return nil }
         return answer
     }
@@ -122,4 +128,8 @@ extension Outcome {
     var isDeparture: Bool {
         if case .departed = self { true } else { false }
     }
+}
+
+extension Command {
+    var portioned: CommandEnvelope { CommandEnvelope(self).portioned }
 }

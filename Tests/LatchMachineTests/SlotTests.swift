@@ -135,19 +135,22 @@ struct SlotTests {
         let publish = Command.publish(.demo, 1, requestID: 0, fencingToken: 4, value: "v").briefly
         let request = Acquisition(.demo, lease: 1, requestID: 2, participant: "p", slots: 2)
         for command in [
-            .acquire(request), .release(request.key, exitStatus: 0), .inSlot(999, handOver),
-            .by("ann", .inSlot(1, publish)),
-        ] as [Command] {
-            #expect(try Command(decoding: command.encoded()) == command)
+            .init(.acquire(request)), .init(.release(request.key, exitStatus: 0)),
+            .init(handOver, slot: 999),
+            .init(publish, caller: "ann", slot: 1), .by("", publish),
+        ] as [CommandEnvelope] {
+            #expect(try CommandEnvelope(decoding: command.encoded()) == command)
         }
         var plain = Command.acquire(request).encoded()
         plain[plain.count - 9] = 1
-        let others: [Command] = [
-            .inSlot(0, handOver), .inSlot(1_000, handOver), .inSlot(1, .acquire(request)),
-            .inSlot(1, .inSlot(1, handOver)), .inSlot(1, .by("ann", handOver)),
+        let inner: [CommandEnvelope] = [
+            .init(.acquire(request)), .init(handOver, slot: 1), .by("ann", handOver),
+            Command.revokeLease(1).portioned,
         ]
-        for bytes in [plain] + others.map({ $0.encoded() }) {
-            #expect(throws: (any Error).self) { try Command(decoding: bytes) }
+        let wrongSlots: [[UInt8]] = [[21, 0, 0], [21, 3, 232]].map { $0 + handOver.encoded() }
+        let twice: [UInt8] = [13, 0, 0, 0, 0] + inner[2].encoded()
+        for bytes in [plain, twice] + wrongSlots + inner.map({ [21, 0, 1] + $0.encoded() }) {
+            #expect(throws: (any Error).self) { try CommandEnvelope(decoding: bytes) }
         }
     }
 }

@@ -149,20 +149,21 @@ struct SnapshotTests {
             of: 7,
             adding: [AccessRule(identity: "a", right: .hold, namespace: "b", latch: "c*")],
             removing: []),
-        .by("oncall", .delete([.demo])),
         .handOver(.demo, 1, requestID: 2, fencingToken: 3, to: "b"),
         .publish(.demo, 1, requestID: 2, fencingToken: 3, value: ""),
         .evict(.demo, participant: "a", session: 1, fencingToken: 2),
     ]
 
-    @Test("every command and record survives its encoding", arguments: commands)
-    func commandRoundTrip(_ command: Command) throws {
+    static let envelopes = commands.map { CommandEnvelope($0) } + [.by("oncall", .delete([.demo]))]
+
+    @Test("every command and record survives its encoding", arguments: envelopes)
+    func commandRoundTrip(_ command: CommandEnvelope) throws {
         let bytes = command.encoded()
-        #expect(try Command(decoding: bytes) == command)
-        #expect(try Command(decoding: bytes).encoded() == bytes)
+        #expect(try CommandEnvelope(decoding: bytes) == command)
+        #expect(try CommandEnvelope(decoding: bytes).encoded() == bytes)
         let record = LogRecord(
             origin: 2, number: .max, logTimeMilliseconds: 7, wallTimeMilliseconds: 8,
-            command: command)
+            envelope: command)
         #expect(try LogRecord(decoding: record.encoded()) == record)
         let built = LogRecord.encode(
             origin: 2, number: .max, logTimeMilliseconds: 7, wallTimeMilliseconds: 8,
@@ -172,9 +173,9 @@ struct SnapshotTests {
 
     @Test(
         "a record cut anywhere is refused, one with a byte changed is refused or canonical",
-        arguments: commands)
-    func damagedRecord(_ command: Command) {
-        let bytes = LogRecord(origin: 1, number: 2, logTimeMilliseconds: 3, command: command)
+        arguments: envelopes)
+    func damagedRecord(_ command: CommandEnvelope) {
+        let bytes = LogRecord(origin: 1, number: 2, logTimeMilliseconds: 3, envelope: command)
             .encoded()
         for position in bytes.indices {
             #expect(throws: DecodingFailure.self) {

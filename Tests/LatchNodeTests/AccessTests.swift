@@ -4,6 +4,7 @@ import NIOEmbedded
 import PeerTransport
 import RaftCore
 import Sockets
+import Stage
 import Testing
 
 @testable import LatchNode
@@ -154,9 +155,9 @@ struct AccessTests {
         let join = Command.join(.demo, 1_000, requestID: 0, participant: "p")
         stage.node.submit(.command(join, ResultSink(loop: stage.loop)), from: billing)
         stage.loop.run()
-        let sent = stage.links.takeSent().flatMap { frame -> [Command] in
+        let sent = stage.links.takeSent().flatMap { frame -> [CommandEnvelope] in
             guard case .proposals(let forwarded) = frame else { return [] }
-            return forwarded.proposals.compactMap { try? Command(decoding: $0.command) }
+            return forwarded.proposals.compactMap { try? CommandEnvelope(decoding: $0.command) }
         }
         #expect(sent == [.by("billing", join)])
     }
@@ -223,9 +224,9 @@ struct AccessTests {
         stage.loop.advanceTime(by: .milliseconds(1))
         #expect(isDenied(sinks[0].result, .hold))
         #expect(stage.node.admitsStrangers == false)
-        let sent = stage.links.takeSent().flatMap { frame -> [Command] in
+        let sent = stage.links.takeSent().flatMap { frame -> [CommandEnvelope] in
             guard case .proposals(let forwarded) = frame else { return [] }
-            return forwarded.proposals.compactMap { try? Command(decoding: $0.command) }
+            return forwarded.proposals.compactMap { try? CommandEnvelope(decoding: $0.command) }
         }
         #expect(sent == [.by("billing", open)])
     }
@@ -277,7 +278,7 @@ struct AccessTests {
         }
         let trial = try self.stage([], isTrial: true)
         #expect(open(trial, as: .plaintext) > 0)
-        #expect(trial.node.meters.refusals == [0, 1, 0, 0])
+        #expect(trial.node.gate.refusals == [0, 1, 0, 0])
         let rules = Command.changeRules(of: 0, adding: [], removing: [])
         #expect(isDenied(trial.call(as: billing) { .command(rules, $0) }, .admin))
     }
@@ -289,12 +290,12 @@ struct AccessTests {
         stage.node.submit(.observe(.demo, minimumIndex: 0, watcher), from: billing)
         stage.wait { watcher.isShown }
         change(stage, removing: [("billing", .observe, "*")])
-        #expect(stage.node.meters.refusals == [1, 0, 0, 0] && watcher.failure == nil)
+        #expect(stage.node.gate.refusals == [1, 0, 0, 0] && watcher.failure == nil)
     }
 
     @Test("a flood of refusals hides no other caller in the log, and its own only for a while")
-    func reports() {
-        var gate = AccessGate()
+    func reports() throws {
+        let gate = try NodeStage().node.gate
         func isNews(_ caller: String, _ latch: Int, minute: UInt64 = 0) -> Bool {
             let name = PrimitiveName(namespace: "", name: "\(latch)")
             return gate.isNews(
@@ -339,11 +340,36 @@ struct AccessTests {
             }
             stage.loop.run()
         }
-        #expect(stage.node.calls.count == mostCalls)
+        #expect(stage.node.requests.calls.count == mostCalls)
         stage.disk.isBusy = false
-        stage.wait { stage.node.calls.isEmpty }
+        stage.wait { stage.node.requests.calls.isEmpty }
         #expect(stage.node.machine.latchState(.demo)?.participants == ["p1"])
         #expect(stage.node.machine.losses(of: lease)?.count == 1)
+    }
+
+    @Test("a withdrawn right ends that hold at the lease's old deadline, and no other hold")
+    func withdrawal() throws {
+        let (stage, lease) = try stage(withAcquisitions: 2, of: payments)
+        func renew() -> [UInt64]? {
+            let result = stage.call(as: payments) { .renew(Renewal(lease: lease), $0) }
+            guard case .lease(let report)? = result else { return nil }
+            return report.losses?.newest.map(\.requestID)
+        }
+        var queues: [[String]?] {
+            [.demo, .other].map { stage.node.machine.latchState($0)?.participants }
+        }
+        _ = stage.acquire(.other, lease, 3)
+        #expect(renew() == [3])
+        // A right that returns in time costs nothing, if the Acquire is repeated.
+        change(
+            stage, adding: [("payments", .hold, "other")], removing: [("payments", .hold, "demo")])
+        _ = stage.acquire(.other, lease, 3)
+        stage.loop.advanceTime(by: .milliseconds(30_000))
+        #expect(renew() == [3, 1])
+        stage.loop.advanceTime(by: .milliseconds(29_900))
+        #expect(queues == [["p1"], ["p3"]])
+        stage.loop.advanceTime(by: .milliseconds(200))
+        #expect(queues == [[], ["p3"]] && renew() == [3, 1])
     }
 
     @Test("the rights of a large lease are checked in portions, and each waits for the one before")
@@ -360,9 +386,9 @@ struct AccessTests {
             for _ in 0..<300 { stage.loop.advanceTime(by: .milliseconds(1)) }
         }
         // Two renewals, and one withdrawal.
-        #expect(stage.node.calls.count == 3)
+        #expect(stage.node.requests.calls.count == 3)
         stage.disk.isBusy = false
-        stage.wait { stage.node.calls.isEmpty && stage.node.gate.searches.isEmpty }
+        stage.wait { stage.node.requests.calls.isEmpty && stage.node.gate.searches.isEmpty }
         #expect(stage.node.machine.latchState(.demo)?.participants == ["p1"])
         #expect(stage.node.machine.losses(of: lease)?.count == 1)
         #expect(withdrawn.most == 10)
@@ -389,11 +415,12 @@ struct AccessTests {
         stage.background.isBusy = false
         stage.wait { !sinks.contains(where: \.isWaiting) }
         #expect(sinks.map { isDenied($0.result, .hold) } == [true, false, true, false, false])
-        #expect(!sinks[1].isWaiting && stage.node.gate.parked.isEmpty)
+        #expect(!sinks[1].isWaiting && stage.node.requests.parked.isEmpty)
 
         stage.loop.advanceTime(by: .seconds(1))
         stage.background.isBusy = true
         let last: [ResultSink] = renew(as: [billing])
+        #expect(!stage.node.requests.isEmpty)
         stage.node.stopOnLoop()
         stage.loop.run()
         guard case .failed(.shuttingDown)? = last[0].result else {

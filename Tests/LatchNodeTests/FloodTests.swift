@@ -3,6 +3,7 @@ import NIOCore
 import NIOEmbedded
 import RaftCore
 import SeededRandom
+import Stage
 import Testing
 
 @testable import LatchNode

@@ -3,6 +3,8 @@ import Logging
 import NIOCore
 import NIOEmbedded
 import RaftCore
+import Sockets
+import Stage
 import Testing
 
 @testable import LatchNode
@@ -57,19 +59,20 @@ struct HolderLogTests {
         let session = stage.open()
         stage.apply(.join(.demo, session, requestID: 1, participant: "a"))
         stage.apply(.join(.demo, session, requestID: 2, participant: "b"))
-        stage.apply(.by("eve", .evict(.demo, participant: "a", session: 0, fencingToken: 0)))
+        stage.apply(
+            .evict(.demo, participant: "a", session: 0, fencingToken: 0), as: .client("admin"))
         stage.apply(.leave(.demo, session, requestID: 3, participant: "b"))
         stage.apply(.join(.demo, session, requestID: 4, participant: "c"))
         _ = stage.open(.other)
         stage.apply(.delete([.demo, .other], evenIfHeld: false))
-        stage.apply(.by("eve", .delete([.demo, .demo, .other])))
+        stage.apply(.delete([.demo, .demo, .other]), as: .client("admin"))
         let wanted = [
             "latch has a new holder latch=demo holder=a cause=joined",
-            "latch has a new holder latch=demo holder=b cause=evicted previous=a by=eve",
+            "latch has a new holder latch=demo holder=b cause=evicted previous=a by=admin",
             "latch is free latch=demo cause=resigned previous=b",
             "latch has a new holder latch=demo holder=c cause=joined",
             "latch was deleted latch=other cause=deleted",
-            "latch was deleted latch=demo cause=deleted previous=c by=eve",
+            "latch was deleted latch=demo cause=deleted previous=c by=admin",
         ]
         #expect(lines.all == (isOn ? wanted : []))
     }
@@ -85,7 +88,7 @@ struct HolderLogTests {
         let stage = try stage(recovered: recovered)
         stage.apply(.leave(.demo, 1, requestID: 2, participant: "a"))
         #expect(lines.all == ["latch is free latch=demo cause=resigned previous=a"])
-        #expect(stage.node.elections.all.map(\.leader) == [nil, 1])
+        #expect(stage.node.committed.elections.all.map(\.leader) == [nil, 1])
     }
 
     @Test("a node finds the elections in the entries behind its snapshot")

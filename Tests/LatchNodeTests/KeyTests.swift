@@ -4,6 +4,7 @@ import NIOEmbedded
 import PeerTransport
 import RaftCore
 import Sockets
+import Stage
 import Testing
 
 @testable import LatchNode
@@ -92,7 +93,7 @@ struct KeyTests {
             records += try forwarded.proposals.map {
                 LogRecord(
                     origin: 1, number: $0.number, logTimeMilliseconds: 0,
-                    command: try Command(decoding: $0.command))
+                    envelope: try CommandEnvelope(decoding: $0.command))
             }
         }
         hear(records, after: index)

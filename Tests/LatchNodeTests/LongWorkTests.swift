@@ -3,6 +3,7 @@ import NIOCore
 import NIOEmbedded
 import RaftCore
 import Sockets
+import Stage
 import Testing
 
 @testable import LatchNode
@@ -41,7 +42,7 @@ struct LongWorkTests {
         let sinks: [ResultSink] = (0..<2).map { _ in ResultSink(loop: stage.loop) }
         let query = ReadQuery.list(namespace: nil, prefix: "b", after: nil, limit: 9)
         for sink in sinks { stage.node.submit(.read(query, sink)) }
-        stage.wait { stage.node.reads.longList != nil }
+        stage.wait { stage.node.requests.reads.longList != nil }
         stage.apply(.delete([wanted]))
         #expect(sinks[0].isWaiting)
         stage.wait { !sinks[1].isWaiting }
@@ -52,7 +53,7 @@ struct LongWorkTests {
             return
         }
         #expect(old.map(\.name) == [wanted] && oldIndex == index)
-        #expect(new.isEmpty && stage.node.reads.isEmpty)
+        #expect(new.isEmpty && stage.node.requests.reads.isEmpty)
     }
 
     @Test("Atomix's list also takes several turns if it passes many latches that it may not show")
@@ -69,7 +70,7 @@ struct LongWorkTests {
         for name in hidden + [wanted] { #expect(stage.open(name) > 0) }
         let sink = ResultSink(loop: stage.loop)
         stage.node.submit(.read(.primitives(namespace: nil), sink), from: Self.client("reader"))
-        stage.wait { stage.node.reads.longList != nil }
+        stage.wait { stage.node.requests.reads.longList != nil }
         #expect(sink.isWaiting)
         stage.wait { !sink.isWaiting }
         guard case .primitives([wanted])? = sink.result else {
@@ -198,7 +199,7 @@ struct LongWorkTests {
             .command(.keyed(.transact(Transaction(then: puts.map { .put($0) }))), sink),
             from: Self.client("a"))
         stage.loop.run()
-        #expect(stage.node.gate.parked.count == 1)
+        #expect(stage.node.requests.parked.count == 1)
         stage.background.isBusy = false
         stage.wait { sink.result != nil }
         #expect(stage.node.machine.keyCount == (lastLatch == .demo ? 2 : 0))
@@ -222,15 +223,19 @@ struct LongWorkTests {
         stage.wait { stage.background.count == 1 }
         stage.apply(.keyed(.revoke(1)))
         #expect(sink.isWaiting && stage.node.machine.keyCount == 0)
+        stage.node.retire(within: .seconds(1), completing: stage.loop.makePromise(of: Void.self))
+        stage.loop.run()
+        #expect(stage.node.life.retirement != nil, "a stop waits for the read")
         stage.background.isBusy = false
         stage.loop.run()
+        #expect(stage.node.life.retirement == nil)
         guard case .answer(.keyed(.transacted(_, let results), let revision), _)? = sink.result
         else {
             Issue.record("the read has no answer")
             return
         }
         #expect(results.map(\.pairs.count) == [10] && revision == index)
-        #expect(stage.node.largeRequests.effortUnderWay == 0)
+        #expect(stage.node.requests.large.effortUnderWay == 0)
     }
 
     @Test("a turn tells only a portion of the repetitions of one Acquire")

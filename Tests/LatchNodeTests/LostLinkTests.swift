@@ -2,32 +2,20 @@ import LatchMachine
 import NIOEmbedded
 import PeerTransport
 import RaftCore
+import Stage
 import Testing
 
 @testable import LatchNode
 
-/// Links that accept every frame. The test acts as the other end.
-private final class OpenLinks: PeerLinks {
-    var sent: [PeerFrame] = []
-
-    func start() async throws {}
-    func shutdown() async {}
-    func flush() {}
-    func isConnected(_ server: ServerID) -> Bool { true }
-    func send(_ frame: PeerFrame, to server: ServerID) -> Bool {
-        sent.append(frame)
-        return true
-    }
-}
-
 /// A follower. The test acts as its leader, server 2.
 private struct Follower {
-    let links = OpenLinks()
+    var links: StageLinks { stage.links }
     let stage: NodeStage
     private var log: [Entry] = []
 
     init() throws {
-        stage = try NodeStage(members: 3, links: links)
+        stage = try NodeStage(members: 3)
+        links.areUp = true
         stage.node.startOnLoop()
         commit([])
     }
@@ -61,8 +49,7 @@ private struct Follower {
 
     /// Returns the commands that the node has sent to the leader since the last call.
     func takeProposals() -> [ForwardedProposals.Proposal] {
-        defer { links.sent = [] }
-        return links.sent.flatMap { frame -> [ForwardedProposals.Proposal] in
+        links.takeSent().flatMap { frame -> [ForwardedProposals.Proposal] in
             if case .proposals(let forwarded) = frame { forwarded.proposals } else { [] }
         }
     }

@@ -3,6 +3,7 @@ import NIOCore
 import NIOEmbedded
 import PeerTransport
 import RaftCore
+import Stage
 import Testing
 
 @testable import LatchNode

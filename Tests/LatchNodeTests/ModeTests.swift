@@ -231,7 +231,7 @@ struct ModeTests {
         let lease = stage.grantLease()
         stage.take([largeGroup[63]], lease, 1)
         let group = stage.take(largeGroup, lease, 2)
-        #expect(stage.node.watchers.contenders.count == 1 && stage.node.room.isEmpty)
+        #expect(stage.node.watchers.contenders.count == 1 && stage.node.inbox.room.isEmpty)
         stage.node.submit(.cancel(.participant(group)))
         stage.loop.run()
         #expect(stage.node.watchers.contenders.count == 0)

@@ -7,35 +7,10 @@ import PeerTransport
 import RaftCore
 import RaftStorage
 import Sockets
+import Stage
 import Testing
 
 @testable import LatchNode
-
-/// A disk that completes every write at once, unless a test makes it busy.
-final class InstantDisk: NodeDisk, @unchecked Sendable {
-    private var onPersisted: (PersistID) -> Void = { _ in }
-    private var waiting: [PersistID] = []
-    var isBusy = false {
-        didSet { finishWaiting() }
-    }
-
-    func start(
-        onPersisted: @escaping @Sendable (PersistID) -> Void,
-        onFailure: @escaping @Sendable (StorageFailure) -> Void
-    ) { self.onPersisted = onPersisted }
-    func persist(_ persist: Persist) {
-        waiting.append(persist.id)
-        finishWaiting()
-    }
-    func close() {}
-
-    private func finishWaiting() {
-        while !isBusy, let first = waiting.first {
-            waiting.removeFirst()
-            onPersisted(first)
-        }
-    }
-}
 
 /// Runs the node's background work at once, unless a test makes it busy.
 final class Background: @unchecked Sendable {
@@ -53,29 +28,6 @@ final class Background: @unchecked Sendable {
 
     private func finishWaiting() {
         while !isBusy, !waiting.isEmpty { waiting.removeFirst()() }
-    }
-}
-
-/// Links to peers. The test acts as these peers, or there are none.
-final class TestLinks: PeerLinks {
-    var areUp = false
-    /// The frames that the node sent while the links were up.
-    private(set) var sent: [(frame: PeerFrame, to: ServerID)] = []
-    private(set) var peers: [PeerTransport.Peer] = []
-
-    func start() async throws {}
-    func shutdown() async {}
-    func send(_ frame: PeerFrame, to server: ServerID) -> Bool {
-        if areUp { sent.append((frame, server)) }
-        return areUp
-    }
-    func flush() {}
-    func isConnected(_ server: ServerID) -> Bool { areUp }
-    func connect(to peers: [PeerTransport.Peer], level: UInt8) { self.peers = peers }
-
-    func takeSent() -> [PeerFrame] {
-        defer { sent = [] }
-        return sent.map(\.frame)
     }
 }
 
@@ -114,36 +66,31 @@ final class Halts: @unchecked Sendable {
 /// then the test acts as its peers.
 struct NodeStage {
     let loop: EmbeddedEventLoop
-    let disk = InstantDisk()
+    let disk = StageDisk()
     let node: LatchNode
-    let links = TestLinks()
+    let links = StageLinks()
     let background = Background()
     let halts = Halts()
 
     init(
         members count: UInt16 = 1, recovered: PersistentState = PersistentState(),
-        seed: UInt64 = 1, mayHalt: Bool = false, links custom: (any PeerLinks)? = nil,
+        seed: UInt64 = 1, mayHalt: Bool = false,
         logger: Logger = Logger(label: "test") { _ in SwiftLogNoOpLogHandler() },
         _ change: (inout NodeSettings) -> Void = { _ in },
         running nodeLoop: ((EmbeddedEventLoop) -> any EventLoop)? = nil
     ) throws {
         loop = EmbeddedEventLoop()
-        let members = (1...count).map { number in
-            Member(
-                id: ServerID(number), peer: .loopback(port: 1), client: .loopback(port: 2))
-        }
-        var settings = NodeSettings(server: ServerID(1), members: members)
+        var settings = NodeSettings(of: count)
         change(&settings)
-        node = try LatchNode(
-            settings: settings, disk: disk, recovered: recovered,
-            loop: nodeLoop?(loop) ?? loop, seed: seed,
+        node = try LatchNode.staged(
+            settings, on: nodeLoop?(loop) ?? loop, disk: disk, links: links, from: recovered,
+            seed: seed,
             logger: logger,
             runInBackground: { [background] in background.run($0) },
             onHalt: { [halts] reason in
                 halts.note(reason)
                 if !mayHalt { Issue.record("halted: \(reason)") }
-            },
-            links: { [links] _ in custom ?? links })
+            })
     }
 
     /// Lets time pass until a condition is true, at most two virtual seconds.
@@ -207,8 +154,10 @@ struct NodeStage {
     }
 
     @discardableResult
-    func apply(_ command: Command) -> Answer? {
-        guard case .answer(let answer, _)? = call({ .command(command, $0) }) else { return nil }
+    func apply(_ command: Command, as caller: Caller = .unchecked) -> Answer? {
+        guard case .answer(let answer, _)? = call(as: caller, { .command(command, $0) }) else {
+            return nil
+        }
         return answer
     }
 

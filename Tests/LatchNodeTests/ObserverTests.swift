@@ -3,6 +3,7 @@ import NIOCore
 import NIOEmbedded
 import PeerTransport
 import RaftCore
+import Stage
 import Testing
 
 @testable import LatchNode
@@ -21,8 +22,8 @@ private final class Watcher: ObserverSink, @unchecked Sendable {
 }
 
 private final class Terms: TermObserver, @unchecked Sendable {
-    private(set) var records: [TermRecord] = []
-    func termBegan(_ record: TermRecord, of name: PrimitiveName) { records.append(record) }
+    private(set) var records: [TermChange] = []
+    func termChanged(_ change: TermChange) { if !change.isEnd { records.append(change) } }
 }
 
 @Suite("Observers of a latch")
@@ -328,7 +329,7 @@ struct ViewTests {
         stage.apply(.handOverByOperator(.demo, fencingToken: token, to: "b"))
         stage.apply(.closeSession(.demo, session))
         #expect(terms.records.map(\.holder) == ["a", "b"])
-        #expect(terms.records.map(\.began.cause) == [.joined, .handedOver])
+        #expect(terms.records.map(\.edge.cause) == [.joined, .handedOver])
         #expect(terms.records.last.map { $0.overlapBoundMilliseconds > 0 } == true)
     }
 }

@@ -3,6 +3,7 @@ import NIOCore
 import NIOEmbedded
 import RaftCore
 import Sockets
+import Stage
 import Testing
 
 @testable import LatchNode
@@ -112,7 +113,7 @@ struct PortionTests {
         (stage.disk.isBusy, loop.pace) = (true, .microseconds(100))
         stage.loop.run()
         // One more call has the keep-alives of that turn.
-        #expect(stage.node.calls.count == 11)
+        #expect(stage.node.requests.calls.count == 11)
     }
 
     @Test("a turn tells only a portion of the watches of leases")
@@ -194,20 +195,20 @@ struct PortionTests {
         #expect(stage.open() > 0)
         let sinks = (0..<1_000).map { _ in ResultSink(loop: stage.loop) }
         loop.pace = .microseconds(100)
-        let taken = Growth(on: stage) { $0.calls.count }
+        let taken = Growth(on: stage) { $0.requests.calls.count }
         stage.disk.isBusy = true
         for sink in sinks[..<500] { stage.node.submit(.command(.delete([]), sink)) }
-        stage.wait { stage.node.calls.count == 500 }
+        stage.wait { stage.node.requests.calls.count == 500 }
         #expect((1...40).contains(taken.most))
 
         // These reads share one round, so they can all be answered at once.
         loop.pace = .zero
         stage.disk.isBusy = false
-        stage.wait { stage.node.calls.isEmpty }
+        stage.wait { stage.node.requests.calls.isEmpty }
         let answered = Growth(on: stage) { _ in sinks[500...].count { !$0.isWaiting } }
         for sink in sinks[500...] {
             let deadline = Instant(milliseconds: .max)
-            stage.node.reads.add(
+            stage.node.requests.reads.add(
                 PendingRead(query: .view(.demo), caller: .unchecked, sink: sink, deadline: deadline)
             )
         }

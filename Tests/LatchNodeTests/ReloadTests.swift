@@ -4,6 +4,7 @@ import NIOEmbedded
 import PeerTransport
 import RaftCore
 import Sockets
+import Stage
 import Testing
 
 @testable import LatchNode

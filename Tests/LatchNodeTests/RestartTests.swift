@@ -4,6 +4,7 @@ import NIOEmbedded
 import PeerTransport
 import RaftCore
 import SeededRandom
+import Stage
 import Testing
 
 @testable import LatchNode
@@ -39,8 +40,7 @@ private final class SlowNode: TermObserver, @unchecked Sendable {
         _ = stage.links.takeSent()
     }
 
-    func termBegan(_ record: TermRecord, of name: PrimitiveName) { work() }
-    func termEnded(_ record: TermRecord, of name: PrimitiveName) { work() }
+    func termChanged(_ change: TermChange) { work() }
     func latchDeleted(_ deleted: DeletedLatch) {}
     private func work() { clock.skipped += .milliseconds(1) }
 }

@@ -2,6 +2,7 @@ import LatchMachine
 import LatchNode
 import NIOCore
 import NIOEmbedded
+import Stage
 import Testing
 
 /// One connection of an Events stream, from its client's point of view.

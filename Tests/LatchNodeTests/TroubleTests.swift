@@ -5,6 +5,7 @@ import NIOCore
 import NIOEmbedded
 import RaftCore
 import Sockets
+import Stage
 import Testing
 
 @testable import LatchNode
@@ -188,7 +189,8 @@ struct TroubleTests {
         let loop: InterruptedLoop
 
         init(_ loop: InterruptedLoop) { self.loop = loop }
-        func termBegan(_ record: TermRecord, of name: PrimitiveName) {
+        func termChanged(_ change: TermChange) {
+            if change.isEnd { return }
             loop.skipped = loop.skipped + .milliseconds(30)
         }
     }

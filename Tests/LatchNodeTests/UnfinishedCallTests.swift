@@ -2,6 +2,7 @@ import LatchMachine
 import NIOCore
 import NIOEmbedded
 import RaftCore
+import Stage
 import Testing
 
 @testable import LatchNode

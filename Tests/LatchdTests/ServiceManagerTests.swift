@@ -7,6 +7,7 @@ import PeerTransport
 import RaftCore
 import RaftStorage
 import Sockets
+import Stage
 import Testing
 
 @testable import latchd
@@ -118,18 +119,7 @@ private struct OneNode {
     private let loop = EmbeddedEventLoop()
 
     init(members: UInt16) throws {
-        let settings = NodeSettings(
-            server: ServerID(1),
-            members: (1...members).map { id in
-                Member(
-                    id: ServerID(id), peer: .loopback(port: 1), client: .loopback(port: 2))
-            })
-        node = try LatchNode(
-            settings: settings, disk: InstantDisk(), recovered: PersistentState(),
-            loop: loop, seed: 1,
-            logger: Logger(label: "test") { _ in SwiftLogNoOpLogHandler() },
-            runInBackground: { _ in }, onHalt: { Issue.record("halted: \($0)") },
-            links: { _ in NoLinks() })
+        node = try LatchNode.staged(NodeSettings(of: members), on: loop)
         node.startOnLoop()
     }
 
@@ -145,24 +135,5 @@ private struct OneNode {
     func beat(_ receiver: NotifyReceiver) -> [String] {
         loop.advanceTime(by: .milliseconds(10))
         return receiver.drain()
-    }
-
-    private final class InstantDisk: NodeDisk, @unchecked Sendable {
-        private var onPersisted: (PersistID) -> Void = { _ in }
-
-        func start(
-            onPersisted: @escaping @Sendable (PersistID) -> Void,
-            onFailure: @escaping @Sendable (StorageFailure) -> Void
-        ) { self.onPersisted = onPersisted }
-        func persist(_ persist: Persist) { onPersisted(persist.id) }
-        func close() {}
-    }
-
-    private final class NoLinks: PeerLinks {
-        func start() async throws {}
-        func shutdown() async {}
-        func send(_ frame: PeerFrame, to server: ServerID) -> Bool { false }
-        func flush() {}
-        func isConnected(_ server: ServerID) -> Bool { false }
     }
 }

@@ -11,6 +11,7 @@ import PeerTransport
 import RaftCore
 import RaftStorage
 import Sockets
+import Stage
 
 @testable import StatusSite
 
@@ -208,11 +209,19 @@ final class RealNode: Sendable {
     }
 
     /// Applies a command.
-    func apply(_ command: Command) async -> NodeResult {
+    /// Gives the caller the right to operate, and applies its command.
+    func apply(_ signed: CommandEnvelope) async -> NodeResult {
+        let name = signed.caller ?? ""
+        let rule = AccessRule(identity: name, right: .operate, namespace: "app", latch: "*")
+        _ = await apply(.changeRules(of: node.access.revision, adding: [rule], removing: []))
+        return await apply(signed.command, as: .client(name))
+    }
+
+    func apply(_ command: Command, as caller: Caller = .unchecked) async -> NodeResult {
         let node = node
         return await withCheckedContinuation { continuation in
             node.submit(
-                .command(command, Waiting(node.loop, continuation)), from: .unchecked)
+                .command(command, Waiting(node.loop, continuation)), from: caller)
         }
     }
 

@@ -107,6 +107,31 @@ struct StructureTests {
         expectNone(SourceTree.swiftFiles.flatMap(Checks.lengths))
     }
 
+    @Test("a type has at most 3,500 lines with its extensions, and the node 30 stored properties")
+    func types() throws {
+        var lines: [String: Int] = [:]
+        for file in SourceTree.swiftFiles {
+            guard let target = file.target else { continue }
+            var type: String?
+            for line in file.lines {
+                if line.first?.isLetter == true, line.last != "}",
+                    let head = line.firstMatch(of: #/(?:class|struct|enum|extension) ([\w.]+)/#)
+                {
+                    type = "\(target).\(head.1)"
+                }
+                if let type { lines[type, default: 0] += 1 }
+                if line == "}" { type = nil }
+            }
+        }
+        #expect(lines.filter { $0.value > 3_500 } == [:])
+        #expect(lines["LatchNode.LatchNode", default: 0] > Checks.longestSourceFile)
+        let node = try #require(SourceTree.file("Sources/LatchNode/LatchNode.swift"))
+        let stored = node.lines.count {
+            $0.wholeMatch(of: #/    (package \S* ?)?(let|var) [^{]*/#) != nil
+        }
+        #expect((1...30).contains(stored))
+    }
+
     /// At the level of sockets, the number of TCP_NODELAY means SO_DEBUG, which only root may set.
     @Test("options of TCP are set at the level of TCP")
     func optionLevels() {

@@ -4,6 +4,7 @@ import HashTreeCollections
 extension LatchMachine {
     /// The rights of everybody.
     package var access: AccessRules { state.access }
+    package var accessRevision: UInt64 { state.access.revision }
 
     /// The operator who last deleted a latch of this name; nil if none is known.
     package func deleter(of name: PrimitiveName) -> String? { state.deletions.author(for: name) }
@@ -56,10 +57,6 @@ extension LatchMachine {
         case .release(let key, let exitStatus):
             let key = ParticipantKey(lease: hidden(key.owner), requestID: key.requestID)
             return .release(key, exitStatus: exitStatus)
-        case .inSlot(let slot, let command):
-            return .inSlot(slot, hidingSessions(in: command, from: caller))
-        case .inPortions(let command):
-            return .inPortions(hidingSessions(in: command, from: caller))
         case .renew(let renewals):
             return .renew(
                 renewals.map {
@@ -68,7 +65,7 @@ extension LatchMachine {
                         acknowledgedRequestID: $0.acknowledgedRequestID, streams: $0.streams)
                 })
         case .leaderElected, .restore, .openSession, .delete, .closeGap, .expire, .sweep,
-            .handOverByOperator, .evict, .changeRules, .by, .grantLease, .withdraw, .keyed,
+            .handOverByOperator, .evict, .changeRules, .grantLease, .withdraw, .keyed,
             .drain:
             return command
         }

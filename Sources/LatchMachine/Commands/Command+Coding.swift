@@ -1,8 +1,8 @@
-package import BinaryCoding
+import BinaryCoding
 
 /// The first byte of an encoded command. The numbers never change, because logs on disk contain
 /// them. ``KeyCommand/Code`` has those from 30 on.
-private enum CommandCode: UInt8 {
+enum CommandCode: UInt8 {
     case leaderElected = 1
     case openSession = 2
     case renew = 3
@@ -49,21 +49,7 @@ extension ByteWriter: FieldSink {}
 extension Command {
     /// The command as bytes: its code, then its fields in the order of declaration. Integers are
     /// big-endian. Every command has exactly one encoding.
-    package func encoded() -> [UInt8] {
-        var writer = ByteWriter(reservingCapacity: 128)
-        write(to: &writer)
-        return writer.bytes
-    }
-
-    /// Reads the output of ``encoded()``.
-    ///
-    /// - Throws: If the bytes are anything else: too short, too long, or with a name over its
-    ///   limit.
-    package init(decoding bytes: [UInt8]) throws(DecodingFailure) {
-        self = try ByteReader.withReader(over: bytes) { reader throws(DecodingFailure) in
-            try Command(from: &reader)
-        }
-    }
+    package func encoded() -> [UInt8] { CommandEnvelope(self).encoded() }
 
     func write(to sink: inout some FieldSink) {
         switch self {
@@ -121,10 +107,6 @@ extension Command {
             sink.write(revision)
             sink.write(added)
             sink.write(removed)
-        case .by(let caller, let command):
-            sink.write(CommandCode.by.rawValue)
-            sink.write(caller)
-            command.write(to: &sink)
         case .brief(let name, let session, let requestID, let command):
             sink.write(CommandCode.brief.rawValue)
             sink.write(name, session, requestID, command)
@@ -151,13 +133,6 @@ extension Command {
             sink.write((exitStatus == nil ? CommandCode.release : .releaseWithStatus).rawValue)
             sink.write(key)
             if let exitStatus { sink.write(exitStatus) }
-        case .inSlot(let slot, let command):
-            sink.write(CommandCode.inSlot.rawValue)
-            sink.write(UInt16(clamping: slot))
-            command.write(to: &sink)
-        case .inPortions(let command):
-            sink.write(CommandCode.inPortions.rawValue)
-            command.write(to: &sink)
         case .sweep:
             sink.write(CommandCode.sweep.rawValue)
         case .keyed(let command):
@@ -170,24 +145,15 @@ extension Command {
         }
     }
 
-    init(from reader: inout ByteReader) throws(DecodingFailure) {
-        try self.init(from: &reader, inside: nil)
-    }
-
-    /// - Parameter outer: The command in which this one stands.
-    private init(from reader: inout ByteReader, inside outer: CommandCode?) throws(DecodingFailure)
-    {
-        let raw = try reader.read(UInt8.self, "command code")
+    init(code raw: UInt8, from reader: inout ByteReader) throws(DecodingFailure) {
         if let code = KeyCommand.Code(rawValue: raw) {
             self = .keyed(try KeyCommand(code, from: &reader))
             return
         }
-        guard let code = CommandCode(rawValue: raw), code != .by || outer == nil,
-            code != .inSlot || outer != .inSlot, code != .inPortions || outer == nil || outer == .by
-        else {
-            throw .invalid(field: "command code", reason: "\(raw) is no command")
-        }
+        let code = CommandCode(rawValue: raw)
         switch code {
+        case nil, .by, .inSlot, .inPortions:
+            throw .invalid(field: "command code", reason: "\(raw) is no command")
         case .leaderElected:
             self = .leaderElected(graceMilliseconds: try reader.read(UInt64.self, "grace"))
         case .firstLeaderElected:
@@ -243,10 +209,6 @@ extension Command {
             self = .changeRules(
                 of: try reader.read(UInt64.self, "revision"), adding: try reader.readRules(),
                 removing: try reader.readRules())
-        case .by:
-            let caller = try reader.readName("caller")
-            let command = try Command(from: &reader, inside: .by)
-            self = .by(caller, command)
         case .grantLease:
             self = .grantLease(timeoutMilliseconds: try reader.read(UInt64.self, "timeout"))
         case .acquire, .acquireWithExtras, .acquireInMode:
@@ -264,19 +226,6 @@ extension Command {
             self = .release(
                 try ParticipantKey(from: &reader),
                 exitStatus: code == .release ? nil : try reader.read(UInt8.self, "exit status"))
-        case .inSlot:
-            let slot = Int(try reader.read(UInt16.self, "slot"))
-            let command = try Command(from: &reader, inside: .inSlot)
-            guard (1..<Limits.slotsPerLatch).contains(slot), command.namesGrant else {
-                throw .invalid(field: "slot", reason: "\(slot) does not fit its command")
-            }
-            self = .inSlot(slot, command)
-        case .inPortions:
-            let command = try Command(from: &reader, inside: .inPortions)
-            guard command.mayTakeLong else {
-                throw .invalid(field: "portions", reason: "their command has none")
-            }
-            self = .inPortions(command)
         case .sweep:
             self = .sweep
         case .withdraw:
@@ -289,7 +238,7 @@ extension Command {
     }
 
     /// Whether the command names a grant by its token, and has no request id.
-    private var namesGrant: Bool {
+    var namesGrant: Bool {
         if case .brief(_, _, 0, let command) = self { return command.isOfHolder }
         if case .handOverByOperator = self { return true }
         return false

@@ -1,5 +1,5 @@
-/// A command for the machine, from one log entry.
-package enum Command: Hashable, Sendable {
+/// A command for the machine, from one log entry. It is one pointer, so a copy costs little.
+package indirect enum Command: Hashable, Sendable {
     /// A new leader's first entry. It starts the grace, so that clients have time to find the
     /// leader. The first one of a new cluster also brings the high bits of its session ids.
     case leaderElected(graceMilliseconds: UInt64, idPrefix: UInt16 = 0)
@@ -33,9 +33,6 @@ package enum Command: Hashable, Sendable {
     case restore(incarnation: UInt16)
     /// Replaces the rules of a revision.
     case changeRules(of: UInt64, adding: [AccessRule], removing: [AccessRule])
-    /// A command with the name of its caller. Only commands that need it have it: those that open a
-    /// session, those of operators, and those for a session that the accepting node did not know.
-    indirect case by(String, Command)
 
     /// Like `sequenced`, but the answer has only its index, so the session keeps no copy of the
     /// queue. A lease may publish and hand over in the place of a session, with request id 0.
@@ -49,17 +46,10 @@ package enum Command: Hashable, Sendable {
     case release(ParticipantKey, exitStatus: UInt8? = nil)
     /// Ends acquisitions whose owner has lost the right to their latches.
     case withdraw(LeaseID, requestIDs: [UInt64])
-    /// A command that names a grant by its token, for another slot than 0: a hand-over by an
-    /// operator, or a hand-over or a publication by a lease.
-    indirect case inSlot(Int, Command)
     /// A command of etcd's API.
     case keyed(KeyCommand)
 
-    /// A command that ends leases or deletes latches, with a limit on its work. It has the same
-    /// effect if its work fits. Otherwise a lease ends and keeps its acquisitions, and a latch only
-    /// closes to newcomers, until ``sweep`` comes to them.
-    indirect case inPortions(Command)
-    /// Does the next portion of the work that ``inPortions(_:)`` has left.
+    /// Does the next portion of the work that ``CommandEnvelope/isPortioned`` has left.
     case sweep
     /// Asks a holder to release its latch, for an operator. ``expire(_:)`` acts on the deadline.
     case drain(DrainOrder)
@@ -74,12 +64,11 @@ package enum Command: Hashable, Sendable {
             1
         case .sequenced(_, _, _, let command): command.level
         case .brief(_, _, _, let command): max(2, command.level)
-        case .inPortions, .sweep: 3
+        case .sweep: 3
         case .drain(let order): order.isRevised ? 4 : 3
         case .acquire(let request): request.isRevised ? 4 : request.hasMode ? 3 : 2
-        case .grantLease, .release, .withdraw, .inSlot: 2
+        case .grantLease, .release, .withdraw: 2
         case .keyed(let command): command.level
-        case .by(_, let command): command.level
         }
     }
 
@@ -90,20 +79,15 @@ package enum Command: Hashable, Sendable {
         case .openSession, .renew, .closeSession, .delete, .closeGap, .expire,
             .handOverByOperator, .evict, .restore, .changeRules, .sequenced:
             6
-        case .inPortions, .sweep: 9
+        case .sweep: 9
         case .drain(let order): order.isRevised ? 10 : 9
         case .acquire(let request) where request.isRevised: 10
         case .brief, .grantLease, .withdraw: 7
         case .acquire(let request): request.hasMode ? 9 : request.isPlain ? 7 : 8
         case .release(_, let exitStatus): exitStatus == nil ? 7 : 8
-        case .inSlot: 8
         case .keyed(let command): command.level == 2 ? 8 : 9
-        case .by(_, let command): command.layout
         }
     }
-
-    /// The same command for the grant of this slot.
-    package func addressed(toSlot slot: Int) -> Command { slot == 0 ? self : .inSlot(slot, self) }
 
     /// The same command with a brief answer, if it has such a form.
     package var briefly: Command {
@@ -113,16 +97,9 @@ package enum Command: Hashable, Sendable {
         return .brief(name, session, requestID: requestID, command)
     }
 
-    /// The same command in portions, if its work can be long.
-    package var portioned: Command {
-        if case .by(let caller, let command) = self { return .by(caller, command.portioned) }
-        return mayTakeLong ? .inPortions(self) : self
-    }
-
     /// The same command for level 4, if it uses the modes.
     package var revised: Command {
-        if case .by(let caller, let command) = self { return .by(caller, command.revised) }
-        if case .acquire(var request) = self {
+        if case .acquire(var request) = self, request.isRevised != request.hasMode {
             request.isRevised = request.hasMode
             return .acquire(request)
         }
@@ -131,17 +108,14 @@ package enum Command: Hashable, Sendable {
         return .drain(order)
     }
 
-    /// The command inside ``inPortions(_:)``, or else the command itself.
-    package var whole: Command { if case .inPortions(let command) = self { command } else { self } }
-
     var mayTakeLong: Bool {
         switch self {
         case .closeSession(let name, _): name == .lease
         case .delete(let names, _): !names.isEmpty
         case .expire, .evict, .keyed(.revoke): true
         case .leaderElected, .openSession, .renew, .sequenced, .closeGap, .handOverByOperator,
-            .restore, .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw,
-            .inSlot, .keyed, .inPortions, .sweep, .drain:
+            .restore, .changeRules, .brief, .grantLease, .acquire, .release, .withdraw,
+            .keyed, .sweep, .drain:
             false
         }
     }
@@ -284,16 +258,27 @@ package struct LogRecord: Hashable, Sendable {
     /// The leader's wall clock then, in milliseconds since 1970; 0 if unknown. It is only for
     /// people who read the ledger, and decides nothing.
     package let wallTimeMilliseconds: UInt64
-    package let command: Command
+    package let envelope: CommandEnvelope
+
+    package var command: Command { envelope.command }
 
     package init(
         origin: UInt16, number: UInt64, logTimeMilliseconds: UInt64,
-        wallTimeMilliseconds: UInt64 = 0, command: Command
+        wallTimeMilliseconds: UInt64 = 0, envelope: CommandEnvelope
     ) {
         self.origin = origin
         self.number = number
         self.logTimeMilliseconds = logTimeMilliseconds
         self.wallTimeMilliseconds = wallTimeMilliseconds
-        self.command = command
+        self.envelope = envelope
+    }
+
+    package init(
+        origin: UInt16, number: UInt64, logTimeMilliseconds: UInt64,
+        wallTimeMilliseconds: UInt64 = 0, command: Command
+    ) {
+        self.init(
+            origin: origin, number: number, logTimeMilliseconds: logTimeMilliseconds,
+            wallTimeMilliseconds: wallTimeMilliseconds, envelope: CommandEnvelope(command))
     }
 }

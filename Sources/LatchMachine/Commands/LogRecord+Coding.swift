@@ -10,7 +10,7 @@ extension LogRecord {
     package func encoded() -> [UInt8] {
         Self.encode(
             origin: origin, number: number, logTimeMilliseconds: logTimeMilliseconds,
-            wallTimeMilliseconds: wallTimeMilliseconds, encodedCommand: command.encoded())
+            wallTimeMilliseconds: wallTimeMilliseconds, encodedCommand: envelope.encoded())
     }
 
     /// Builds a record around an encoded command, without decoding it. A leader does this with
@@ -42,7 +42,7 @@ extension LogRecord {
                 number: try reader.read(UInt64.self, "number"),
                 logTimeMilliseconds: try reader.read(UInt64.self, "log time"),
                 wallTimeMilliseconds: try reader.read(UInt64.self, "wall time"),
-                command: try Command(from: &reader))
+                envelope: try CommandEnvelope(from: &reader))
         }
     }
 }
@@ -53,6 +53,6 @@ extension RollingDigest {
         write(record.number)
         write(record.logTimeMilliseconds)
         write(record.wallTimeMilliseconds)
-        record.command.write(to: &self)
+        record.envelope.write(to: &self)
     }
 }

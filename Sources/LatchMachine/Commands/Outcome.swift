@@ -4,9 +4,9 @@ package enum Outcome: Hashable, Sendable {
     /// The answer to the call of this entry. It is the entry's last outcome.
     case answer(Answer)
     /// The answer to an early command, which this entry decides (AQ3).
-    case earlyAnswer(SessionID, requestID: UInt64, Answer)
+    indirect case earlyAnswer(SessionID, requestID: UInt64, Answer)
     /// A frame for the client of this stream, if it is connected to this node.
-    case frame(StreamKey, Frame)
+    indirect case frame(StreamKey, Frame)
     /// A client has opened or re-opened this stream. Any earlier connection of the stream ends
     /// (AE4). Comes before the frames for the new connection.
     case streamTaken(StreamKey)
@@ -21,7 +21,7 @@ package enum Outcome: Hashable, Sendable {
     /// An acquisition has entered a latch. In no digest.
     case acquisitionBegan
     /// A term of this slot began or ended. Slot 0 has no such outcome. In no digest.
-    case slotChanged(PrimitiveName, Int)
+    indirect case slotChanged(PrimitiveName, Int)
     /// The group with this first key holds all its latches now, or has ended. In no digest.
     case groupChanged(ParticipantKey)
     /// The lease has a new loss or other drains, or has ended.
@@ -45,21 +45,21 @@ package enum Answer: Hashable, Sendable {
     case deleted([Deletion])
     /// join, leave, handOver, publish, evict, drain: the state right after the command, and the
     /// index at which it was applied. A retry gets the first ones again (AQ1).
-    case latched(LatchState, index: UInt64)
+    indirect case latched(LatchState, index: UInt64)
     /// brief: the index at which the command was applied. A retry gets the first one again.
     case applied(index: UInt64)
     /// grantLease: the id of the new lease.
     case leaseGranted(LeaseID)
     /// acquire: the place right after the command.
-    case placed(Place)
+    indirect case placed(Place)
     /// keyed: the answer, and the revision of this entry.
-    case keyed(KeyAnswer, revision: Revision)
+    indirect case keyed(KeyAnswer, revision: Revision)
     /// openStream: the frames that are not yet acknowledged, in order, including OPEN_STREAM (AE4).
-    case streamOpened(StreamKey, replay: [Frame])
+    indirect case streamOpened(StreamKey, replay: [Frame])
     /// The command came early and waits for earlier request ids. Its answer comes as
     /// `.earlyAnswer`.
     case early
-    case refused(Rejection)
+    indirect case refused(Rejection)
 
     /// The index at which a command of a session or an operator took effect; nil for a refusal, and
     /// for other commands.

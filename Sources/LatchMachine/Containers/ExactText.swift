@@ -17,9 +17,14 @@ package struct ExactText: Hashable, Sendable {
 
 extension String {
     /// Whether both texts have the same bytes. Unlike `==`, composed and decomposed accents differ.
+    @inline(__always)
     func hasSameBytes(as other: String) -> Bool {
-        guard utf8.count == other.utf8.count else { return false }
-        return withBytes { mine in other.withBytes { theirs in equal(mine, theirs) } }
+        _isIdentical(to: other) || utf8.count == other.utf8.count && hasBytes(of: other)
+    }
+
+    @inline(never)
+    private func hasBytes(of other: String) -> Bool {
+        withBytes { mine in other.withBytes { theirs in equal(mine, theirs) } }
     }
 
     /// Negative if this text's bytes come before those of `other`, 0 if they are the same.
@@ -74,10 +79,14 @@ func equal(_ left: UnsafeRawBufferPointer, _ right: UnsafeRawBufferPointer) -> B
 func compare(_ left: UnsafeRawBufferPointer, _ right: UnsafeRawBufferPointer) -> Int {
     let count = min(left.count, right.count)
     var offset = 0
-    while offset + 8 <= count,
-        left.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
-            == right.loadUnaligned(fromByteOffset: offset, as: UInt64.self)
-    { offset += 8 }
+    while count >= 8, offset < count {
+        // The last bytes may be compared twice.
+        let start: Int = min(offset, count - 8)
+        let mine: UInt64 = left.loadUnaligned(fromByteOffset: start, as: UInt64.self)
+        let theirs: UInt64 = right.loadUnaligned(fromByteOffset: start, as: UInt64.self)
+        if mine != theirs { return mine.bigEndian < theirs.bigEndian ? -1 : 1 }
+        offset = start + 8
+    }
     while offset < count, left[offset] == right[offset] { offset += 1 }
     return offset < count ? Int(left[offset]) - Int(right[offset]) : left.count - right.count
 }

@@ -2,7 +2,8 @@
 ///
 /// A search, insertion or removal costs a binary search and a change of one chunk. Copies share all
 /// chunks, and the first change after a copy copies only one chunk and the list of chunks. So a
-/// snapshot image can keep a copy. The order never depends on hashing.
+/// snapshot image can keep a copy. The order never depends on hashing. Two keys must be equal if
+/// neither is less.
 package struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendable, Sequence {
     package typealias Element = (key: Key, value: Value)
 
@@ -25,16 +26,18 @@ package struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendabl
     var last: Element? { chunks.last?.last }
 
     subscript(key: Key) -> Value? {
-        let place = position(of: key)
-        return has(key, at: place) ? chunks[place.chunk][place.offset].value : nil
+        guard let place = find(key) else { return nil }
+        return chunks[place.chunk][place.offset].value
     }
 
     /// Changes a value in place. Returns nil if there is no such key.
     @discardableResult
     mutating func update<Result>(_ key: Key, _ change: (inout Value) -> Result) -> Result? {
-        let place = position(of: key)
-        hint = place
-        return has(key, at: place) ? change(&chunks[place.chunk][place.offset].value) : nil
+        if !has(key, at: hint) {
+            hint = search(key)
+            guard has(key, at: hint) else { return nil }
+        }
+        return change(&chunks[hint.chunk][hint.offset].value)
     }
 
     /// Adds a row. Returns false, and changes nothing, if the key is there already.
@@ -59,8 +62,7 @@ package struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendabl
     /// Removes a row and returns its value.
     @discardableResult
     package mutating func remove(_ key: Key) -> Value? {
-        let place = position(of: key)
-        guard has(key, at: place) else { return nil }
+        guard let place = find(key) else { return nil }
         let row = chunks[place.chunk].remove(at: place.offset)
         hint = place
         count -= 1
@@ -120,10 +122,18 @@ package struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendabl
         var offset: Int
     }
 
+    private func find(_ key: Key) -> Position? {
+        if isEmpty { return nil }
+        if has(key, at: hint) { return hint }
+        let place: Position = search(key)
+        return has(key, at: place) ? place : nil
+    }
+
     /// The position at which `key` stands or belongs. It may be the end of its chunk.
-    private func position(of key: Key) -> Position {
+    private func position(of key: Key) -> Position { belongs(key, at: hint) ? hint : search(key) }
+
+    private func search(_ key: Key) -> Position {
         guard !chunks.isEmpty else { return Position(chunk: 0, offset: 0) }
-        if belongs(key, at: hint) { return hint }
         let chunk =
             borders.isEmpty ? 0 : borders.withUnsafeBufferPointer { $0.lowerBound { !(key < $0) } }
         // `lowerBound` would copy each row that it looks at, and so touch the memory of its value.
@@ -146,11 +156,10 @@ package struct SortedTable<Key: Comparable & Sendable, Value: Sendable>: Sendabl
         }
     }
 
-    /// - Parameter place: The position of `key`. So the key there is not less.
     private func has(_ key: Key, at place: Position) -> Bool {
         guard place.chunk < chunks.count else { return false }
         return chunks[place.chunk].withUnsafeBufferPointer { rows in
-            place.offset < rows.count && !(key < rows[place.offset].key)
+            place.offset < rows.count && rows[place.offset].key == key
         }
     }
 

@@ -1,3 +1,4 @@
+import DequeModule
 import HashTreeCollections
 
 /// The session or lease under which a slot is held.

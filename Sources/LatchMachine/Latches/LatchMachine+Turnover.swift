@@ -52,11 +52,12 @@ extension LatchMachine {
     ) -> Primitive.Effect {
         var turnover = Turnover(at: moment(of: step))
         var unusedSince: UInt64?
-        let ended = state.endedLeases
-        let effect = state.change(name) {
-            [limits, sessions = state.sessions] latch -> Primitive.Effect in
+        let effect = state.primitives.change(name, holders: &state.holders) {
+            latch -> Primitive.Effect in
             let effect = command(&latch, &turnover)
-            latch.settle(&turnover, passing: ended) { sessions[$0]?.owner }
+            latch.settle(
+                &turnover, ended: { state.endedLeases[$0]?.cause },
+                identity: { state.sessions[$0]?.owner })
             settled(&latch)
             if case .changed = effect {
                 step.latchChanged(name)

@@ -1,3 +1,5 @@
+import DequeModule
+
 /// A latch with its ledgers, as one machine has applied it. A view takes constant time.
 package struct LatchView: Sendable {
     package let name: PrimitiveName

@@ -1,3 +1,5 @@
+import DequeModule
+
 /// The newest terms of one slot: the holders, with the beginning and the end of their terms.
 ///
 /// Invariant: terms follow each other without a gap. The open term follows the last closed one.
@@ -6,9 +8,9 @@ struct Ledger: Sendable {
     static let kept = 64
 
     /// The terms that have ended, oldest first.
-    private(set) var closed: [TermRecord] = []
+    private(set) var closed: Deque<TermRecord> = []
     /// Nil while the slot has no holder.
-    private var open: OpenTerm?
+    private(set) var open: OpenTerm?
     /// The log time from which the next term's gap counts: the end of the newest term, or the last
     /// sign of life of a holder that expired.
     private(set) var idleSinceMilliseconds: UInt64 = 0
@@ -17,7 +19,7 @@ struct Ledger: Sendable {
 
     /// The part of the open term's record that the latch does not have itself. Most latches of a
     /// crowd have no other term, so they need no array.
-    private struct OpenTerm {
+    struct OpenTerm {
         let raftTerm: UInt64
         let logTimeMilliseconds: UInt64
         let wallTimeMilliseconds: UInt64
@@ -33,13 +35,21 @@ struct Ledger: Sendable {
             overlapBoundMilliseconds = overlapBound
             cause = began.cause
         }
+
+        func edge(token: UInt64) -> TermEdge {
+            TermEdge(
+                cause: cause, index: ReplicatedState.index(ofEntryNumber: token),
+                raftTerm: raftTerm,
+                logTimeMilliseconds: logTimeMilliseconds, wallTimeMilliseconds: wallTimeMilliseconds
+            )
+        }
     }
 
     init() {}
 
     /// Restores a ledger from records that are checked. The last one may be open.
     init(records: [TermRecord], idleSince: UInt64, believedUntil: UInt64) {
-        closed = records.filter { $0.ended != nil }
+        closed = Deque(records.filter { $0.ended != nil })
         if let last = records.last, last.ended == nil {
             open = OpenTerm(
                 last.began, gap: last.gapMilliseconds, overlapBound: last.overlapBoundMilliseconds)
@@ -82,8 +92,11 @@ struct Ledger: Sendable {
         of holder: Participant, in slot: Int, term: UInt64, token: UInt64, _ end: TermEnd,
         at moment: Moment
     ) {
-        guard let record = record(of: holder, in: slot, term: term, token: token, (end, moment))
-        else { return }
+        guard var record = unchained(holder, in: slot, term: term, token: token) else { return }
+        (record.ended, record.endedBy, record.drains) = (moment.edge(end.cause), end.by, end.drains)
+        (record.exitStatus, record.drain) = (end.exitStatus, end.drain)
+        record.isIncomplete = end.isIncomplete
+        chain(&record)
         closed.append(record)
         open = nil
         idleSinceMilliseconds = end.idleSinceMilliseconds
@@ -93,27 +106,31 @@ struct Ledger: Sendable {
     /// The record of the open term; nil if there is none.
     func record(
         of holder: Participant, in slot: Int, term: UInt64, token: UInt64,
-        _ ending: (end: TermEnd, moment: Moment)? = nil
+        drains: [DrainRecord]
+    ) -> TermRecord? {
+        guard var record = unchained(holder, in: slot, term: term, token: token) else { return nil }
+        record.drains = drains
+        chain(&record)
+        return record
+    }
+
+    private func chain(_ record: inout TermRecord) {
+        record.chain = record.chained(after: closed.chain(before: closed.endIndex))
+    }
+
+    private func unchained(
+        _ holder: Participant, in slot: Int, term: UInt64, token: UInt64
     ) -> TermRecord? {
         guard let open else { return nil }
-        let began = TermEdge(
-            cause: open.cause, index: ReplicatedState.index(ofEntryNumber: token),
-            raftTerm: open.raftTerm, logTimeMilliseconds: open.logTimeMilliseconds,
-            wallTimeMilliseconds: open.wallTimeMilliseconds)
-        var record = TermRecord(
+        return TermRecord(
             holder: holder.name, term: term, fencingToken: token, session: holder.session,
-            began: began, ended: ending.map { $0.moment.edge($0.end.cause) },
-            endedBy: ending?.end.by ?? "", gapMilliseconds: open.gapMilliseconds,
-            overlapBoundMilliseconds: open.overlapBoundMilliseconds,
-            drains: ending?.end.drains ?? [], slotNumber: UInt16(slot),
-            exitStatus: ending?.end.exitStatus, isShared: holder.mode.isShared,
-            drain: ending?.end.drain, isIncomplete: ending?.end.isIncomplete ?? false)
-        record.chain = record.chained(after: closed.chain(before: closed.endIndex))
-        return record
+            began: open.edge(token: token), gapMilliseconds: open.gapMilliseconds,
+            overlapBoundMilliseconds: open.overlapBoundMilliseconds, slotNumber: UInt16(slot),
+            isShared: holder.mode.isShared)
     }
 }
 
-extension [TermRecord] {
+extension RandomAccessCollection<TermRecord> where Index == Int {
     /// The chain value that the record at `position` continues.
     func chain(before position: Int) -> UInt64 {
         position > 0 ? self[position - 1].chain : RollingDigest().value

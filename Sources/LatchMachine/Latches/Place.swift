@@ -1,3 +1,5 @@
+import DequeModule
+
 /// Where one participant stands in its latch.
 package struct Place: Hashable, Sendable {
     package enum Standing: Hashable, Sendable {
@@ -46,7 +48,7 @@ extension Primitive {
     /// The place with this ticket. Nil stands for a participant that is gone.
     func place(_ ticket: Queue.Ticket?) -> Place {
         var place = Place(.out(nil))
-        place.holder = queue.firstHolder?.name ?? ""
+        place.holder = queue.holderName ?? queue.firstHolder?.name ?? ""
         place.participants = queue.count
         guard let ticket else { return place }
         place.session = queue[ticket]?.session ?? 0
@@ -94,7 +96,9 @@ extension LatchMachine {
     /// The owners of slot 0 and of the next participant, or of all participants in their order.
     package func owners(in name: PrimitiveName, all: Bool) -> [ParticipantKey] {
         guard let queue = state.primitives[name]?.value.queue else { return [] }
-        return all
-            ? queue.map(\.key) : [queue.holder?.key, queue.next?.value.key].compactMap { $0 }
+        if all { return queue.map(\.key) }
+        let (holder, next) = (queue.holder?.key, queue.next?.value.key)
+        if let holder, let next { return [holder, next] }
+        return (holder ?? next).map { [$0] } ?? []
     }
 }

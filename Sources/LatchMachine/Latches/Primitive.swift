@@ -190,12 +190,12 @@ struct Primitive: Sendable {
     /// All removals of a command come before, so each slot passes on once (AS12). A waiter whose
     /// lease has `ended` leaves at its turn.
     mutating func settle(
-        _ turnover: inout Turnover, passing ended: SortedTable<LeaseID, TermEnd>,
+        _ turnover: inout Turnover, ended: (LeaseID) -> Cause?,
         identity: (LeaseID) -> String?
     ) {
         if extras != nil || !turnover.failures.isEmpty { updatePause(&turnover) }
         for (slot, ticket) in turnover.heirs {
-            guard let heir = queue[ticket], !heir.key.isOfLease || ended[heir.key.owner] == nil,
+            guard let heir = queue[ticket], !heir.key.isOfLease || ended(heir.key.owner) == nil,
                 tooSoon(for: heir.intervalMilliseconds, at: turnover.moment) == nil
             else { continue }
             queue.remove(ticket)
@@ -206,8 +206,8 @@ struct Primitive: Sendable {
             let waiter = queue.remove(ticket), let slot = seat(for: waiter.mode, among: slotCount)
         {
             if waiter.mode.preempts { turnover.concernsPreemption = true }
-            if waiter.key.isOfLease, let end = ended[waiter.key.owner] {
-                turnover.skipped.append((waiter.key, .out(end.cause)))
+            if waiter.key.isOfLease, let cause = ended(waiter.key.owner) {
+                turnover.skipped.append((waiter.key, .out(cause)))
             } else if let since = tooSoon(for: waiter.intervalMilliseconds, at: turnover.moment) {
                 keep(for: waiter.intervalMilliseconds, at: turnover.moment)
                 turnover.skipped.append((waiter.key, .skipped(sinceMilliseconds: since)))

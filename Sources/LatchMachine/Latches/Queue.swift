@@ -59,6 +59,8 @@ struct Queue: Sendable {
         var waitingReaders = 0
         /// The waiters that preempt.
         var preemptors = SortedChunks<Ticket>()
+
+        var hasWaiters: Bool { byTicket.count > holders }
     }
 
     /// The number below the tickets of all waiters with this priority.
@@ -80,10 +82,11 @@ struct Queue: Sendable {
     /// Nil if there are none.
     private var others: Boxed<Others>?
 
+    var holderName: String? { holder?.name }
     var isEmpty: Bool { holder == nil && others == nil }
     var count: Int { (holder == nil ? 0 : 1) + (others?.value.byTicket.count ?? 0) }
     var holderCount: Int { (holder == nil ? 0 : 1) + (others?.value.holders ?? 0) }
-    var hasWaiters: Bool { count > holderCount }
+    var hasWaiters: Bool { others?.value.hasWaiters ?? false }
 
     var hasPreemptors: Bool { others?.value.preemptors.isEmpty == false }
     var preemptorCount: Int { others?.value.preemptors.count ?? 0 }
@@ -92,7 +95,10 @@ struct Queue: Sendable {
     var readerCount: Int { waitingReaders + (isShared ? holderCount : 0) }
 
     /// Whether the holders are readers.
-    var isShared: Bool { holderCount > 0 && firstHolder?.mode.isShared == true }
+    var isShared: Bool {
+        if let holder { return holder.mode.isShared }
+        return holderCount > 0 && firstHolder?.mode.isShared == true
+    }
 
     /// The priority of the last waiter; nil if nobody waits.
     var lowestPriority: Int32? {

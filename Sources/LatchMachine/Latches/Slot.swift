@@ -1,3 +1,5 @@
+import DequeModule
+
 /// The grants of one slot. An ordinary latch has only slot 0, and a semaphore has several.
 ///
 /// Each slot counts for itself. So one entry can grant many slots, and the token of a new holder
@@ -68,15 +70,14 @@ extension Primitive {
         guard let grants = self[slot: slot], let participant = queue.holder(of: slot) else {
             return nil
         }
-        var record: TermRecord? = grants.ledger.record(
-            of: participant, in: slot, term: grants.term, token: grants.fencingToken)
-        record?.drains = extras?.value.drainRecords[slot] ?? []
-        return record
+        return grants.ledger.record(
+            of: participant, in: slot, term: grants.term, token: grants.fencingToken,
+            drains: extras?.value.drainRecords[slot] ?? [])
     }
 
     /// The terms of a slot, oldest first, with the open one.
     func terms(of slot: Int) -> [TermRecord] {
-        (self[slot: slot]?.ledger.closed ?? []) + (openTerm(of: slot).map { [$0] } ?? [])
+        Array(self[slot: slot]?.ledger.closed ?? []) + (openTerm(of: slot).map { [$0] } ?? [])
     }
 
     /// Whether the slot is held under this token.

@@ -1,3 +1,5 @@
+import DequeModule
+
 /// The recent failures of a latch's preemptors.
 ///
 /// A program that crashes in a loop would preempt again and again. So from the second failure on,

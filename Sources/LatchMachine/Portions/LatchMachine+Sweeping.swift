@@ -1,6 +1,6 @@
 import HashTreeCollections
 
-/// Work that is too long for one entry. ``Command/inPortions(_:)`` begins it, and the leader
+/// Work that is too long for one entry. A portioned command begins it, and the leader
 /// proposes ``Command/sweep`` until it is done (Docs/Internals/Decisions/0016-leases.md).
 extension LatchMachine {
     /// Whether a ``Command/sweep`` would have work.
@@ -12,10 +12,9 @@ extension LatchMachine {
     /// latches, or one of its latches is not deleted yet.
     package func isUnfinished(_ command: Command) -> Bool {
         guard needsSweep else { return false }
-        if case .by(_, let inner) = command { return isUnfinished(inner) }
-        if case .closeSession(.lease, let lease) = command.whole { return state.hasEnded(lease) }
+        if case .closeSession(.lease, let lease) = command { return state.hasEnded(lease) }
         if case .release(let key, _) = command { return state.group(of: key)?.group.end != nil }
-        guard case .delete(let names, _) = command.whole else { return false }
+        guard case .delete(let names, _) = command else { return false }
         return names.contains { state.doomedLatches[$0] != nil }
     }
 

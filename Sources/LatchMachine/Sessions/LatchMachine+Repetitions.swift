@@ -2,7 +2,6 @@ extension LatchMachine {
     /// Whether an acquisition or a join has come before. It then adds no participant, and its
     /// caller only learns what has become of it.
     package func isRepetition(_ command: Command) -> Bool {
-        if case .by(_, let inner) = command { return isRepetition(inner) }
         if case .acquire(let request) = command { return hasUsedAnyID(of: request) }
         if case .sequenced(let name, let id, let requestID, .join(let participant)) = command {
             return hasJoined(name, id, requestID, as: participant.text)

@@ -25,7 +25,7 @@ enum Waiter {
 }
 
 /// One command from its acceptance to its answer.
-struct PendingCall {
+final class PendingCall {
     enum State: Equatable {
         /// No leader has it, as far as this node knows.
         case waiting
@@ -48,11 +48,45 @@ struct PendingCall {
     /// call was lost.
     var probe: UInt64?
 
-    /// Marks the call as sent, and returns it. Nil if it did not wait.
-    fileprivate mutating func takeOff(in term: Term) -> PendingCall? {
-        guard state == .waiting else { return nil }
-        (state, probe) = (.inFlight(term), nil)
-        return self
+    init(
+        _ number: UInt64, _ envelope: CommandEnvelope, level: UInt8, _ waiter: Waiter,
+        _ deadline: Instant
+    ) {
+        (self.number, self.level, self.waiter, self.deadline) = (number, level, waiter, deadline)
+        (encodedCommand, isUrgent) = (envelope.encoded(), envelope.command.isUrgent)
+        request = envelope.command.sequence.flatMap { $0.id > 0 ? $0 : nil }
+    }
+}
+
+/// Calls by their numbers, which count up. Each call soon ends, so few places are empty.
+private struct NumberedCalls {
+    private var places: Deque<PendingCall?> = []
+    private var first: UInt64 = 0
+    private(set) var count: Int = 0
+
+    /// Oldest first.
+    var all: [PendingCall] { places.compactMap { $0 } }
+
+    subscript(number: UInt64) -> PendingCall? {
+        number &- first < places.count ? places[Int(number &- first)] : nil
+    }
+
+    mutating func append(_ call: PendingCall) {
+        if places.isEmpty { first = call.number }
+        while places.count < call.number &- first { places.append(nil) }
+        places.append(call)
+        count += 1
+    }
+
+    mutating func remove(_ number: UInt64) -> PendingCall? {
+        guard let call = self[number] else { return nil }
+        places[Int(number &- first)] = nil
+        count -= 1
+        while !places.isEmpty, places[0] == nil {
+            places.removeFirst()
+            first &+= 1
+        }
+        return call
     }
 }
 
@@ -60,7 +94,7 @@ struct PendingCall {
 ///
 /// Invariant: every accepted call is in `calls` until it is answered, and is answered exactly once.
 struct CallTable {
-    private var calls: [UInt64: PendingCall] = [:]
+    private var calls: NumberedCalls = NumberedCalls()
     /// The numbers of calls in state `waiting`, oldest first. Some may already be answered.
     private var waiting: Deque<UInt64> = []
     /// The same for calls that pass those.
@@ -69,7 +103,7 @@ struct CallTable {
     private(set) var bytesInFlight: Int = 0
     /// The bytes of the urgent commands, sent or not.
     private(set) var urgentBytes: Int = 0
-    private let level: @Sendable (Command) -> UInt8
+    private let level: @Sendable (CommandEnvelope) -> UInt8
     /// In order of deadline. Some may already be answered.
     private var deadlines: Deque<(deadline: Instant, number: UInt64)> = []
     private var nextNumber: UInt64
@@ -86,7 +120,7 @@ struct CallTable {
     ///   process of this server never answers a call of this one.
     init(
         firstNumber: UInt64, thresholds: Thresholds = Thresholds(),
-        level: @escaping @Sendable (Command) -> UInt8 = { $0.level }
+        level: @escaping @Sendable (CommandEnvelope) -> UInt8 = { $0.level }
     ) {
         (window, stalePlaces) = (thresholds.callsInFlight, thresholds.stalePlaces)
         windowBytes = thresholds.bytesInFlight
@@ -97,10 +131,10 @@ struct CallTable {
 
     /// The number of calls whose command is not applied yet.
     var count: Int { calls.count }
-    var isEmpty: Bool { calls.isEmpty && early.isEmpty && unfinished.isEmpty }
+    var isEmpty: Bool { count == 0 && early.isEmpty && unfinished.isEmpty }
 
     var hasOwnCommands: Bool {
-        calls.values.contains { call in
+        calls.all.contains { call in
             if case .probe = call.waiter { return true }
             return if case .nobody = call.waiter { true } else { false }
         }
@@ -124,11 +158,14 @@ struct CallTable {
     /// Adds a call and returns its number.
     @discardableResult
     mutating func add(_ command: Command, waiter: Waiter, deadline: Instant) -> UInt64 {
+        add(CommandEnvelope(command), waiter: waiter, deadline: deadline)
+    }
+
+    @discardableResult
+    mutating func add(_ envelope: CommandEnvelope, waiter: Waiter, deadline: Instant) -> UInt64 {
         let number = takeNumber()
-        let call = PendingCall(
-            number: number, encodedCommand: command.encoded(), level: level(command),
-            isUrgent: command.isUrgent, waiter: waiter,
-            request: command.sequence.flatMap { $0.id > 0 ? $0 : nil }, deadline: deadline)
+        let call = PendingCall(number, envelope, level: level(envelope), waiter, deadline)
+        calls.append(call)
         enqueue(call)
         if call.isUrgent { urgentBytes += call.encodedCommand.count }
         // Nearly always the newest call is the last one. Only calls that had to wait for the rules
@@ -140,7 +177,6 @@ struct CallTable {
     }
 
     private mutating func enqueue(_ call: PendingCall) {
-        calls[call.number] = call
         if call.isUrgent { urgent.append(call.number) } else { waiting.append(call.number) }
     }
 
@@ -153,7 +189,8 @@ struct CallTable {
         while taken < limit, size < bytes,
             let number = urgent.popFirst() ?? (isWindowFull ? nil : waiting.popFirst())
         {
-            guard let call = calls[number]?.takeOff(in: term) else { continue }
+            guard let call = calls[number], call.state == .waiting else { continue }
+            (call.state, call.probe) = (.inFlight(term), nil)
             inFlight += 1
             bytesInFlight += call.encodedCommand.count
             body(call)
@@ -165,7 +202,7 @@ struct CallTable {
     func contains(_ number: UInt64) -> Bool { calls[number] != nil }
 
     mutating func remove(_ number: UInt64) -> PendingCall? {
-        guard let call = calls.removeValue(forKey: number) else { return nil }
+        guard let call = calls.remove(number) else { return nil }
         if call.state != .waiting { land(call) }
         if call.isUrgent { urgentBytes -= call.encodedCommand.count }
         return call
@@ -184,7 +221,7 @@ struct CallTable {
     /// Makes a call wait again, because the leader of `term` did not append it. Ignores a call that
     /// was sent to the leader of another term since then.
     mutating func requeue(_ number: UInt64, handedIn term: Term) {
-        guard var call = calls[number], call.state == .inFlight(term) else { return }
+        guard let call = calls[number], call.state == .inFlight(term) else { return }
         call.state = .waiting
         land(call)
         enqueue(call)
@@ -194,7 +231,7 @@ struct CallTable {
     /// log (§5.3). So a command that went to an earlier leader and is not applied by now never will
     /// be.
     mutating func requeueLost(before term: Term) {
-        for number in calls.keys.sorted() {
+        for number in calls.all.map(\.number) {
             guard case .inFlight(let handed) = calls[number]?.state, handed < term
             else { continue }
             requeue(number, handedIn: handed)
@@ -208,10 +245,10 @@ struct CallTable {
     /// link. So the probe follows every command that arrived over it.
     mutating func probe(_ term: Term, deadline: Instant) {
         // The new probe takes over from earlier ones. Otherwise a flapping link would pile them up.
-        for call in calls.values.filter({ $0.state == .inFlight(term) }) {
+        for call in calls.all.filter({ $0.state == .inFlight(term) }) {
             if case .probe = call.waiter { _ = remove(call.number) }
         }
-        let doubtful = calls.values.filter { $0.state == .inFlight(term) }.map(\.number)
+        let doubtful = calls.all.filter { $0.state == .inFlight(term) }.map(\.number)
         guard !doubtful.isEmpty else { return }
         let probe = add(.renew([]), waiter: .probe, deadline: deadline)
         for number in doubtful { calls[number]?.probe = probe }
@@ -220,7 +257,7 @@ struct CallTable {
     /// Makes lost calls wait again, after the entry of `probe` was applied. A call that the probe
     /// was sent for and that is not applied by now never will be.
     mutating func requeueLost(before probe: UInt64) {
-        for number in calls.keys.sorted() {
+        for number in calls.all.map(\.number) {
             guard let call = calls[number], call.probe == probe,
                 case .inFlight(let term) = call.state
             else { continue }
@@ -230,7 +267,9 @@ struct CallTable {
 
     /// The earliest moment at which a call has waited too long.
     var nextDeadline: Instant {
-        min(deadlines.first?.deadline ?? .never, early.nextDeadline, unfinished.nextDeadline)
+        let oldest: Instant = deadlines.first?.deadline ?? .never
+        if early.isEmpty, unfinished.isEmpty { return oldest }
+        return min(oldest, early.nextDeadline, unfinished.nextDeadline)
     }
 
     /// Removes and returns the calls whose deadline has passed.
@@ -252,22 +291,22 @@ struct CallTable {
 
     /// Removes and returns the calls that no leader has and whose callers can ask another node.
     mutating func removeMovable() -> [PendingCall] {
-        let found = calls.values.filter { $0.state == .waiting && $0.waiter.canAskElsewhere }
+        let found = calls.all.filter { $0.state == .waiting && $0.waiter.canAskElsewhere }
         for call in found { _ = remove(call.number) }
-        return found.sorted { $0.number < $1.number }
+        return found
     }
 
     /// Removes and returns the calls that were sent to a leader. A snapshot has replaced the
     /// entries that would answer them.
     mutating func removeInFlight() -> [PendingCall] {
-        let found = calls.values.filter { $0.state != .waiting }
+        let found = calls.all.filter { $0.state != .waiting }
         for call in found { _ = remove(call.number) }
-        return found.sorted { $0.number < $1.number }
+        return found
     }
 
     mutating func removeAll() -> [PendingCall] {
-        let all = calls.values.sorted { $0.number < $1.number }
-        calls = [:]
+        let all = calls.all
+        calls = NumberedCalls()
         (waiting, urgent, inFlight, bytesInFlight, urgentBytes) = ([], [], 0, 0, 0)
         deadlines = []
         return all
@@ -280,10 +319,9 @@ extension Command {
         switch self {
         case .renew, .withdraw: true
         case .keyed(.renew): true
-        case .by(_, let command): command.isUrgent
         case .leaderElected, .openSession, .closeSession, .delete, .sequenced, .closeGap, .expire,
             .handOverByOperator, .evict, .restore, .changeRules, .brief, .grantLease, .acquire,
-            .release, .inSlot, .keyed, .inPortions, .sweep, .drain:
+            .release, .keyed, .sweep, .drain:
             false
         }
     }
@@ -291,7 +329,6 @@ extension Command {
     /// The session whose request ids the command advances, and the id that it is numbered with
     /// (AQ1–AQ4). The id is 0 if it has none.
     var sequence: (session: SessionID, id: UInt64)? {
-        if case .by(_, let command) = self { return command.sequence }
         if case .closeGap(let session, _) = self { return (session, 0) }
         if case .sequenced(_, let session, let id, _) = self { return (session, id) }
         if case .brief(_, let session, let id, _) = self { return (session, id) }

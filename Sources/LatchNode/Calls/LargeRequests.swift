@@ -11,7 +11,7 @@ struct LargeRequests {
     enum Work {
         case read(KeyQuery, caller: String?)
         /// The transaction, and the command that contains it.
-        case write(Transaction, Command)
+        case write(Transaction, CommandEnvelope)
 
         /// A write counts more, because a keep-alive cannot pass it in the log, and waits until
         /// several nodes have sent, stored and applied it.
@@ -38,6 +38,7 @@ struct LargeRequests {
     private(set) var waitingBytes: Int = 0
     var effortUnderWay: Int = 0
 
+    var isEmpty: Bool { waiting.isEmpty }
     var oldest: Request? { waiting.first }
 
     mutating func add(_ request: Request) {
@@ -59,31 +60,32 @@ extension LatchNode {
     func pace(_ work: LargeRequests.Work, _ sink: any ReplySink, until deadline: Instant) {
         let effort = effort(of: work)
         if effort <= settings.thresholds.smallKeyEffort { return serve(work, sink, deadline) }
-        guard largeRequests.waitingEffort < settings.maximumWaitingKeyEffort else {
+        guard requests.large.waitingEffort < settings.maximumWaitingKeyEffort else {
             return refuse(sink, limit: "\(settings.maximumWaitingKeyEffort) keys")
         }
-        guard largeRequests.waitingBytes < settings.maximumWaitingKeyBytes else {
+        guard requests.large.waitingBytes < settings.maximumWaitingKeyBytes else {
             return refuse(sink, limit: "\(settings.maximumWaitingKeyBytes) bytes")
         }
-        largeRequests.add(.init(work: work, sink: sink, deadline: deadline, effort: effort))
+        requests.large.add(.init(work: work, sink: sink, deadline: deadline, effort: effort))
     }
 
     /// Begins waiting requests while there is room, and ends those that have waited too long.
     func serveLargeRequests(at now: Instant) {
-        while let oldest = largeRequests.oldest, oldest.deadline <= now {
-            _ = largeRequests.removeOldest()
+        guard !requests.large.isEmpty else { return }
+        while let oldest = requests.large.oldest, oldest.deadline <= now {
+            _ = requests.large.removeOldest()
             if raft.leader == nil {
                 outbox.complete(oldest.sink, with: .failed(.noLeader))
             } else {
                 refuse(oldest.sink, limit: "\(settings.requestTimeoutMilliseconds) ms")
             }
         }
-        guard largeRequests.oldest != nil, schedule.isSliceDue(at: loop.now) else { return }
+        guard requests.large.oldest != nil, schedule.isSliceDue(at: loop.now) else { return }
         let end: NIODeadline = endOfSlice
         // A write needs a whole timeout. Otherwise it would make room before it is committed.
         let deadline = now.advanced(byMilliseconds: settings.requestTimeoutMilliseconds)
-        while largeRequests.effortUnderWay < settings.keyEffortAtOnce,
-            let request = largeRequests.removeOldest()
+        while requests.large.effortUnderWay < settings.keyEffortAtOnce,
+            let request = requests.large.removeOldest()
         {
             // The rules may have changed while it waited. It waits for no second search of a lease.
             if case .refuse(let denial)? = verdict(on: request.work) {
@@ -92,7 +94,7 @@ extension LatchNode {
             }
             // Its ranges may have grown while it waited.
             let effort = effort(of: request.work) * request.work.weight
-            largeRequests.effortUnderWay += effort
+            requests.large.effortUnderWay += effort
             let sink: Relay = receipt(request.sink, effort)
             if effort > settings.thresholds.keyEffortOnLoop,
                 case .read(let query, let caller) = request.work
@@ -101,7 +103,7 @@ extension LatchNode {
             } else {
                 serve(request.work, sink, deadline)
             }
-            if largeRequests.oldest != nil { schedule.leaveWork() }
+            if requests.large.oldest != nil { schedule.leaveWork() }
             if case .write = request.work { queueTurn() }
             if loop.now >= end { break }
         }
@@ -109,10 +111,12 @@ extension LatchNode {
 
     private func verdict(on work: LargeRequests.Work) -> Verdict? {
         switch work {
-        case .read(let query, let caller): caller.map { judge(query, of: $0) }
-        case .write(let transaction, .by(let who, _)):
-            judge(KeyCommand.transact(transaction), of: who)
-        case .write: nil
+        case .read(let query, let caller):
+            caller.map { who in ask { gate.judge(query, of: who, $0) } }
+        case .write(let transaction, let envelope):
+            envelope.caller.map { who in
+                ask { gate.judge(KeyCommand.transact(transaction), of: who, $0) }
+            }
         }
     }
 
@@ -154,7 +158,7 @@ extension LatchNode {
         Relay(for: sink) { [node = self] result in
             sink.complete(result)
             node.loop.execute {
-                node.largeRequests.effortUnderWay -= effort
+                node.requests.large.effortUnderWay -= effort
                 node.queueTurn()
             }
         }

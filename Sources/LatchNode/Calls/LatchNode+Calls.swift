@@ -13,6 +13,7 @@ extension LatchNode {
     /// Accepts keep-alives for a part of a slice, and other requests for another part. So neither
     /// kind keeps the other out. The rest waits for the next turn.
     func acceptSome(_ submissions: Deque<Submission>, at now: Instant) {
+        guard !submissions.isEmpty || !requests.delayed.isEmpty else { return }
         let border: Int = submissions.firstIndex { !$0.request.isRenewal } ?? submissions.count
         if border > 0 { acceptOrPutBack(submissions[..<border], at: now) }
         acceptOrPutBack(submissions[border...], at: now)
@@ -34,25 +35,25 @@ extension LatchNode {
         var end: NIODeadline = loop.now + time
         var taken: Int = 0
         let isCurrent = isCurrent(at: now)
-        if gate.earlyCount > 0, isCurrent {
+        if requests.delayed.count > 0, isCurrent {
             for _ in 0..<callsPerTurn {
-                guard let early = gate.takeEarly(limit: 1).first else { break }
+                guard let early = requests.delayed.popFirst() else { break }
                 accept(early.submission, at: now, early.deadline)
                 if loop.now >= end { break }
             }
-            if gate.earlyCount > 0 { schedule.leaveWork() }
+            if requests.delayed.count > 0 { schedule.leaveWork() }
             end = loop.now + time
         }
         let deadline = now.advanced(byMilliseconds: settings.requestTimeoutMilliseconds)
         for submission in submissions {
-            if isCurrent && gate.earlyCount == 0 || !needsCurrentRules(submission) {
+            if isCurrent && requests.delayed.count == 0 || !gate.needsCurrentRules(submission) {
                 accept(submission, at: now, deadline)
-            } else if gate.earlyCount < tuning.maximumPendingCalls {
-                gate.delay(submission, until: deadline)
+            } else if requests.delayed.count < tuning.maximumPendingCalls {
+                requests.delayed.append((submission, deadline))
             } else {
                 let text =
-                    "this node has \(counted(gate.earlyCount, "call", "calls")) waiting for the rules"
-                refuse(submission.request, .overloaded(text))
+                    "this node has \(counted(requests.delayed.count, "call", "calls")) waiting for the rules"
+                submission.request.refuse(.overloaded(text))
             }
             taken += 1
             if loop.now >= end { break }
@@ -66,28 +67,30 @@ extension LatchNode {
             // A node that is stopping takes no more calls.
             return outbox.complete(sink, with: .failed(.shuttingDown))
         }
-        if rivalWatch.rivalry.standsBack, let sink = request.caller {
-            return outbox.complete(sink, with: .failed(.standsBack(rivalWatch.rivalry.reason)))
+        if peers.rivalWatch.rivalry.standsBack, let sink = request.caller {
+            return outbox.complete(
+                sink, with: .failed(.standsBack(peers.rivalWatch.rivalry.reason)))
         }
-        noteSearches(of: submission)
-        let verdict = judge(submission)
+        let verdict = ask { gate.judge(submission, $0) }
         if case .refuse(let denial) = verdict { return refuse(request, denial, at: now, deadline) }
         if case .later(let lease) = verdict { return park(submission, untilSearched: lease) }
-        func signed(_ command: Command) -> Command {
-            if case .sign = verdict, let who = caller.name { .by(who, command) } else { command }
+        let signer: String? = if case .sign = verdict { caller.name } else { nil }
+        func signed(_ command: Command, slot: Int = 0) -> CommandEnvelope {
+            CommandEnvelope(command, caller: signer, slot: slot)
         }
         switch request {
-        case .command(.keyed(.transact(let transaction)), let sink):
+        case .command(.keyed(.transact(let transaction)), _, let sink):
             pace(.write(transaction, signed(.keyed(.transact(transaction)))), sink, until: deadline)
-        case .command(.keyed(let command), let sink) where command.promisesTTL:
+        case .command(.keyed(let command), _, let sink) where command.promisesTTL:
             let reply = leaseReply(to: command, sink, of: caller, since: now)
             admit(signed(.keyed(withLeaseID(command))), .reply(reply), at: now, deadline)
-        case .command(let command, let sink):
-            admit(signed(command), .reply(sink), at: now, deadline)
+        case .command(let command, let slot, let sink):
+            admit(signed(command, slot: slot), .reply(sink), at: now, deadline)
         case .join(let command, let sink):
             admit(signed(command), .participant(sink), at: now, deadline)
         case .cancel(let watcher):
-            gate.cancel(watcher)
+            requests.cancel(watcher)
+            if case .observer(_, let sink) = watcher { gate.forget(sink) }
             watchers.cancel(watcher)
         case .subscribe(let command, let sink):
             let streams: Int = watchers.subscribers.count
@@ -102,11 +105,12 @@ extension LatchNode {
         case .renew(let renewal, let sink):
             admit(renewal, sink, of: caller, at: now, deadline)
         case .read(let query, let sink):
-            if reads.count >= tuning.maximumPendingCalls {
-                let text = "this node has \(counted(reads.count, "read", "reads")) waiting"
+            if requests.reads.count >= tuning.maximumPendingCalls {
+                let text = "this node has \(counted(requests.reads.count, "read", "reads")) waiting"
                 outbox.complete(sink, with: .failed(.overloaded(text)))
             } else {
-                reads.add(PendingRead(query: query, caller: caller, sink: sink, deadline: deadline))
+                requests.reads.add(
+                    PendingRead(query: query, caller: caller, sink: sink, deadline: deadline))
             }
         case .status(let reply):
             var status = currentStatus
@@ -134,27 +138,28 @@ extension LatchNode {
         flushRenewals(at: now)
         if raft.role == .leader {
             if acceptsCommands, !isBacklogFull, leadership.isServing || !lacksIDPrefix {
-                if !raft.isTransferring { proposeWaiting() }
+                if !isTransferring { proposeWaiting() }
                 let isHeldBack: Bool = proposals.holdsBack(
                     patience: settings.releasePatienceMilliseconds, at: now,
                     canOnlyQueue: { canOnlyQueue($0, at: now) })
                 if !isHeldBack { stepProposals(at: now) }
             }
-            guard !raft.isTransferring, reads.canBegin else { return }
-            raft.step(.read(ReadID(reads.begin(at: now))), at: now, into: &effects)
+            guard !isTransferring, requests.reads.canBegin else { return }
+            raft.step(.read(ReadID(requests.reads.begin(at: now))), at: now, into: &effects)
         } else {
             stepProposals(at: now)
-            guard let leader = raft.leader, transport.isConnected(leader), !route.isPaused(at: now)
+            guard let leader = raft.leader, transport.isConnected(leader),
+                !peers.route.isPaused(at: now)
             else { return }
-            if route.takeNewLink(to: leader) {
-                calls.probe(
+            if peers.route.takeNewLink(to: leader) {
+                requests.calls.probe(
                     raft.currentTerm,
                     deadline: now.advanced(byMilliseconds: settings.requestTimeoutMilliseconds))
-                reads.restartUnconfirmed()
+                requests.reads.restartUnconfirmed()
             }
             forwardWaiting(to: leader, raft.currentTerm)
-            if reads.canBegin {
-                let frame = PeerFrame.readIndexRequest(number: reads.begin(at: now))
+            if requests.reads.canBegin {
+                let frame = PeerFrame.readIndexRequest(number: requests.reads.begin(at: now))
                 _ = transport.send(frame, to: leader)
             }
         }
@@ -163,21 +168,21 @@ extension LatchNode {
     var callsPerTurn: Int { settings.thresholds.callsPerTurn }
 
     private func proposeWaiting() {
-        guard schedule.isSliceDue(at: loop.now) else { return }
+        guard requests.calls.hasWaiting, schedule.isSliceDue(at: loop.now) else { return }
         let term = raft.currentTerm
-        calls.takeWaiting(limit: callsPerTurn, bytes: .max, term: term) { call in
+        requests.calls.takeWaiting(limit: callsPerTurn, bytes: .max, term: term) { call in
             proposals.append(
                 (settings.server, call.number, term, call.level, call.encodedCommand))
         }
-        if calls.hasWaiting { schedule.leaveWork() }
+        if requests.calls.hasWaiting { schedule.leaveWork() }
     }
 
     /// Sends at most two frames a turn, so that votes and acknowledgements find room beside them.
     private func forwardWaiting(to leader: ServerID, _ term: Term) {
-        guard schedule.isSliceDue(at: loop.now) else { return }
-        for _ in 0..<2 where calls.hasWaiting {
+        guard requests.calls.hasWaiting, schedule.isSliceDue(at: loop.now) else { return }
+        for _ in 0..<2 where requests.calls.hasWaiting {
             var batch: [ForwardedProposals.Proposal] = []
-            calls.takeWaiting(
+            requests.calls.takeWaiting(
                 limit: callsPerTurn / 2, bytes: settings.thresholds.bytesPerFrame, term: term
             ) { call in
                 batch.append(.init(number: call.number, command: call.encodedCommand))
@@ -186,11 +191,11 @@ extension LatchNode {
             let frame = PeerFrame.proposals(ForwardedProposals(term: term, proposals: batch))
             guard transport.send(frame, to: leader) else {
                 // Nothing was sent, so these calls can safely wait for the link.
-                for proposal in batch { calls.requeue(proposal.number, handedIn: term) }
+                for proposal in batch { requests.calls.requeue(proposal.number, handedIn: term) }
                 return
             }
         }
-        if calls.hasWaiting { schedule.leaveWork() }
+        if requests.calls.hasWaiting { schedule.leaveWork() }
     }
 
     // MARK: The leader's side
@@ -207,7 +212,7 @@ extension LatchNode {
         raft.step(.followerAwaitsCommit(server), at: now, into: &effects)
         var unknown: [UInt64] = []
         for proposal in all {
-            if let command = try? Command(decoding: proposal.command) {
+            if let command = try? CommandEnvelope(decoding: proposal.command) {
                 let level = settings.levelOfCommand(command)
                 proposals.append((server, proposal.number, term, level, proposal.command))
             } else {
@@ -227,8 +232,7 @@ extension LatchNode {
         return ask { $0.view(name) }?.hasQueueThatMoved(since: since) == true
     }
 
-    private func latch(queuedForBy signed: Command) -> PrimitiveName? {
-        let command: Command = if case .by(_, let command) = signed { command } else { signed }
+    private func latch(queuedForBy command: Command) -> PrimitiveName? {
         if case .keyed(.transact(let transaction)) = command {
             return ask { $0.latch(joinedBy: transaction) }
         }
@@ -245,10 +249,12 @@ extension LatchNode {
     ///
     /// Refuses commands above the cluster's level: older members could not apply them.
     func stepProposals(at now: Instant) {
+        guard !proposals.isEmpty else { return }
         let term = raft.currentTerm
-        let level = raft.configuration.level
+        let level = configuration.level
         let all = proposals.takeAll()
-        let batch = all.filter { $0.term == term && $0.level <= level }
+        func fits(_ one: ProposalQueue.Item) -> Bool { one.term == term && one.level <= level }
+        let batch = all.allSatisfy(fits) ? all : all.filter(fits)
         if batch.count < all.count {
             for proposal in all {
                 if proposal.term != term {
@@ -316,20 +322,22 @@ extension LatchNode {
             }
             switch refused.reason {
             case .notLeader, .otherTerm, .transferringLeadership:
-                calls.requeue(number, handedIn: refused.term)
+                requests.calls.requeue(number, handedIn: refused.term)
             case .overloaded:
                 let text = "the leader's log is full of undecided entries"
-                fail(calls.remove(number, handedIn: refused.term)?.waiter, .overloaded(text))
+                fail(
+                    requests.calls.remove(number, handedIn: refused.term)?.waiter, .overloaded(text)
+                )
             case .notACommand:
-                fail(calls.remove(number, handedIn: refused.term)?.waiter, .notUnderstood)
+                fail(requests.calls.remove(number, handedIn: refused.term)?.waiter, .notUnderstood)
             }
         }
         // Only this command is at fault, not the leader's log.
-        if refused.reason != .notACommand { route.pause(at: now) }
+        if refused.reason != .notACommand { peers.route.pause(at: now) }
     }
 
     private func fail(_ waiter: Waiter?, _ failure: NodeFailure) {
-        if let waiter { fail(waiter, failure) }
+        if let waiter { outbox.fail(waiter, failure) }
     }
 }
 

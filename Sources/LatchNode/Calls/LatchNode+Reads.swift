@@ -13,62 +13,70 @@ extension LatchNode {
         case .granted(let granted): index = granted
         case .refused: index = nil
         }
-        if let foreign = reads.removeForeign(grant.id.rawValue) {
+        if let foreign = requests.reads.removeForeign(grant.id.rawValue) {
             let reply = ReadIndexReply(number: foreign.number, index: index)
             _ = transport.send(.readIndexReply(reply), to: foreign.server)
         } else {
-            reads.resolve(grant.id.rawValue, index)
+            requests.reads.resolve(grant.id.rawValue, index)
         }
     }
 
     /// Answers reads whose index is applied and whose session's earlier commands are decided, up to
     /// one slice.
     func answerReads(at now: Instant) {
-        for read in reads.takeAnswerable(lastApplied: LogIndex(machine.lastApplied)) {
-            if read.query.isList { reads.lists.append(read) } else { reads.ready.append(read) }
+        guard !requests.reads.isEmpty else { return }
+        for read in requests.reads.takeAnswerable(lastApplied: LogIndex(lastApplied)) {
+            if read.query.isList {
+                requests.reads.lists.append(read)
+            } else {
+                requests.reads.ready.append(read)
+            }
         }
-        guard !reads.ready.isEmpty || !reads.lists.isEmpty, schedule.isSliceDue(at: loop.now)
+        guard !requests.reads.ready.isEmpty || !requests.reads.lists.isEmpty,
+            schedule.isSliceDue(at: loop.now)
         else { return }
         let end: NIODeadline = endOfSlice
-        while let read = reads.ready.popFirst() {
+        while let read = requests.reads.ready.popFirst() {
             if let result = answer(read) {
                 outbox.complete(read.sink, with: result)
             } else if case .get(_, let session, _) = read.query {
-                reads.park(read, for: session, closeGapAt: endOfGap)
+                requests.reads.park(read, for: session, closeGapAt: endOfGap)
             }
             if loop.now >= end { break }
         }
         answerLists(at: now, until: end)
-        if !reads.ready.isEmpty { schedule.leaveWork() }
+        if !requests.reads.ready.isEmpty { schedule.leaveWork() }
     }
 
     private func answerLists(at now: Instant, until end: NIODeadline) {
-        while reads.longList == nil, let read = reads.lists.first, read.deadline < now {
-            reads.lists.removeFirst()
+        while requests.reads.longList == nil, let read = requests.reads.lists.first,
+            read.deadline < now
+        {
+            requests.reads.lists.removeFirst()
             let text = "lists wait for more than \(settings.requestTimeoutMilliseconds) ms"
             outbox.complete(read.sink, with: .failed(.overloaded(text + " on this node")))
         }
-        while listBacklog.hasRoom, let read = reads.lists.first {
+        while requests.listBacklog.hasRoom, let read = requests.reads.lists.first {
             // The loop reads its sockets before the next lists, even if those wake it at once.
             schedule.leaveWork()
             guard let result = answer(read) else { return }
-            reads.lists.removeFirst()
+            requests.reads.lists.removeFirst()
             outbox.complete(read.sink, with: result)
-            charge(result.rowCount, to: listBacklog, on: read.sink.loop)
+            charge(result.rowCount, to: requests.listBacklog, on: read.sink.loop)
             if loop.now >= end { break }
         }
     }
 
     /// Does one portion of the first list, which begins with `search`. Returns nil if more is left.
     private func advance(_ search: @autoclosure () -> NameSearch) -> LongList? {
-        let list: LongList = reads.longList ?? LongList(search(), in: machine)
+        let list: LongList = requests.reads.longList ?? LongList(search(), in: machine)
         list.search.advance(in: list.machine, jumps: settings.thresholds.jumpsPerTurn)
         guard list.search.isDone else {
-            reads.longList = list
+            requests.reads.longList = list
             return nil
         }
         // A snapshot may have replaced the machine, and left this copy as its last owner.
-        if reads.longList.take() != nil { discard(list.machine) }
+        if requests.reads.longList.take() != nil { discard(list.machine) }
         return list
     }
 
@@ -84,17 +92,17 @@ extension LatchNode {
             switch machine.get(primitive, session: session, requestID: requestID) {
             case .unknownSession: return .unknownSession
             case .notYet: return nil
-            case .found(let state): return .latch(state, index: machine.lastApplied)
+            case .found(let state): return .latch(state, index: lastApplied)
             }
         case .view(let primitive):
-            return .view(machine.view(primitive), index: machine.lastApplied)
+            return .view(machine.view(primitive), index: lastApplied)
         case .history(let primitive):
             return .history(machine.view(primitive), deletedBy: machine.deleter(of: primitive))
         case .list(let namespace, let prefix, let after, let limit):
             let list: LongList? = advance(
                 NameSearch(
                     namespace: namespace, prefix: prefix, after: after, limit: limit,
-                    in: sight(of: caller)))
+                    in: ask { gate.sight(of: caller, $0) }))
             guard let list else { return nil }
             let rows: [LatchView] = list.search.found.compactMap(list.machine.view)
             return .latches(rows, index: list.machine.lastApplied)
@@ -105,13 +113,13 @@ extension LatchNode {
         case .watch(let sink):
             begin(sink, for: caller.name)
             return nil
-        case .access: return .access(machine.access, index: machine.lastApplied)
+        case .access: return .access(machine.access, index: lastApplied)
         case .primitives(let namespace):
             let most = settings.thresholds.namesOfRead
             let list: LongList? = advance(
                 NameSearch(
                     namespace: namespace, prefix: "", after: nil, limit: most + 1,
-                    in: sight(of: caller)))
+                    in: ask { gate.sight(of: caller, $0) }))
             guard let names = list?.search.found else { return nil }
             guard names.count > most else { return .primitives(names) }
             return .failed(

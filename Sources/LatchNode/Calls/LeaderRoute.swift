@@ -23,5 +23,7 @@ struct LeaderRoute {
     mutating func linkUp(to server: ServerID) { relinked.insert(server) }
 
     /// Whether the link to the leader is new since the last question.
-    mutating func takeNewLink(to leader: ServerID) -> Bool { relinked.remove(leader) != nil }
+    mutating func takeNewLink(to leader: ServerID) -> Bool {
+        !relinked.isEmpty && relinked.remove(leader) != nil
+    }
 }

@@ -238,6 +238,7 @@ struct ReadTable {
             parked[session] = reads.isEmpty ? nil : reads
         }
         for position in rounds.indices { sweep(&rounds[position].reads, parked: false) }
+        if parked.isEmpty { advanced = [] }
         rounds.removeAll { $0.reads.isEmpty && $0.observers == nil }
         return expired
     }

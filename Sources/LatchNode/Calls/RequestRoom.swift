@@ -18,8 +18,8 @@ final class RequestRoom: Sendable {
 
     /// Returns the request with a sink that frees its place. Returns nil if there is no room.
     func admit(_ request: NodeRequest) -> NodeRequest? {
-        if case .command(let command, let sink) = request {
-            return place(command.byteCount, for: sink).map { .command(command, $0) }
+        if case .command(let command, let slot, let sink) = request {
+            return place(command.byteCount, for: sink).map { .command(command, slot: slot, $0) }
         }
         if case .read(.keyed(let query), let sink) = request {
             return place(query.byteCount, for: sink).map { .read(.keyed(query), $0) }

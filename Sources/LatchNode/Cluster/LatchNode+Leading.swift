@@ -8,7 +8,7 @@ extension LatchNode {
     /// Whether client commands may enter the log. The log first gets the members and their disks.
     /// After that, every node refuses a member with another disk.
     var acceptsCommands: Bool {
-        !introductions.isMissing(settings.server, in: raft.configuration)
+        !peers.introductions.isMissing(settings.server, in: configuration)
     }
 
     /// Whether the next command would be the first of a cluster that draws the prefix of its ids.
@@ -25,7 +25,7 @@ extension LatchNode {
     /// Does the work of a serving leader in each turn: log time runs, and the leader proposes its
     /// own commands.
     func proposeDuties(at now: Instant) {
-        guard leadership.isServing, raft.isReadyToServe, !raft.isTransferring else { return }
+        guard leadership.isServing, isReadyToServe, !isTransferring else { return }
         let logTime = duties.clock.advance(to: now)
         committed.freshness.leaderReported(committed: raft.commitIndex.rawValue, at: now)
         // The first command depends on the level, which a new cluster writes with its members.
@@ -34,10 +34,10 @@ extension LatchNode {
         // An expiry would give a latch to the next in line.
         let due = duties.commandsDue(
             in: raft.currentTerm, at: now, logTimeMilliseconds: logTime, for: &machine,
-            mayExpire: !route.isPaused(at: now) && !rivalWatch.rivalry.standsBack)
+            mayExpire: !peers.route.isPaused(at: now) && !peers.rivalWatch.rivalry.standsBack)
         for (duty, plain) in due {
-            let command: Command = atClusterLevel(withIDPrefix(plain))
-            let number = calls.takeNumber()
+            let command: CommandEnvelope = atClusterLevel(CommandEnvelope(withIDPrefix(plain)))
+            let number = requests.calls.takeNumber()
             duties.proposed(duty, number: number)
             // The first command of a term comes before this turn's client commands: see
             // `acceptsCommands`.
@@ -51,11 +51,11 @@ extension LatchNode {
     func followLeadership(at now: Instant) {
         let (role, term, leader) = (raft.role, raft.currentTerm, raft.leader)
         let gained = role == .leader && (leadership.role != .leader || leadership.term != term)
-        if gained { introductions.hasNews = true }
+        if gained { peers.introductions.hasNews = true }
         if leader != leadership.leader || term != leadership.term {
             recordLeadership(role, term, leader)
-            reads.restartUnconfirmed()
-            route.leaderChanged()
+            requests.reads.restartUnconfirmed()
+            peers.route.leaderChanged()
             logger.info(
                 "leadership",
                 metadata: [
@@ -72,7 +72,7 @@ extension LatchNode {
         leadership.term = term
         leadership.leader = leader
         // All entries of earlier terms are applied, so log time continues from their last stamp.
-        let serves = raft.isReadyToServe && hasAppliedInTerm
+        let serves = isReadyToServe && hasAppliedInTerm
         if serves, !leadership.isServing || gained {
             duties.clock.start(from: machine.logTimeMilliseconds, at: now)
             queueTurn()
@@ -83,22 +83,23 @@ extension LatchNode {
         let canDecide =
             role == .leader
             ? serves : isCurrent(at: now) && leader.map { transport.isConnected($0) } == true
-        let isReady = canDecide && !isStuck(at: now) && !rivalWatch.rivalry.standsBack
+        let isReady = canDecide && !isStuck(at: now) && !peers.rivalWatch.rivalry.standsBack
         leadership.readiness = life.isStopping ? .stopping : isReady ? .ready : .notReady
     }
 
     /// The moment at which a serving leader may next have a command of its own.
     func nextDuty(at now: Instant) -> Instant? {
-        guard leadership.isServing, !raft.isTransferring, !rivalWatch.rivalry.standsBack else {
+        guard leadership.isServing, !isTransferring, !peers.rivalWatch.rivalry.standsBack
+        else {
             return nil
         }
         let term = raft.currentTerm
-        let expiry = machine.nextExpiryMilliseconds.flatMap {
+        let expiry = ask { $0.nextExpiryMilliseconds }.flatMap {
             duties.moment(ofExpiryAfter: $0, in: term)
         }
         let isSweepDue = ask { $0.needsSweep } && duties.maySweep(in: term)
         guard let moment = isSweepDue ? now : expiry else { return nil }
         // After a refusal the log is full, so there is no hurry.
-        return max(moment, route.pausedUntil ?? now, now.advanced(byMilliseconds: 1))
+        return max(moment, peers.route.pausedUntil ?? now, now.advanced(byMilliseconds: 1))
     }
 }

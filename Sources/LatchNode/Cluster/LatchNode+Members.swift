@@ -137,7 +137,7 @@ struct Introductions {
 
     /// Whether the disk of `server` is known here, and not in `configuration`.
     func isMissing(_ server: ServerID, in configuration: ClusterConfiguration) -> Bool {
-        members[server] != nil && configuration[server]?.disk == 0
+        configuration.members.contains { $0.disk == 0 && $0.id == server } && members[server] != nil
     }
 
     /// The same members with the disks and addresses that they announced. A disk never changes.
@@ -158,21 +158,21 @@ extension LatchNode {
     /// Writes down the disks and addresses that members have announced. A new cluster also begins
     /// at the newest level here, before its first command.
     func writeIntroductions(at now: Instant) {
-        guard introductions.hasNews, raft.isReadyToServe else { return }
-        var next = introductions.corrected(raft.configuration)
+        guard peers.introductions.hasNews, isReadyToServe else { return }
+        var next = peers.introductions.corrected(raft.configuration)
         if !acceptsCommands, raft.log.snapshotIndex == .zero {
             let known = next.members.compactMap { knownLevel(of: $0.id) }
             next.level = max(next.level, known.min() ?? 0)
         }
         if next == raft.configuration {
-            introductions.hasNews = false
+            peers.introductions.hasNews = false
         } else if raft.objection(to: next) == nil {
             raft.step(.reconfigure(next), at: now, into: &effects)
         }
     }
 
     func change(_ request: MemberRequest, _ reply: Reply<MemberAnswer>, at now: Instant) {
-        guard raft.isReadyToServe else {
+        guard isReadyToServe else {
             return refuse(
                 reply, .notNow(leader: raft.leader == settings.server ? nil : raft.leader))
         }
@@ -217,7 +217,7 @@ extension LatchNode {
             }
             raft.step(.reconfigure(next), at: now, into: &effects)
         }
-        wishes.add(reply, at: raft.log.configurationIndex, in: raft.currentTerm)
+        requests.wishes.add(reply, at: raft.log.configurationIndex, in: raft.currentTerm)
     }
 
     /// The newest level that a member knows. Nil without a link to it.
@@ -264,8 +264,8 @@ extension LatchNode {
 
     /// Answers the wishes that are decided.
     func answerWishes() {
-        guard !wishes.isEmpty else { return }
-        for (reply, isCommitted) in wishes.takeDecided(raft) {
+        guard !requests.wishes.isEmpty else { return }
+        for (reply, isCommitted) in requests.wishes.takeDecided(raft) {
             if isCommitted {
                 // This turn may have appended the next change already.
                 outbox.complete(reply, with: .done(raft.log.configuration(at: raft.commitIndex)))
@@ -290,8 +290,8 @@ extension LatchNode {
     /// See ``NodeStatus/members``.
     var members: [Member] {
         let configuration = raft.configuration.members.map { member in
-            let hint = introductions[member.id] ?? address(of: member.id.number)
-            guard let hint, introductions[member.id] != nil || member.peer.isEmpty else {
+            let hint = peers.introductions[member.id] ?? address(of: member.id.number)
+            guard let hint, peers.introductions[member.id] != nil || member.peer.isEmpty else {
                 return member
             }
             return member.withAddresses(of: hint)
@@ -310,24 +310,25 @@ extension LatchNode {
     ///
     /// Addresses are hints: what the peer said last, what the log says, what the file says.
     func connectToMembers() {
-        let isCommitted = raft.log.configurationIndex <= raft.commitIndex
-        let isSame = linked.map { $0 == (raft.configuration, isCommitted) } ?? false
-        guard !isSame || introductions.hasNewAddresses else { return }
+        let isCommitted = askRaft { $0.log.configurationIndex <= $0.commitIndex }
+        let isSame = peers.linked.map { $0 == (configuration, isCommitted) } ?? false
+        guard !isSame || peers.introductions.hasNewAddresses else { return }
         let (before, now) = (
-            linked?.configuration[settings.server], raft.configuration[settings.server]
+            peers.linked?.configuration[settings.server], raft.configuration[settings.server]
         )
         if before?.kind == .learner, now?.kind == .voter { logger.notice("this node votes now") }
-        linked = (raft.configuration, isCommitted)
+        peers.linked = (raft.configuration, isCommitted)
         committed.rank = raft.configuration.members.firstIndex { $0.id == settings.server } ?? 0
-        introductions.hasNewAddresses = false
-        let newcomers = introductions.newcomers(to: raft.configuration, after: raft.commitIndex)
+        peers.introductions.hasNewAddresses = false
+        let newcomers = peers.introductions.newcomers(
+            to: raft.configuration, after: raft.commitIndex)
         // A server that replaces a lost one would find itself at that one's address.
         let others = (raft.configuration.members + newcomers)
             .filter { $0.id.number != settings.server.number }
         transport.connect(
             to: others.compactMap { member in
                 let hints = [
-                    introductions[member.id], member, address(of: member.id.number),
+                    peers.introductions[member.id], member, address(of: member.id.number),
                 ]
                 return PeerTransport.Peer(
                     id: member.id, endpoints: hints.compactMap { $0.flatMap { Endpoint($0.peer) } })

@@ -2,6 +2,18 @@ import Logging
 import PeerTransport
 import RaftCore
 
+/// A node's knowledge of the other nodes, beside its Raft server.
+struct Peers {
+    var arrivals: Arrivals = Arrivals()
+    var envelopesAfterPersist: [(id: PersistID, envelopes: [Envelope])] = []
+    var route: LeaderRoute = LeaderRoute()
+    var introductions: Introductions = Introductions()
+    /// The members to which the links go, and whether their configuration was committed.
+    var linked: (configuration: ClusterConfiguration, isCommitted: Bool)?
+    var digests: DigestLedger
+    var rivalWatch: RivalWatch = RivalWatch()
+}
+
 // Events and frames of peers.
 extension LatchNode {
     /// Handles an event of the transport. Frames wait for the next turn, which starts at the end of
@@ -9,12 +21,12 @@ extension LatchNode {
     func handle(_ event: PeerEvent) {
         switch event {
         case .received(let frame, let server):
-            arrivals.frames.append((frame, server))
+            peers.arrivals.frames.append((frame, server))
         case .batchEnded:
             schedule.peerWasHeard()
             turn()
         case .introduced(let member):
-            introductions.note(member)
+            peers.introductions.note(member)
             queueTurn()
         case .dismissed(let reason):
             // A node that follows a leader is a member. Then the other one is wrong: perhaps it
@@ -23,8 +35,8 @@ extension LatchNode {
         case .linkUp(let server):
             logger.info("link up", metadata: ["peer": "\(server)"])
             record(.linkUp(server))
-            arrivals.inputs.append(.peerReachable(server))
-            route.linkUp(to: server)
+            peers.arrivals.inputs.append(.peerReachable(server))
+            peers.route.linkUp(to: server)
             queueTurn()
         case .linkDown(let server):
             logger.info("link down", metadata: ["peer": "\(server)"])
@@ -34,7 +46,7 @@ extension LatchNode {
         case .unreachable(let server):
             // The transport warns of a missing link, at longer and longer intervals.
             logger.debug("peer refuses connections", metadata: ["peer": "\(server)"])
-            arrivals.inputs.append(.peerUnreachable(server))
+            peers.arrivals.inputs.append(.peerUnreachable(server))
             turn()
         case .handshakeRefused(let server, let reason):
             logger.warning(
@@ -53,7 +65,7 @@ extension LatchNode {
                     "peer": "\(server.map(String.init(describing:)) ?? "?")", "reason": "\(reason)",
                 ])
         case .rivals(let rivals):
-            rivalWatch.met = rivals
+            peers.rivalWatch.met = rivals
             watchRivals()
             queueTurn()
         case .trouble(let trouble, let milliseconds):
@@ -84,13 +96,13 @@ extension LatchNode {
         case .proposalsRefused(let refused):
             handleRefusal(refused, at: now)
         case .readIndexRequest(let number):
-            let id = ReadID(reads.begin(number, of: server))
+            let id = ReadID(requests.reads.begin(number, of: server))
             raft.step(.read(id), at: now, into: &effects)
         case .readIndexReply(let reply):
-            reads.resolve(reply.number, reply.index)
-            if reply.index == nil { route.pause(at: now) }
+            requests.reads.resolve(reply.number, reply.index)
+            if reply.index == nil { peers.route.pause(at: now) }
         case .stateDigest(let index, let digest):
-            judge(digests.compare(digest, of: server, at: index, among: raft.configuration))
+            judge(peers.digests.compare(digest, of: server, at: index, among: raft.configuration))
         }
     }
 }

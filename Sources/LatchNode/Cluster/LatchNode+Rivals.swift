@@ -58,16 +58,17 @@ extension LatchNode {
         guard settings.lookoutMilliseconds > 0, raft.configuration.voters == [settings.server],
             isNew || tuning.addresses.count > 1
         else { return }
-        rivalWatch.lookoutEnd = now.advanced(byMilliseconds: settings.lookoutMilliseconds)
+        peers.rivalWatch.lookoutEnd = now.advanced(byMilliseconds: settings.lookoutMilliseconds)
     }
 
     /// Judges the rivals, and visits the nodes that may be some. Call it when the rivals, the
     /// members or the file have changed.
     func watchRivals() {
         let configuration = raft.configuration
-        let before = rivalWatch.rivalry
-        let rivalry = Rivalry(rivalWatch.met, of: configuration, listed: Set(tuning.addresses.keys))
-        rivalWatch.rivalry = rivalry
+        let before = peers.rivalWatch.rivalry
+        let rivalry = Rivalry(
+            peers.rivalWatch.met, of: configuration, listed: Set(tuning.addresses.keys))
+        peers.rivalWatch.rivalry = rivalry
         if rivalry.rivals.isEmpty {
             if !before.rivals.isEmpty { logger.notice("over: \(Self.rivalMessage)") }
         } else if rivalry.standsBack != before.standsBack
@@ -86,18 +87,18 @@ extension LatchNode {
             guard isSuspect, !members.contains(number) else { return nil }
             return Endpoint(node.peer).map { PeerTransport.Peer(id: node.id, endpoint: $0) }
         }
-        if visited != rivalWatch.visited { transport.visit(visited) }
-        rivalWatch.visited = visited
+        if visited != peers.rivalWatch.visited { transport.visit(visited) }
+        peers.rivalWatch.visited = visited
     }
 
     /// Ends the look-out in its time, and repeats the warning at longer and longer intervals.
     func remindOfRivals(at now: Instant) {
         // Calls wait for the election, and would be served after it.
-        if let end = rivalWatch.lookoutEnd, now >= end, !rivalWatch.rivalry.standsBack {
-            rivalWatch.lookoutEnd = nil
+        if let end = peers.rivalWatch.lookoutEnd, now >= end, !peers.rivalWatch.rivalry.standsBack {
+            peers.rivalWatch.lookoutEnd = nil
         }
-        let isThere = !rivalWatch.rivalry.rivals.isEmpty
-        if case .lasts = rivalWatch.reminder.look(isThere: isThere, at: now.milliseconds) {
+        let isThere = !peers.rivalWatch.rivalry.rivals.isEmpty
+        if case .lasts = peers.rivalWatch.reminder.look(isThere: isThere, at: now.milliseconds) {
             warnOfRivals()
         }
     }
@@ -105,7 +106,7 @@ extension LatchNode {
     private static let rivalMessage: String = "another cluster has the same name"
 
     private func warnOfRivals() {
-        let rivalry = rivalWatch.rivalry
+        let rivalry = peers.rivalWatch.rivalry
         logger.warning(
             "\(Self.rivalMessage)",
             metadata: [

@@ -79,7 +79,9 @@ struct LeaderDuties {
     /// Notes that the leader of `term` applied the command with this number. Returns false if it is
     /// a client's.
     mutating func applied(_ number: UInt64, in term: Term) -> Bool {
-        guard let duty = underWay.removeValue(forKey: number) else { return false }
+        guard !underWay.isEmpty, let duty = underWay.removeValue(forKey: number) else {
+            return false
+        }
         if duty == .leaderElected { graceTerm = term }
         return true
     }

@@ -49,7 +49,7 @@ struct Elections {
         }
         let last = all.count - 1
         all[last].lastMilliseconds = time
-        if case .leaderElected = record.command {
+        if case .leaderElected = record.envelope.command {
             all[last].leader = record.origin
             all[last].hasBeginning = true
         } else if all[last].leader == nil {

@@ -16,7 +16,8 @@ extension LatchNode {
     /// Reads the node's numbers. Waits for the loop.
     package func read() async throws -> NodeReading {
         try await loop.submit { [self] in
-            NodeReading(
+            meters.refusals = gate.refusals
+            return NodeReading(
                 status: currentStatus, meters: meters, diskWaitMilliseconds: diskWait(at: now),
                 commitWaitMilliseconds: commitWait(at: now), longestWaitMilliseconds: longestWait,
                 ageMilliseconds: age(at: now), nanoseconds: loop.now.uptimeNanoseconds)
@@ -37,7 +38,7 @@ extension LatchNode {
     package func localState() async throws -> LocalState {
         try await loop.submit { [self] in
             LocalState(
-                machine: machine, elections: elections.all, ageMilliseconds: age(at: now),
+                machine: machine, elections: committed.elections.all, ageMilliseconds: age(at: now),
                 wallMilliseconds: settings.wallClock())
         }.get()
     }

@@ -61,10 +61,12 @@ extension LatchNode {
     /// How long entries have waited without any commit, in milliseconds.
     func commitWait(at now: Instant) -> UInt64 {
         guard let progress = watch.progress, progress.index == raft.commitIndex,
-            raft.log.lastIndex > raft.commitIndex
+            hasUncommitted
         else { return 0 }
         return now.milliseconds(since: progress.moment)
     }
+
+    private var hasUncommitted: Bool { askRaft { $0.log.lastIndex > $0.commitIndex } }
 
     private func isDiskStuck(at now: Instant) -> Bool { diskWait(at: now) > longestWait }
 
@@ -77,7 +79,7 @@ extension LatchNode {
 
     /// Why this node can decide no call, although the others have a leader. Nil if it may.
     func reasonToAskElsewhere(at now: Instant) -> NodeFailure? {
-        if raft.isLeftOut { return .leftOut }
+        if askRaft({ $0.isLeftOut }) { return .leftOut }
         // The leader sends only a few entries to a follower that stores none.
         guard isDiskStuck(at: now), raft.role == .follower, raft.leader != nil, !isCurrent(at: now)
         else { return nil }
@@ -103,14 +105,14 @@ extension LatchNode {
         {
             add(.clients, "it turns new clients away: \(reason)")
         }
-        if !rivalWatch.rivalry.rivals.isEmpty { add(.rival, rivalWatch.rivalry.reason) }
+        if !peers.rivalWatch.rivalry.rivals.isEmpty { add(.rival, peers.rivalWatch.rivalry.reason) }
         return problems
     }
 
     /// Logs a disk or a commit that is stuck, and hands over if that helps. Runs in every turn.
     func watchProblems(at now: Instant) {
         // A new leader does not count the time for which entries waited without a leader.
-        if watch.progress?.index != raft.commitIndex || raft.log.lastIndex == raft.commitIndex
+        if watch.progress?.index != raft.commitIndex || !hasUncommitted
             || raft.role == .leader && leadership.role != .leader
         {
             watch.progress = (raft.commitIndex, now)

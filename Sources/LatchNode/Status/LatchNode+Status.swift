@@ -25,11 +25,12 @@ extension LatchNode {
 
     /// The current status. Use it on `loop` only.
     var currentStatus: NodeStatus {
-        NodeStatus(
+        let machine: LatchMachine = machine
+        return NodeStatus(
             raft: raft.status, sessions: machine.sessionCount, leases: machine.leaseCount,
             acquisitions: machine.acquisitionCount, renewalsPerSecond: machine.renewalsPerSecond,
             holders: machine.holderCount, primitives: machine.primitiveCount,
-            subscribers: watchers.subscribers.count, pendingCalls: calls.count + reads.count,
+            subscribers: watchers.subscribers.count, pendingCalls: requests.shownCount,
             lastApplied: machine.lastApplied,
             logTimeMilliseconds: machine.logTimeMilliseconds, digest: machine.digest,
             uptimeMilliseconds: now.milliseconds(since: publication.started),
@@ -37,7 +38,8 @@ extension LatchNode {
                 $0 != settings.server && transport.isConnected($0)
             },
             readiness: leadership.readiness, moment: now, members: members,
-            tuning: tuning, file: file, problems: problems(at: now), rivalry: rivalWatch.rivalry,
+            tuning: tuning, file: life.file, problems: problems(at: now),
+            rivalry: peers.rivalWatch.rivalry,
             keys: machine.keyCount, keyWatches: watchers.keys.count,
             storedBytes: (raft.snapshot?.data.count ?? 0) + raft.log.payloadBytes)
     }

@@ -5,19 +5,22 @@ import Logging
 extension LatchNode {
     /// Reports a term of this slot that the entry at `index` began or ended.
     func reportTerm(of name: PrimitiveName, in slot: Int, at index: UInt64) {
-        guard termObserver != nil || tuning.logsHolders, let latch = ask({ $0.view(name) }),
-            let newest = latch.newestTerm(of: slot)
-        else { return }
+        if let termObserver, let change = machine.termChange(of: name, in: slot) {
+            termObserver.termChanged(change)
+        }
+        if isLogged(index) { logTerm(of: name, in: slot, at: index) }
+    }
+
+    @inline(never)
+    private func logTerm(of name: PrimitiveName, in slot: Int, at index: UInt64) {
+        guard let latch = ask({ $0.view(name) }), let newest = latch.newestTerm(of: slot) else {
+            return
+        }
         if let ended = newest.ended {
-            guard ended.index == index else { return }
-            termObserver?.termEnded(newest, of: name)
-            if isLogged(index) { log("latch is free", latch, ended, from: newest) }
+            if ended.index == index { log("latch is free", latch, ended, from: newest) }
         } else if newest.began.index == index {
-            termObserver?.termBegan(newest, of: name)
             var previous = latch.lastClosedTerm(of: slot)
             if previous?.ended?.index != index { previous = nil }
-            if let previous { termObserver?.termPassedOn(previous, of: name, to: newest) }
-            guard isLogged(index) else { return }
             log("latch has a new holder", latch, newest.began, from: previous, to: newest)
         }
     }

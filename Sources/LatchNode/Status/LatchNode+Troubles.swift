@@ -53,7 +53,7 @@ extension LatchNode {
         let members = raft.configuration.voters
         let connected = members.filter { $0 != settings.server && transport.isConnected($0) }
         let majority = raft.configuration.majority
-        if rivalWatch.rivalry.standsBack { return rivalWatch.rivalry.reason }
+        if peers.rivalWatch.rivalry.standsBack { return peers.rivalWatch.rivalry.reason }
         if raft.isLeftOut {
             return "other nodes have one, but this node does not hear it: check the links to it"
         }

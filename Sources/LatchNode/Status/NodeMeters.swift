@@ -121,10 +121,8 @@ extension NodeMeters {
     /// Counts the effects of an applied entry.
     mutating func count(_ command: Command, _ outcomes: [Outcome]) {
         if case .renew(let some) = command { renewals &+= UInt64(some.count) }
-        if case .by(_, .renew(let some)) = command { renewals &+= UInt64(some.count) }
         if case .keyed(.renew) = command { renewals &+= 1 }
-        if case .by(_, .keyed(.renew)) = command { renewals &+= 1 }
-        let isExpiry = if case .expire = command.whole { true } else { false }
+        let isExpiry = if case .expire = command { true } else { false }
         for outcome in outcomes {
             if case .sessionEnded = outcome {
                 sessionsEnded &+= 1

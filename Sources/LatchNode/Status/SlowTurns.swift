@@ -93,8 +93,6 @@ extension Command {
         func name(_ value: Any) -> String {
             Mirror(reflecting: value).children.first?.label ?? "\(value)"
         }
-        if case .by(_, let command) = self { return command.kind }
-        if case .inPortions(let command) = self { return command.kind }
         if case .keyed(let command) = self { return "etcd \(name(command))" }
         return name(self)
     }

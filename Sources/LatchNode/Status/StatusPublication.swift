@@ -16,6 +16,9 @@ final class StatusPublication: Sendable {
     private let state: Mutex<State>
     /// The moment of the first status.
     let started: Instant
+    let beacon: Beacon = Beacon()
+    /// The moment from which the next refusal for a limit may get a log line.
+    let nextLimitReport: Atomic<UInt64> = Atomic(0)
 
     init(_ status: NodeStatus) {
         state = Mutex(State(status: status))

@@ -52,7 +52,10 @@ final class Inbox: Sendable {
 
     private let state: Mutex<State>
 
-    init(capacity: Int) {
+    let room: RequestRoom
+
+    init(capacity: Int, thresholds: Thresholds = Thresholds()) {
+        room = RequestRoom(thresholds)
         state = Mutex(State(capacity: capacity))
     }
 
@@ -129,8 +132,8 @@ final class Inbox: Sendable {
     func drain(limit: Int = .max) -> Contents {
         state.withLock { state in
             state.isCollecting = false
-            var contents = state.contents
-            state.contents = Contents()
+            var contents = Contents()
+            swap(&contents, &state.contents)
             if contents.requests.count > limit {
                 swap(&state.contents.requests, &contents.requests)
                 contents.requests = Deque(state.contents.requests.prefix(limit))

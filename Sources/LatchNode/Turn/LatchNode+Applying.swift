@@ -23,8 +23,14 @@ struct CommittedLog {
     var isSnapshotInProgress = false
     /// This node's position among the members.
     var rank: Int = 0
+    var elections: Elections
+    /// The last entry that the node had at its start.
+    let lastOldIndex: UInt64
 
-    init(after snapshot: Snapshot?) {
+    init(after recovered: PersistentState) {
+        let snapshot: Snapshot? = recovered.snapshot
+        elections = Elections(behind: recovered)
+        lastOldIndex = (recovered.entries.last?.index ?? snapshot?.lastIncludedIndex)?.rawValue ?? 0
         lastAppliedTerm = snapshot?.lastIncludedTerm ?? .zero
         snapshotIndex = snapshot?.lastIncludedIndex ?? .zero
     }
@@ -77,10 +83,14 @@ struct RestoredMachine {
 }
 
 /// An entry that another thread has applied to a copy of the machine.
-struct AppliedEntry {
+final class AppliedEntry: Sendable {
     let machine: LatchMachine
     let outcomes: [Outcome]
     let deleted: [DeletedLatch]
+
+    init(machine: LatchMachine, outcomes: [Outcome], deleted: [DeletedLatch]) {
+        (self.machine, self.outcomes, self.deleted) = (machine, outcomes, deleted)
+    }
 }
 
 // Committed entries are applied in slices. Neither a long log nor a large snapshot may delay a
@@ -90,13 +100,15 @@ extension LatchNode {
     /// follows, but does not campaign. As leader it would make every client wait. It does not
     /// campaign during its look-out for rivals either.
     var timerDeadline: Instant? {
-        let mayCampaign: Bool = committed.isApplied && rivalWatch.lookoutEnd == nil
-        return mayCampaign || raft.role == .leader ? raft.deadline : nil
+        let mayCampaign: Bool = committed.isApplied && peers.rivalWatch.lookoutEnd == nil
+        return mayCampaign || raft.role == .leader ? askRaft { $0.deadline } : nil
     }
 
     /// Whether an entry of the current term is applied. The fate of all entries of earlier terms is
     /// then known. This does not say that the node is up to date: ``Freshness`` does.
     var hasAppliedInTerm: Bool { committed.lastAppliedTerm == raft.currentTerm }
+
+    package var lastOldIndex: UInt64 { committed.lastOldIndex }
 
     /// Whether so many entries wait for the machine that this node takes no more. A leader then
     /// holds its proposals back, and a follower hears only heartbeats.
@@ -105,7 +117,7 @@ extension LatchNode {
     /// Tells the Raft server whether this node needs to know of each commit at once. An idle
     /// follower does not, which saves two wake-ups for each write.
     func updateAwaitsCommit() {
-        let isAwaited = !hasAppliedInTerm || !calls.isEmpty || !reads.isEmpty || !watchers.isEmpty
+        let isAwaited = !hasAppliedInTerm || requests.awaitsCommit || !watchers.isEmpty
         guard isAwaited != raft.awaitsCommit else { return }
         raft.step(.awaitsCommit(isAwaited), at: now, into: &effects)
     }
@@ -120,18 +132,18 @@ extension LatchNode {
         let wasFull: Bool = isBacklogFull
         var count = 0
         var outcomes: [Outcome] = []
+        outcomes.reserveCapacity(4)
         while count < settings.maximumEntriesPerTurn, let entry = committed.entries.first {
-            let record: LogRecord?
-            do { record = try entry.record } catch {
+            do {
+                guard try applyNext(entry, &outcomes) else { break }
+            } catch {
                 halt(.invariant("the committed entry \(entry.index) does not decode: \(error)"))
                 return false
             }
-            if let record, committed.aside == nil, isLong(record.command) {
-                applyAside(entry, record)
-                break
-            }
-            committed.removeNext()
-            guard apply(entry, record, &outcomes) else { return false }
+            guard
+                !entry.index.rawValue.isMultiple(of: settings.digestEveryEntries)
+                    || compareDigest(at: entry.index)
+            else { return false }
             count += 1
             let began: NIODeadline = moment
             moment = loop.now
@@ -143,17 +155,35 @@ extension LatchNode {
         return true
     }
 
+    /// Returns false if the entry has gone to another thread.
+    private func applyNext(_ entry: Entry, _ outcomes: inout [Outcome]) throws(DecodingFailure)
+        -> Bool
+    {
+        func begin() {
+            committed.removeNext()
+            if entry.term > committed.lastAppliedTerm { enterTerm(entry.term) }
+        }
+        guard entry.hasRecord else {
+            begin()
+            machine.skip(to: entry.index.rawValue)
+            return true
+        }
+        let record = try LogRecord(decoding: entry.payload)
+        if isLong(record.envelope.command) {
+            applyAside(entry, record)
+            return false
+        }
+        begin()
+        apply(entry, record, &outcomes)
+        return true
+    }
+
     /// A transaction is one revision, so it has no portions.
     private func isLong(_ command: Command) -> Bool {
-        switch command {
-        case .by(_, let inner), .inPortions(let inner): isLong(inner)
-        case .keyed(.transact(let transaction)):
-            ask { $0.effort(of: transaction) } > settings.thresholds.keyEffortOnLoop
-        case .leaderElected, .openSession, .renew, .closeSession, .delete, .sequenced, .closeGap,
-            .expire, .handOverByOperator, .evict, .restore, .changeRules, .brief, .grantLease,
-            .acquire, .release, .withdraw, .inSlot, .keyed, .sweep, .drain:
-            false
+        guard case .keyed(.transact(let transaction)) = command, committed.aside == nil else {
+            return false
         }
+        return ask { $0.effort(of: transaction) } > settings.thresholds.keyEffortOnLoop
     }
 
     /// Lets another thread apply an entry to a copy of the machine. The entry stays the next one.
@@ -184,9 +214,7 @@ extension LatchNode {
         discard(entries: committed.entries)
         if let result = committed.aside.take()?.result { discard(result) }
         committed.awaitSnapshot(at: snapshot.lastIncludedIndex)
-        // The snapshot replaced the entries that would answer these calls.
-        for call in calls.removeInFlight() { fail(call.waiter, .outcomeUnknown) }
-        for waiter in calls.early.removeAll() { fail(waiter, .outcomeUnknown) }
+        requests.failReplaced(into: &outbox)
         runInBackground { [weak self, limits = settings.limits] in
             let machine = Result { () throws(DecodingFailure) in
                 try LatchMachine(restoring: snapshot, limits: limits)
@@ -219,7 +247,7 @@ extension LatchNode {
         committed.lastAppliedTerm = restored.term
         committed.snapshotIndex = restored.index
         record(.snapshotInstalled(restored.index, bytes: restored.bytes))
-        reads.machineRestored()
+        requests.reads.machineRestored()
         if let garbage = watchers.restored(after: old.lastApplied) { discard(garbage) }
         // The calls of this turn meet the new machine, so they need its rules.
         followRules()
@@ -270,10 +298,12 @@ extension LatchNode {
 }
 
 extension Entry {
+    var hasRecord: Bool { !payload.isEmpty && !isConfiguration }
+
     /// Nil if the entry has nothing for the machine.
     var record: LogRecord? {
         get throws(DecodingFailure) {
-            payload.isEmpty || isConfiguration ? nil : try LogRecord(decoding: payload)
+            hasRecord ? try LogRecord(decoding: payload) : nil
         }
     }
 }

@@ -9,8 +9,8 @@ import RaftStorage
 // Executes the Raft server's decisions, strictly in the order of `Effects`.
 extension LatchNode {
     func execute(at now: Instant) {
-        let effects = self.effects
-        self.effects = Effects()
+        var effects = Effects()
+        swap(&effects, &self.effects)
         for decision in effects.decisions {
             meters.count(decision)
             logger.log(
@@ -22,7 +22,7 @@ extension LatchNode {
             // Followers then write at the same time as this server, and not after it.
             transport.flush()
             if !effects.sendAfterPersist.isEmpty {
-                envelopesAfterPersist.append((persist.id, effects.sendAfterPersist))
+                peers.envelopesAfterPersist.append((persist.id, effects.sendAfterPersist))
             }
             meters.persistBegan(persist, at: loop.now.uptimeNanoseconds)
             storage.persist(persist)
@@ -30,15 +30,15 @@ extension LatchNode {
         discardOldMemory(of: effects)
         lap(.sending)
         if let snapshot = effects.restore { beginRestoring(snapshot) }
-        committed.append(effects.apply)
+        if !effects.apply.isEmpty { committed.append(effects.apply) }
         resumeStreams()
-        let wasFull = calls.isWindowFull
+        let wasFull = requests.calls.isWindowFull
         guard applyCommitted() else { return }
         lap(.entries)
-        if wasFull, calls.hasWaiting { schedule.leaveWork() }
-        if hasAppliedInTerm { committed.freshness.settle(lastApplied: machine.lastApplied) }
+        if wasFull, requests.calls.hasWaiting { schedule.leaveWork() }
+        if hasAppliedInTerm { committed.freshness.settle(lastApplied: lastApplied) }
         followRules()
-        if gate.earlyCount > 0, isCurrent(at: now) { queueTurn() }
+        if requests.delayed.count > 0, isCurrent(at: now) { queueTurn() }
         for grant in effects.reads { resolve(grant) }
         answerReads(at: now)
         answerUnfinishedCalls(at: now)
@@ -54,75 +54,55 @@ extension LatchNode {
     }
 
     /// Applies the next committed entry and delivers its outcomes, which take the place of the last
-    /// ones in `outcomes`. Returns false if the node had to halt.
-    func apply(_ entry: Entry, _ record: LogRecord?, _ outcomes: inout [Outcome]) -> Bool {
-        if entry.term > committed.lastAppliedTerm { enterTerm(entry.term) }
-        let rulesBefore: UInt64 = ask { $0.access.revision }
+    /// ones in `outcomes`.
+    func apply(_ entry: Entry, _ record: LogRecord, _ outcomes: inout [Outcome]) {
         let deleted: [DeletedLatch]
         if let result = committed.aside.take()?.result {
             discard((machine, result.outcomes))
             (machine, outcomes, deleted) = (result.machine, result.outcomes, result.deleted)
         } else {
-            deleted = machine.apply(entry, record, into: &outcomes)
+            outcomes.removeAll(keepingCapacity: true)
+            deleted = machine.apply(
+                record, at: entry.index.rawValue, raftTerm: entry.term.rawValue, into: &outcomes)
         }
-        if let record {
-            deliver(outcomes, of: record, at: entry.index.rawValue)
-            for latch in deleted { report(latch) }
-            elections.note(
-                record, in: entry.term,
-                ledBy: entry.term == raft.currentTerm ? raft.leader?.number : nil)
-        }
+        deliver(outcomes, of: record, at: entry.index.rawValue)
+        for latch in deleted { report(latch) }
+        committed.elections.note(
+            record, in: entry.term,
+            ledBy: entry.term == raft.currentTerm ? raft.leader?.number : nil)
         // A watch that has lost its right must not see the next entry.
-        if ask({ $0.access.revision }) != rulesBefore { followRules() }
-        return !entry.index.rawValue.isMultiple(of: settings.digestEveryEntries)
-            || compareDigest(at: entry.index)
+        if case .changeRules = record.envelope.command { followRules() }
     }
 
     /// Handles the first applied entry of a term. It shows which calls to earlier leaders were
     /// lost.
-    private func enterTerm(_ term: Term) {
+    func enterTerm(_ term: Term) {
         committed.lastAppliedTerm = term
-        calls.requeueLost(before: term)
-        if calls.hasWaiting { queueTurn() }
+        requests.calls.requeueLost(before: term)
+        if requests.calls.hasWaiting { queueTurn() }
     }
 
     private func deliver(_ outcomes: [Outcome], of record: LogRecord, at index: UInt64) {
+        let command: Command = record.envelope.command
         let isOwn = record.origin == settings.server.number
-        if let session = record.command.sequence?.session { reads.sessionAdvanced(session) }
-        meters.count(record.command, outcomes)
-        if case .sweep = record.command {
-            calls.unfinished.notePortion(
+        if let session = command.sequence?.session {
+            requests.reads.sessionAdvanced(session)
+        }
+        meters.count(command, outcomes)
+        if case .sweep = command {
+            requests.calls.unfinished.notePortion(
                 waitingUntil: now.advanced(byMilliseconds: settings.requestTimeoutMilliseconds))
         }
+        var isWatched: Bool = !watchers.isEmpty
         for outcome in outcomes {
-            ask { watchers.note(outcome, of: $0, into: &outbox) }
+            if isWatched { tellWatchers(outcome) }
             switch outcome {
             case .answer(let answer):
-                guard isOwn else { continue }
-                if case .keyed(.refused(.foreignKey(let name)), _) = answer,
-                    case .by(let who, _) = record.command
-                {
-                    report(Denial(caller: who, right: .operate, latch: name))
-                }
-                if !duties.applied(record.number, in: raft.currentTerm),
-                    let call = calls.remove(record.number)
-                {
-                    complete(call, record.command, with: answer, at: index)
-                } else if let sink = lateAnswers.take(record.number) {
-                    outbox.complete(sink, with: .answer(answer, index: index))
-                }
-            case .earlyAnswer(let session, let requestID, let answer):
-                reads.sessionAdvanced(session)
-                for waiter in calls.early.remove(session: session, requestID: requestID) {
-                    self.answer(waiter, with: answer, at: index)
-                }
-            case .streamTaken(let key):
-                abandonStream(key, isAwaited: !isOwn || calls.contains(record.number), at: index)
-            case .sessionEnded(let session):
-                reads.sessionAdvanced(session)
-                for waiter in calls.early.removeAll(session: session) {
-                    answer(waiter, with: .refused(.unknownSession), at: index)
-                }
+                if isOwn { answerOwnCall(of: record, with: answer, at: index) }
+            case .earlyAnswer, .streamTaken, .sessionEnded:
+                answerSession(outcome, of: record, at: index)
+                // An answer may have added a watcher.
+                isWatched = true
             case .changed(let name):
                 reportTerm(of: name, in: 0, at: index)
             case .slotChanged(let name, let slot):
@@ -130,6 +110,53 @@ extension LatchNode {
             case .frame, .departed, .leaseChanged, .keysChanged, .acquisitionBegan, .groupChanged:
                 break
             }
+        }
+    }
+
+    // Inlined into the loop above, these would check their accesses for every entry.
+
+    @inline(never)
+    private func answerSession(_ outcome: Outcome, of record: LogRecord, at index: UInt64) {
+        switch outcome {
+        case .earlyAnswer(let session, let requestID, let answer):
+            requests.reads.sessionAdvanced(session)
+            for waiter in requests.calls.early.remove(session: session, requestID: requestID) {
+                self.answer(waiter, with: answer, at: index)
+            }
+        case .streamTaken(let key):
+            abandonStream(
+                key,
+                isAwaited: record.origin != settings.server.number
+                    || requests.calls.contains(record.number), at: index)
+        case .sessionEnded(let session):
+            requests.reads.sessionAdvanced(session)
+            for waiter in requests.calls.early.removeAll(session: session) {
+                answer(waiter, with: .refused(.unknownSession), at: index)
+            }
+        case .answer, .changed, .slotChanged, .frame, .departed, .leaseChanged, .keysChanged,
+            .acquisitionBegan, .groupChanged:
+            break
+        }
+    }
+
+    @inline(never)
+    private func tellWatchers(_ outcome: Outcome) {
+        watchers.note(outcome, of: &machine, into: &outbox)
+    }
+
+    @inline(never)
+    private func answerOwnCall(of record: LogRecord, with answer: Answer, at index: UInt64) {
+        if case .keyed(.refused(.foreignKey(let name)), _) = answer,
+            let who = record.envelope.caller
+        {
+            report(Denial(caller: who, right: .operate, latch: name))
+        }
+        if !duties.applied(record.number, in: raft.currentTerm),
+            let call = requests.calls.remove(record.number)
+        {
+            complete(call, record.envelope.command, with: answer, at: index)
+        } else if let sink = requests.lateAnswers.take(record.number) {
+            outbox.complete(sink, with: .answer(answer, index: index))
         }
     }
 
@@ -148,14 +175,14 @@ extension LatchNode {
         _ call: PendingCall, _ command: Command, with answer: Answer, at index: UInt64
     ) {
         if case .early = answer, let request = call.request {
-            calls.early.add(
+            requests.calls.early.add(
                 call.waiter, session: request.session, requestID: request.id,
                 closeGapAt: endOfGap, deadline: call.deadline)
         } else if case .probe = call.waiter {
-            calls.requeueLost(before: call.number)
-            if calls.hasWaiting { queueTurn() }
+            requests.calls.requeueLost(before: call.number)
+            if requests.calls.hasWaiting { queueTurn() }
         } else if ask({ $0.isUnfinished(command) }) {
-            calls.unfinished.add(
+            requests.calls.unfinished.add(
                 UnfinishedCalls.Call(
                     command: command, waiter: call.waiter, answer: answer, index: index,
                     deadline: call.deadline))
@@ -165,10 +192,10 @@ extension LatchNode {
     }
 
     private func answerUnfinishedCalls(at now: Instant) {
-        guard !calls.unfinished.isEmpty else { return }
-        for call in calls.unfinished.removeDue(at: now, by: machine) {
+        guard !requests.calls.unfinished.isEmpty else { return }
+        for call in requests.calls.unfinished.removeDue(at: now, by: machine) {
             if machine.isUnfinished(call.command) {
-                fail(call.waiter, .outcomeUnknown)
+                outbox.fail(call.waiter, .outcomeUnknown)
             } else {
                 answer(call.waiter, with: call.answer, at: call.index)
             }
@@ -179,7 +206,7 @@ extension LatchNode {
         switch waiter {
         case .reply(let sink):
             if answer.appliedAt != nil, let name = sink.shownLatch {
-                outbox.complete(sink, with: .view(machine.view(name), index: index))
+                outbox.complete(sink, with: .view(ask { $0.view(name) }, index: index))
             } else {
                 outbox.complete(sink, with: .answer(answer, index: index))
             }
@@ -192,7 +219,9 @@ extension LatchNode {
                 subscribe(sink, to: key, after: replay)
             }
         case .renewals(let batch):
-            guard case .renewed(let alive) = answer else { return fail(waiter, .outcomeUnknown) }
+            guard case .renewed(let alive) = answer else {
+                return outbox.fail(waiter, .outcomeUnknown)
+            }
             for (position, isAlive) in zip(batch.sinks.indices, alive) {
                 let result = result(of: batch.renewals[position], isAlive: isAlive)
                 for sink in batch.sinks[position] { outbox.complete(sink, with: result) }
@@ -205,12 +234,14 @@ extension LatchNode {
     private func result(of renewal: Renewal, isAlive: Bool) -> NodeResult {
         if renewal.primitive == .lease {
             return .lease(
-                isAlive ? machine.report(of: renewal.session) : .over(at: machine.lastApplied))
+                isAlive ? ask { $0.report(of: renewal.session) } : .over(at: lastApplied))
         }
         guard isAlive else { return .renewed(false, timeoutMilliseconds: 0, nil) }
-        return .renewed(
-            true, timeoutMilliseconds: machine.timeoutMilliseconds(of: renewal.session) ?? 0,
-            machine.view(renewal.primitive))
+        return ask {
+            .renewed(
+                true, timeoutMilliseconds: $0.timeoutMilliseconds(of: renewal.session) ?? 0,
+                $0.view(renewal.primitive))
+        }
     }
 
     /// Sends all later frames of `key` to `sink`, unless the replay already ended the stream.
@@ -222,34 +253,9 @@ extension LatchNode {
         watchers.subscribers.add(key, sink, after: last, into: &outbox)
     }
 
-    func fail(_ waiter: Waiter, _ failure: NodeFailure) {
-        switch waiter {
-        case .reply(let sink): outbox.complete(sink, with: .failed(failure))
-        case .participant(let sink): outbox.complete(sink, with: .failed(failure))
-        case .subscriber(let sink): outbox.complete(sink, with: .failed(failure))
-        case .renewals(let batch):
-            for sink in batch.sinks.joined() { outbox.complete(sink, with: .failed(failure)) }
-        case .nobody, .probe: break
-        }
-    }
-
     func failEverything() {
-        for call in calls.removeAll() {
-            fail(call.waiter, call.state == .waiting ? .shuttingDown : .outcomeUnknown)
-        }
-        for sink in calls.renewals.removeAll() {
-            outbox.complete(sink, with: .failed(.shuttingDown))
-        }
-        for waiter in calls.early.removeAll() { fail(waiter, .outcomeUnknown) }
-        for call in calls.unfinished.removeAll() { fail(call.waiter, .outcomeUnknown) }
-        for read in reads.removeAll() { outbox.complete(read.sink, with: .failed(.shuttingDown)) }
-        while let request = largeRequests.removeOldest() {
-            outbox.complete(request.sink, with: .failed(.shuttingDown))
-        }
+        requests.failAll(into: &outbox)
         watchers.endAll(into: &outbox)
-        for early in gate.takeEarly(limit: .max) { refuse(early.submission.request, .shuttingDown) }
-        for (parked, _) in gate.parked.takeAll() { refuse(parked.request, .shuttingDown) }
-        for reply in wishes.removeAll() { outbox.fail(reply, .outcomeUnknown) }
         outbox.flush()
     }
 
@@ -257,12 +263,12 @@ extension LatchNode {
 
     /// Notes this node's digest at `index` and sends it to the others. Returns false if the node
     /// had to halt.
-    private func compareDigest(at index: LogIndex) -> Bool {
+    func compareDigest(at index: LogIndex) -> Bool {
         for member in raft.configuration.members where member.id != settings.server {
             _ = transport.send(.stateDigest(index: index, digest: machine.digest), to: member.id)
         }
         return judge(
-            digests.compare(
+            peers.digests.compare(
                 machine.digest, of: settings.server, at: index, among: raft.configuration))
     }
 

@@ -2,9 +2,10 @@ import LatchMachine
 package import NIOCore
 import RaftCore
 
-/// Whether a node runs or prepares its stop.
+/// Whether a node runs or prepares its stop, and when it has read its configuration.
 struct Life {
     let onHalt: @Sendable (LatchNode.HaltReason) -> Void
+    var file: FileStatus
     var isRunning = false
     /// Whether the node will soon be gone, and takes no more calls.
     var isStopping = false
@@ -73,10 +74,9 @@ extension LatchNode {
         guard life.retirement != nil else { return }
         let canHandOver = raft.role == .leader && raft.configuration.voters.count > 1
         if canHandOver, !raft.isTransferring {
-            arrivals.inputs.append(.transferLeadership(to: nil))
+            peers.arrivals.inputs.append(.transferLeadership(to: nil))
         }
-        let isIdle = calls.isEmpty && reads.isEmpty && calls.renewals.due == nil
-        if !canHandOver, isIdle { finishRetirement() }
+        if !canHandOver, requests.isEmpty { finishRetirement() }
     }
 
     func finishRetirement() {
@@ -125,14 +125,14 @@ extension LatchNode {
             inbox.resize(to: tuning.maximumPendingCalls)
             duties.firstCommand = .leaderElected(graceMilliseconds: tuning.graceMilliseconds)
             raft.reload(new.raft)
-            introductions.hasNewAddresses = true
-            file = FileStatus(readAt: now)
+            peers.introductions.hasNewAddresses = true
+            life.file = FileStatus(readAt: now)
             queueTurn()
         }
     }
 
     /// Notes that the file has a mistake, so that the settings stay.
     package func refuseReload(_ reason: String) {
-        loop.execute { [self] in file.refusal = reason }
+        loop.execute { [self] in life.file.refusal = reason }
     }
 }

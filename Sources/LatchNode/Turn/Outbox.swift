@@ -7,9 +7,9 @@ struct Outbox {
     private enum Delivery: Sendable {
         case complete(any ReplySink, NodeResult)
         case reply(@Sendable () -> Void)
-        case frame(any SubscriberSink, Frame)
-        case show([any ObserverSink], LatchView?, index: UInt64)
-        case place(any PlaceSink, Place, index: UInt64)
+        indirect case frame(any SubscriberSink, Frame)
+        indirect case show([any ObserverSink], LatchView?, index: UInt64)
+        indirect case place(any PlaceSink, Place, index: UInt64)
 
         func run() {
             switch self {
@@ -43,6 +43,17 @@ struct Outbox {
         append(.reply { reply.complete(.failure(failure)) }, on: reply.loop)
     }
 
+    mutating func fail(_ waiter: Waiter, _ failure: NodeFailure) {
+        switch waiter {
+        case .reply(let sink): complete(sink, with: .failed(failure))
+        case .participant(let sink): complete(sink, with: .failed(failure))
+        case .subscriber(let sink): complete(sink, with: .failed(failure))
+        case .renewals(let batch):
+            for sink in batch.sinks.joined() { complete(sink, with: .failed(failure)) }
+        case .nobody, .probe: break
+        }
+    }
+
     mutating func deliver(_ frame: Frame, to sink: any SubscriberSink) {
         append(.frame(sink, frame), on: sink.loop)
     }
@@ -70,7 +81,7 @@ struct Outbox {
         append(.reply(delivery), on: loop)
     }
 
-    private mutating func append(_ delivery: Delivery, on loop: any EventLoop) {
+    private mutating func append(_ delivery: consuming Delivery, on loop: any EventLoop) {
         if let position = bundles.firstIndex(where: { $0.loop === loop }) {
             bundles[position].deliveries.append(delivery)
         } else {

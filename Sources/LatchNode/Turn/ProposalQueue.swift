@@ -13,6 +13,8 @@ struct ProposalQueue {
     /// The commands of the first items, once these have waited for a release.
     private var decoded: [Command] = []
 
+    var isEmpty: Bool { items.isEmpty }
+
     mutating func append(_ item: Item) { items.append(item) }
 
     /// Adds a command of the leader itself. It ends the wait for a release.
@@ -41,7 +43,8 @@ struct ProposalQueue {
         guard (1...4).contains(items.count), now < end, decoded.allSatisfy(canOnlyQueue)
         else { return false }
         for item in items.dropFirst(decoded.count) {
-            guard let command = try? Command(decoding: item.command), canOnlyQueue(command)
+            guard let command = try? CommandEnvelope(decoding: item.command).command,
+                canOnlyQueue(command)
             else { return false }
             decoded.append(command)
         }

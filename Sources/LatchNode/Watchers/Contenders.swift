@@ -72,6 +72,8 @@ struct Contenders {
     /// no key is here twice.
     private var begun: [Errand] = []
     private(set) var count = 0
+    /// The sum of ``Line/curious``.
+    private var curious: Int = 0
 
     var hasNews: Bool {
         !(departed.isEmpty && granted.isEmpty && changed.isEmpty && passing.isEmpty
@@ -105,7 +107,9 @@ struct Contenders {
         let (interest, name) = (entry.sink.interest, entry.latch)
         var line = lines.removeValue(forKey: name) ?? Line()
         line.sinks += change
-        if interest.reportsPosition { line.curious += change }
+        if interest.reportsPosition {
+            (line.curious, curious) = (line.curious + change, curious + change)
+        }
         if entry.otherLatch != nil {
             let sinks: Int = line.groups[interest.key, default: 0] + change
             line.groups[interest.key] = sinks > 0 ? sinks : nil
@@ -129,6 +133,7 @@ struct Contenders {
 
     /// Notes that an entry changed this latch.
     mutating func latchChanged(_ name: PrimitiveName) {
+        if changed.last == name { return }
         if count > 0, lines[name] != nil, isChanged.insert(name).inserted { changed.append(name) }
     }
 
@@ -160,7 +165,7 @@ struct Contenders {
                 for key in machine.owners(in: name, all: false) {
                     left -= show(Errand(key: key), limit: limit, machine, &outbox)
                 }
-                planPass(of: name)
+                if curious > 0 { planPass(of: name) }
             } else if let key = passing.popFirst() {
                 left -= show(Errand(key: key, isPass: true), limit: limit, machine, &outbox)
             } else if let pass = passes.min, pass.due <= now {

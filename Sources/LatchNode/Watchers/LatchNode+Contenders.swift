@@ -16,7 +16,7 @@ extension LatchNode {
         } else {
             return
         }
-        outbox.show(place, index: machine.lastApplied, to: sink)
+        outbox.show(place, index: lastApplied, to: sink)
         guard !interest.isLast(place) else { return }
         let most: Int = settings.maximumContenders
         if let failure = objection(to: watchers.contenders.count, "participants", most: most) {
@@ -28,8 +28,10 @@ extension LatchNode {
 
     /// Answers the read that begins the watch of a lease.
     func watch(_ lease: LeaseID, _ sink: any LeaseSink, for caller: String?) -> NodeResult {
-        guard case .own = ownership(of: lease, for: caller), machine.losses(of: lease) != nil else {
-            return .lease(.over(at: machine.lastApplied))
+        guard case .own = ask({ $0.ownership(of: lease, for: caller) }),
+            machine.losses(of: lease) != nil
+        else {
+            return .lease(.over(at: lastApplied))
         }
         let most: Int = settings.maximumContenders
         if let failure = objection(to: watchers.leases.count, "watches of leases", most: most) {

@@ -12,7 +12,11 @@ extension LatchNode {
             return outbox.complete(sink, with: .failed(failure))
         }
         // The rules may have changed while the watch waited for the leader.
-        if let caller, case .refuse(let denial)? = refusal(caller, .observe, sink.interest.range) {
+        if let caller,
+            case .refuse(let denial)? = ask({
+                gate.refusal(caller, .observe, sink.interest.range, $0)
+            })
+        {
             return outbox.complete(sink, with: .failed(.denied(denial)))
         }
         let index: UInt64 = ask { $0.lastApplied }
@@ -98,7 +102,9 @@ extension LatchNode {
     @discardableResult
     private func dismiss(_ watch: KeyWatches.Watch) -> Bool {
         guard let who = watch.caller,
-            case .refuse(let denial)? = refusal(who, .observe, watch.interest.range)
+            case .refuse(let denial)? = ask({
+                gate.refusal(who, .observe, watch.interest.range, $0)
+            })
         else { return false }
         watchers.keys.charge(1, for: watch)
         watchers.keys.end(watch, with: .ended(.denied(denial)), into: &outbox)

@@ -14,7 +14,7 @@ extension LatchNode {
             outbox.end(sink, because: failure)
             return false
         }
-        reads.addObservers(
+        requests.reads.addObservers(
             upTo: watchers.observers.add(
                 sink, to: name, minimumIndex: minimumIndex, isAdmitted: false))
         return true
@@ -38,17 +38,17 @@ extension LatchNode {
     /// Returns whether more observers can be served at once. While the clients' loop is behind,
     /// changes wait, and are shown together later.
     private func showViews(limit: Int) -> Bool {
-        watchers.observers.admit(upTo: reads.confirmedObservers)
+        watchers.observers.admit(upTo: requests.reads.confirmedObservers)
         let index: UInt64 = ask { $0.lastApplied }
         let shows = watchers.observers.takeShows(
-            lastApplied: index, changes: viewBacklog.hasRoom ? limit : 0, newcomers: limit)
+            lastApplied: index, changes: watchers.viewBacklog.hasRoom ? limit : 0, newcomers: limit)
         var count: Int = 0
         for (name, clientLoop, sinks) in shows {
             outbox.show(ask { $0.view(name) }, index: index, to: sinks, on: clientLoop)
             count += sinks.count
         }
-        if let last = shows.last { charge(count, to: viewBacklog, on: last.loop) }
-        return shows.count >= limit || watchers.observers.hasChanges && viewBacklog.hasRoom
+        if let last = shows.last { charge(count, to: watchers.viewBacklog, on: last.loop) }
+        return shows.count >= limit || watchers.observers.hasChanges && watchers.viewBacklog.hasRoom
     }
 
     /// The latch in the state that this node has applied, without the leader.

@@ -8,6 +8,7 @@ struct Watchers {
     var contenders: Contenders = Contenders()
     var leases: LeaseWatchers = LeaseWatchers()
     var keys: KeyWatches
+    let viewBacklog: Backlog
     var absence: Absence = Absence()
     /// Whether the last turn had more news than it could show.
     var isCutShort: Bool = false
@@ -29,7 +30,7 @@ struct Watchers {
     /// Notes an outcome of the entry that `machine` has just applied. Frames and the events of keys
     /// go out at once. All other news waits for the end of the turn.
     mutating func note(
-        _ outcome: Outcome, of machine: borrowing LatchMachine, into outbox: inout Outbox
+        _ outcome: Outcome, of machine: inout LatchMachine, into outbox: inout Outbox
     ) {
         switch outcome {
         case .frame(let key, let frame):

@@ -54,7 +54,7 @@ extension LatchService {
             ? .handOver(name, session, requestID: request.requestID, fencingToken: token, to: to)
             : .handOverByOperator(name, fencingToken: token, to: to)
         change(
-            call, command.briefly.addressed(toSlot: slot),
+            call, command, slot: slot,
             Subject(
                 name: name, session: session, isLease: request.leaseID != 0, participant: to,
                 token: token),
@@ -89,7 +89,7 @@ extension LatchService {
         }
         let command = Command.publish(
             name, session, requestID: request.requestID, fencingToken: token, value: request.value)
-        node.submit(.command(command.briefly.addressed(toSlot: slot), sink), from: call.caller)
+        node.submit(.command(command.briefly, slot: slot, sink), from: call.caller)
     }
 
     @Sendable func evict(_ call: Call, _ request: Latchd_V1_EvictRequest) throws(Failure) {
@@ -134,7 +134,7 @@ extension LatchService {
 
     /// Submits a command and replies with the latch right after it.
     private func change<Response: ChangeResponse>(
-        _ call: Call, _ command: Command, _ subject: Subject, _ type: Response.Type,
+        _ call: Call, _ command: Command, slot: Int = 0, _ subject: Subject, _ type: Response.Type,
         showsLatch: Bool = true
     ) {
         let sink = call.sink(about: subject, showing: showsLatch ? subject.name : nil) { result in
@@ -147,7 +147,7 @@ extension LatchService {
                 $0.index = index
             }
         }
-        node.submit(.command(command.briefly, sink), from: call.caller)
+        node.submit(.command(command.briefly, slot: slot, sink), from: call.caller)
     }
 }
 

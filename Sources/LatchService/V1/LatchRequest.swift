@@ -137,10 +137,11 @@ enum LatchRequest {
     }
 
     /// Throws if a text exceeds the size limit for names.
-    static func check(_ text: String, _ field: String) throws(Failure) {
+    static func check(_ text: String, _ field: @autoclosure () -> String) throws(Failure) {
         guard text.utf8.count <= Limits.nameBytes else {
             throw .invalid(
-                "\(field) has \(text.utf8.count) bytes of UTF-8; the limit is \(Limits.nameBytes)")
+                "\(field()) has \(text.utf8.count) bytes of UTF-8; the limit is \(Limits.nameBytes)"
+            )
         }
     }
 

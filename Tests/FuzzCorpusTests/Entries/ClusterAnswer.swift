@@ -61,7 +61,7 @@ enum ClusterAnswer {
     /// Answers one request. A watcher gets the latch.
     func answer(_ request: NodeRequest) {
         switch request {
-        case .command(let command, let sink):
+        case .command(let command, _, let sink):
             let shown = NodeResult.view(Self.view, index: Self.view.index)
             sink.complete(result(sink.shownLatch == nil ? decidedResult(command) : shown))
         case .read(let query, let sink): sink.complete(result(decidedResult(query)))
@@ -106,15 +106,14 @@ enum ClusterAnswer {
         case .openSession: .answer(.sessionOpened(Self.session), index: index)
         case .closeSession, .release: .answer(.closed, index: index)
         case .grantLease: .answer(.leaseGranted(Self.session), index: index)
-        case .inSlot(_, let command): decidedResult(command)
         case .brief: .answer(.applied(index: 5), index: index)
         case .acquire(let request): .answer(.placed(Self.place(of: request.key)), index: index)
         case .delete(let names, _):
             .answer(.deleted(names.map { _ in view == nil ? .missing : .spared }), index: index)
         case .sequenced, .handOverByOperator, .evict, .drain:
             .answer(.latched(Self.view.state, index: 5), index: index)
-        case .leaderElected, .restore, .renew, .closeGap, .expire, .changeRules, .by, .withdraw,
-            .keyed, .inPortions, .sweep:
+        case .leaderElected, .restore, .renew, .closeGap, .expire, .changeRules, .withdraw,
+            .keyed, .sweep:
             .answer(.done, index: index)
         }
     }

@@ -109,15 +109,19 @@ enum ServiceCall: UInt8, CaseIterable {
         /// No call of this port makes this request for its first message.
         case other
 
-        init(_ command: Command) {
+        init(_ command: Command, slot: Int = 0) {
             self = .command(
-                LogRecord(origin: 0, number: 0, logTimeMilliseconds: 0, command: command).encoded())
+                LogRecord(
+                    origin: 0, number: 0, logTimeMilliseconds: 0,
+                    envelope: CommandEnvelope(command, slot: slot)
+                ).encoded())
         }
 
         init(_ request: NodeRequest) {
             self =
                 switch request {
-                case .command(let command, _), .join(let command, _): Question(command)
+                case .command(let command, let slot, _): Question(command, slot: slot)
+                case .join(let command, _): Question(command)
                 case .read(.view(let name), _), .read(.history(let name), _): .view(name)
                 case .read(.list(let namespace, let prefix, let after, let limit), _):
                     .list(
@@ -160,7 +164,7 @@ enum ServiceCall: UInt8, CaseIterable {
         /// Sets a command for the grant of a slot. A session has only slot 0.
         mutating func ask(_ command: Command, in slot: UInt32, hasSession: Bool) {
             guard slot < (hasSession ? 1 : 1_000) else { return }
-            ask(slot == 0 ? command : .inSlot(Int(slot), command.briefly))
+            question = Question(command.briefly, slot: Int(slot))
         }
 
         mutating func number(

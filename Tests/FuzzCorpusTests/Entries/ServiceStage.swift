@@ -6,6 +6,7 @@ import PeerTransport
 import RaftCore
 import RaftStorage
 import Sockets
+import Stage
 
 @testable import GRPCEdge
 @testable import LatchNode
@@ -22,14 +23,8 @@ final class ServiceStage {
 
     /// - Parameter path: "/package.Service/Method".
     init(_ path: String) throws(FuzzFinding) {
-        let member = Member(
-            id: ServerID(1), peer: .loopback(port: 1), client: .loopback(port: 2))
         do {
-            node = try LatchNode(
-                settings: NodeSettings(server: ServerID(1), members: [member]), disk: NoDisk(),
-                recovered: PersistentState(), loop: loop, seed: 1,
-                logger: Logger(label: "fuzz") { _ in SwiftLogNoOpLogHandler() },
-                runInBackground: { _ in }, onHalt: { _ in }, links: { _ in NoLinks() })
+            node = try LatchNode.staged(NodeSettings(of: 1), on: loop)
             let methods = LatchService(node: node, cluster: "c", version: "0", life: 1).methods
             let index = Array(path.utf8).withUnsafeBufferPointer {
                 MethodTable(methods: methods).index(of: $0)
@@ -195,23 +190,4 @@ extension ServiceStage {
             throw FuzzFinding("not \(failure.reason), but \(trailers ?? ["open": ""])")
         }
     }
-}
-
-/// Never used, because the node does not run.
-private final class NoDisk: NodeDisk {
-    func start(
-        onPersisted: @escaping @Sendable (PersistID) -> Void,
-        onFailure: @escaping @Sendable (StorageFailure) -> Void
-    ) {}
-    func persist(_ persist: Persist) {}
-    func close() {}
-}
-
-/// Never used, because the node does not run.
-private final class NoLinks: PeerLinks {
-    func start() async throws {}
-    func shutdown() async {}
-    func send(_ frame: PeerFrame, to server: ServerID) -> Bool { false }
-    func flush() {}
-    func isConnected(_ server: ServerID) -> Bool { false }
 }

@@ -143,7 +143,7 @@ private func commands(_ session: UInt64) -> [Command] {
     ]
 }
 
-private let story: [Command] =
+private var story: [Command] {
     [
         .leaderElected(graceMilliseconds: 50),
         .openSession(name, timeoutMilliseconds: 1_000),
@@ -157,6 +157,7 @@ private let story: [Command] =
         .publish(name, 3, requestID: 0, fencingToken: 0, value: "here"),
         .leave(name, 3, requestID: 0, participant: "last"),
     ]
+}
 
 /// The number that the entry at `index` gives out in the seeds.
 private func number(_ index: UInt64) -> UInt64 { 1 << 48 | index }
@@ -195,12 +196,12 @@ private func leaseCommands(_ lease: LeaseID) -> [Command] {
 }
 
 /// Two leases and a session on one latch: waits, a try, gaps in the request ids, and losses.
-private let leaseStory: [Command] = {
+private var leaseStory: [CommandEnvelope] {
     let (first, second, session) = (number(2), number(3), number(4))
     let other = PrimitiveName(namespace: "", name: "other")
-    return [
+    let commands: [Command] = [
         .leaderElected(graceMilliseconds: 50), .grantLease(timeoutMilliseconds: 1_000),
-        .by("team", .grantLease(timeoutMilliseconds: 9_000)),
+        .grantLease(timeoutMilliseconds: 9_000),
         .openSession(name, timeoutMilliseconds: 9_000),
         acquire(name, first, 1, "alpha"), acquire(name, second, 1, "beta", wait: 500),
         Command.join(name, session, requestID: 1, participant: "gamma").briefly,
@@ -213,32 +214,34 @@ private let leaseStory: [Command] = {
         .evict(other, participant: "alpha", session: 0, fencingToken: 0),
         .renew([Renewal(lease: first)]), acquire(name, first, 5, "delta", wait: 100),
     ]
-}()
+    return plain(commands) { $0[2].caller = "team" }
+}
 
 /// Two leases on a latch with three slots: waiters with and without an interval, a mismatch, and
 /// commands for a further slot.
-private let slotStory: [Command] = {
+private var slotStory: [CommandEnvelope] {
     let (first, second) = (number(2), number(3))
     let publish = Command.publish(
         pool, second, requestID: 0, fencingToken: number(5), value: "here")
-    return [
+    let commands: [Command] = [
         .leaderElected(graceMilliseconds: 50), .grantLease(timeoutMilliseconds: 90_000),
         .grantLease(timeoutMilliseconds: 90_000),
         acquire(pool, first, 1, "alpha", slots: 3), acquire(pool, second, 1, "beta", slots: 3),
         acquire(pool, first, 2, "gamma", slots: 3), acquire(pool, second, 2, "delta", slots: 3),
         acquire(pool, second, 3, "job", slots: 3, interval: 1_500), acquire(pool, first, 3, "one"),
-        publish.briefly.addressed(toSlot: 1),
-        .inSlot(1, .handOverByOperator(pool, fencingToken: number(5), to: "delta")),
+        publish.briefly,
+        .handOverByOperator(pool, fencingToken: number(5), to: "delta"),
         .release(ParticipantKey(lease: first, requestID: 1), exitStatus: 3),
         acquire(name, second, 4, "daily", interval: 86_400_000),
         .release(ParticipantKey(lease: second, requestID: 4), exitStatus: 0),
     ]
-}()
+    return plain(commands) { for place in 9...10 { $0[place].slot = 1 } }
+}
 
 private let lock = PrimitiveName(key: ByteString("a"))
 
 /// Three leases of etcd's API: a queue, a plain key, every kind of operation, and an eviction.
-/// It is not stored: the leak sanitizer does not follow a pointer that carries the tag of an enum.
+/// No story is stored: the leak sanitizer follows no pointer that carries the tag of an enum.
 private var keyStory: [Command] {
     func put(_ key: String, _ lease: KeyLeaseID?) -> KeyOperation {
         .put(KeyPut(ByteString(key), value: ByteString("v"), lease: lease, returnsPrevious: true))
@@ -267,19 +270,20 @@ private let smallPortions: Limits = {
 }()
 
 /// A lease that ends and a latch that is deleted, both over several entries.
-private let portionStory: [Command] = {
+private var portionStory: [CommandEnvelope] {
     let lease = number(1)
-    return [
+    let commands: [Command] = [
         .grantLease(timeoutMilliseconds: 9_000), .openSession(name, timeoutMilliseconds: 9_000),
         .openSession(name, timeoutMilliseconds: 9_000), acquire(pool, lease, 1, "alpha"),
-        acquire(pool, lease, 2, "beta", wait: 500), Command.revokeLease(lease).portioned,
-        Command.by("team", .delete([name])).portioned, .sweep, .sweep, .sweep, .sweep,
+        acquire(pool, lease, 2, "beta", wait: 500), .revokeLease(lease),
+        .delete([name]), .sweep, .sweep, .sweep, .sweep,
     ]
-}()
+    return plain(commands) { $0[6].caller = "team" }.map(\.portioned)
+}
 
 /// Readers with a writer behind them, a group that loses a latch, drains, and a preemptor that
 /// fails until priorities pause.
-private let modeStory: [Command] = {
+private var modeStory: [CommandEnvelope] {
     let (first, second) = (number(1), number(2))
     let (reads, preempts) = (
         Mode(isShared: true, hearsDrain: true), Mode(priority: 2, preemptMilliseconds: 1_500)
@@ -290,9 +294,9 @@ private let modeStory: [Command] = {
     func drain(_ latch: PrimitiveName, _ index: UInt64, to successor: String?) -> Command {
         let order = DrainOrder(
             latch, fencingToken: number(index), successor: successor, milliseconds: 2_500)
-        return .by("team", .drain(order))
+        return .drain(order)
     }
-    return [
+    let commands: [Command] = [
         .grantLease(timeoutMilliseconds: 90_000), .grantLease(timeoutMilliseconds: 90_000),
         acquire(name, first, 1, reads, also: [pool]), acquire(name, first, 3, reads),
         acquire(name, second, 1, preempts), release(1), acquire(name, second, 2, preempts),
@@ -301,10 +305,23 @@ private let modeStory: [Command] = {
         .release(ParticipantKey(lease: first, requestID: 3)),
         acquire(name, first, 4, Mode(priority: -1)), drain(name, 14, to: "p4"), .sweep,
     ]
-}()
+    return commands.map { if case .drain = $0 { .by("team", $0) } else { CommandEnvelope($0) } }
+}
 
-private func record(_ command: Command, at time: UInt64) -> [UInt8] {
-    LogRecord(origin: 1, number: 1, logTimeMilliseconds: time, command: command).encoded()
+private var revisedStory: [CommandEnvelope] {
+    modeStory.map { CommandEnvelope($0.command.revised, caller: $0.caller) }
+}
+
+private func plain(
+    _ commands: [Command], except change: (inout [CommandEnvelope]) -> Void = { _ in }
+) -> [CommandEnvelope] {
+    var envelopes = commands.map { CommandEnvelope($0) }
+    change(&envelopes)
+    return envelopes
+}
+
+private func record(_ command: CommandEnvelope, at time: UInt64) -> [UInt8] {
+    LogRecord(origin: 1, number: 1, logTimeMilliseconds: time, envelope: command).encoded()
 }
 
 let logRecordSeeds: [[UInt8]] = {
@@ -319,10 +336,10 @@ let logRecordSeeds: [[UInt8]] = {
     let endsOfSlots: [Command] = [
         .delete([pool]), .revokeLease(number(2)), .restore(incarnation: 2),
     ]
-    let stories: [[Command]] =
-        ends.map { story + [$0] } + endsOfLeases.map { leaseStory + [$0] }
-        + endsOfSlots.map { slotStory + [$0] } + [
-            keyStory, portionStory, modeStory + [.expire([])], modeStory.map(\.revised),
+    let stories: [[CommandEnvelope]] =
+        ends.map { plain(story + [$0]) } + endsOfLeases.map { leaseStory + plain([$0]) }
+        + endsOfSlots.map { slotStory + plain([$0]) } + [
+            plain(keyStory), portionStory, modeStory + plain([.expire([])]), revisedStory,
         ]
     return stories.map { commands in
         commands.enumerated().flatMap { number, command in
@@ -333,21 +350,23 @@ let logRecordSeeds: [[UInt8]] = {
 }()
 
 /// The state after each step of seven short histories, with the layouts 6 to 10.
-let snapshotSeeds: [[UInt8]] =
-    states(of: story) + Array(states(of: leaseStory).dropFirst(2))
-    + Array(states(of: slotStory).dropFirst(4)) + Array(states(of: keyStory).suffix(5))
-    + Array(states(of: portionStory).suffix(6)) + Array(states(of: modeStory).dropFirst(3))
-    + revisedStates
+let snapshotSeeds: [[UInt8]] = {
+    let parts: [ArraySlice<[UInt8]>] = [
+        states(of: plain(story))[...], states(of: leaseStory).dropFirst(2),
+        states(of: slotStory).dropFirst(4), states(of: plain(keyStory)).suffix(5),
+        states(of: portionStory).suffix(6), states(of: modeStory).dropFirst(3),
+        states(of: revisedStory).dropFirst(5),
+    ]
+    return Array(parts.joined())
+}()
 
-private let revisedStates = Array(states(of: modeStory.map(\.revised)).dropFirst(5))
-
-private func states(of story: [Command]) -> [[UInt8]] {
+private func states(of story: [CommandEnvelope]) -> [[UInt8]] {
     var machine = LatchMachine(incarnation: 1, limits: smallPortions)
     var outcomes: [Outcome] = []
     return ([nil] + story.map(Optional.some)).map { command in
         if let command {
             let record = LogRecord(
-                origin: 1, number: 1, logTimeMilliseconds: 10, command: command)
+                origin: 1, number: 1, logTimeMilliseconds: 10, envelope: command)
             machine.apply(record, at: machine.lastApplied + 1, raftTerm: 1, into: &outcomes)
         }
         return Array(machine.encodeSnapshot().dropLast(4))
@@ -372,7 +391,7 @@ let logRunSeeds: [[UInt8]] = {
         let entries = (0..<count).map { number in
             Entry(
                 index: LogIndex(UInt64(number) + 7), term: Term(2),
-                payload: number == 1 ? [] : record(story[number], at: 5))
+                payload: number == 1 ? [] : record(plain(story)[number], at: 5))
         }
         let bytes = LogRun.runs(of: entries[...], maximumBytes: .max).first?.bytes ?? []
         return bigEndianBytes(UInt64(14)) + bigEndianBytes(UInt16(count - 1)) + bytes

@@ -38,20 +38,22 @@ extension MachineDrill {
         seldom() ? generator.pick([0, 9, .max]) : generator.draw(from: 20...300)
     }
 
-    mutating func nextCommand(at time: UInt64) -> Command {
+    mutating func nextCommand(at time: UInt64) -> CommandEnvelope {
         guard usesPortions, entriesAtLevelOne <= 0 else { return wholeCommand(at: time) }
-        if generator.happens(permille: model.needsSweep ? 150 : 5) { return .sweep }
+        if generator.happens(permille: model.needsSweep ? 150 : 5) { return sealed(.sweep) }
         if !model.remains.isEmpty, generator.happens(permille: 200) {
             // The client of a lease that is over goes on.
             let id = generator.pick(model.remains.keys.sorted())
             var lease = MachineModel.Session(latch: .lease, owner: "", timeout: 0, deadline: 0)
             lease.stays = model.remains[id]?.stays ?? [:]
-            return command(ofLease: id, lease).portioned
+            return sealed(command(ofLease: id, lease)).portioned
         }
-        if model.limits.workPerEntry < 4, generator.happens(permille: 150) { return enlargeLease() }
+        if model.limits.workPerEntry < 4, generator.happens(permille: 150) {
+            return sealed(enlargeLease())
+        }
         let large = model.sessions.filter { $1.stays.count > model.limits.workPerEntry }.keys.min()
         if let large, generator.happens(permille: 60) {
-            return Command.revokeLease(large).portioned
+            return sealed(Command.revokeLease(large)).portioned
         }
         let command = wholeCommand(at: time)
         return seldom() ? command : command.portioned
@@ -70,14 +72,15 @@ extension MachineDrill {
                 slots: slotCount(for: name)))
     }
 
-    private mutating func wholeCommand(at time: UInt64) -> Command {
+    private mutating func wholeCommand(at time: UInt64) -> CommandEnvelope {
         if !recent.isEmpty, generator.happens(permille: 100) { return generator.pick(recent) }
-        if model.nextExpiry <= time, generator.happens(permille: 400) { return expiry(at: time) }
+        if model.nextExpiry <= time, generator.happens(permille: 400) {
+            return sealed(expiry(at: time))
+        }
         if !themes.isEmpty, entriesAtLevelOne <= 0, generator.happens(permille: 600),
             let command = commandInMode()
         {
-            recent = recent.suffix(11) + [command]
-            return command
+            return remember(command)
         }
         let ids = model.sessions.keys.sorted()
         var command: Command
@@ -88,22 +91,32 @@ extension MachineDrill {
             if let owner, generator.happens(permille: 800) { caller = owner }
         } else if ids.count > generator.below(4), generator.happens(permille: 750) {
             let id = generator.pick(ids)
-            guard let session = model.sessions[id] else { return .renew([]) }
+            guard let session = model.sessions[id] else { return sealed(.renew([])) }
             let isLease = session.isLease != (entriesAtLevelOne <= 0 && generator.below(50) == 0)
             command = isLease ? self.command(ofLease: id, session) : self.command(of: id, session)
             if !seldom() { caller = session.owner }
         } else {
             command = commandWithoutSession(opens: ids.count < 3 + generator.below(6))
         }
-        if !caller.isEmpty, command.mayBeSigned { command = .by(caller, command) }
-        recent = recent.suffix(11) + [command]
-        return command
+        if !caller.isEmpty, command.mayBeSigned { drawn.caller = caller }
+        return remember(command)
+    }
+
+    private mutating func sealed(_ command: Command) -> CommandEnvelope {
+        defer { drawn = (nil, 0) }
+        return CommandEnvelope(command, caller: drawn.caller, slot: drawn.slot)
+    }
+
+    private mutating func remember(_ command: Command) -> CommandEnvelope {
+        let envelope = sealed(command)
+        recent = recent.suffix(11) + [envelope]
+        return envelope
     }
 
     /// The entry of a leader that may have looked a little earlier, or far too early.
     private mutating func expiry(at time: UInt64) -> Command {
         let command = Command.expire(model.dueSessions(at: time + (seldom() ? 200 : 1)))
-        recent.append(command)
+        recent.append(CommandEnvelope(command))
         return command
     }
 
@@ -126,9 +139,9 @@ extension MachineDrill {
         case 2: return .delete([name, self.name()], evenIfHeld: generator.happens(permille: 400))
         case 3..<7:
             let slot = slot(of: name)
-            return Command.handOverByOperator(
-                name, fencingToken: token(of: name, in: slot), to: participant(in: name)
-            ).addressed(toSlot: slot)
+            drawn.slot = slot
+            return .handOverByOperator(
+                name, fencingToken: token(of: name, in: slot), to: participant(in: name))
         case 7..<11:
             let ids = model.latches[name]?.queue.map(\.id) ?? []
             let slot = slot(of: name)
@@ -228,8 +241,8 @@ extension MachineDrill {
         case 15..<21:
             let slot = slot(of: name)
             guard slot == 0 else {
-                return .inSlot(
-                    slot, .brief(name, id, requestID: 0, holderCommand(on: name, in: slot)))
+                drawn.slot = slot
+                return .brief(name, id, requestID: 0, holderCommand(on: name, in: slot))
             }
             let command = Command.sequenced(
                 name, id, requestID: seldom() ? 1 : 0,
@@ -273,10 +286,9 @@ extension Command {
     /// Nodes make some commands themselves, which name no caller.
     fileprivate var mayBeSigned: Bool {
         switch self {
-        case .leaderElected, .restore, .closeGap, .expire, .withdraw, .by, .sweep: false
+        case .leaderElected, .restore, .closeGap, .expire, .withdraw, .sweep: false
         case .openSession, .renew, .closeSession, .delete, .sequenced, .handOverByOperator, .evict,
-            .changeRules, .brief, .grantLease, .acquire, .release, .inSlot, .keyed, .inPortions,
-            .drain:
+            .changeRules, .brief, .grantLease, .acquire, .release, .keyed, .drain:
             true
         }
     }

@@ -97,6 +97,7 @@ extension MachineDrill {
             name, fencingToken: token(of: name, in: slot), slot: slot,
             successor: generator.happens(permille: 650) ? participant(in: name) : nil,
             milliseconds: generator.pick(times) ?? 0)
-        return generator.happens(permille: 500) ? .by("admin", .drain(order)) : .drain(order)
+        if generator.happens(permille: 500) { drawn.caller = "admin" }
+        return .drain(order)
     }
 }

@@ -13,7 +13,9 @@ package struct MachineDrill {
     package private(set) var machine: LatchMachine
     package private(set) var model: MachineModel
     /// The newest commands, for repetitions.
-    var recent: [Command] = []
+    var recent: [CommandEnvelope] = []
+    /// The attributes that were drawn with the newest command.
+    var drawn: (caller: String?, slot: Int) = (nil, 0)
     /// The number of entries before commands of level 2 come.
     var entriesAtLevelOne = 0
     /// Whether acquisitions ask for several slots and for minimum intervals.
@@ -126,7 +128,7 @@ package struct MachineDrill {
         try model.compareExpiry(at: time, with: &machine)
         let record = LogRecord(
             origin: 1, number: model.index, logTimeMilliseconds: time,
-            wallTimeMilliseconds: wallTime + time, command: nextCommand(at: time))
+            wallTimeMilliseconds: wallTime + time, envelope: nextCommand(at: time))
         let bytes = record.encoded()
         try require(
             (try? LogRecord(decoding: bytes)) == record, "I22 snapshots",

@@ -31,7 +31,7 @@ extension MachineModel {
         // With leases and keys, one entry may come back to a latch.
         if layout == 6 { try expect(told.count, Set(told).count, "the number of changes") }
         // Only a sweep notices that other commands have done the rest of a group's end.
-        if needsSweep || command.whole == .sweep || groups.values.allSatisfy({ $0.end == nil }) {
+        if needsSweep || command == .sweep || groups.values.allSatisfy({ $0.end == nil }) {
             try expect(machine.needsSweep, needsSweep, "the need for a sweep after \(command)")
         }
         try expect(changes, keyChanges, "the events of \(command)")

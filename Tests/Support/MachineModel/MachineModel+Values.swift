@@ -168,9 +168,8 @@ extension Command {
         case .drain(let order) where order.isRevised: 4
         case .keyed(.grant(_, _, isLong: true)), .leaderElected(_, idPrefix: 1...): 3
         case .acquire(let request): request.mode == Mode() && request.also.isEmpty ? 2 : 3
-        case .brief, .grantLease, .release, .withdraw, .inSlot, .keyed: 2
-        case .inPortions, .sweep, .drain: 3
-        case .by(_, let command): command.documentedLevel
+        case .brief, .grantLease, .release, .withdraw, .keyed: 2
+        case .sweep, .drain: 3
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
             .closeGap, .expire, .handOverByOperator, .evict, .changeRules:
             1
@@ -179,17 +178,21 @@ extension Command {
 
     /// The layout of a snapshot that the command needs, by the documentation.
     package var documentedLayout: UInt8 {
-        if case .by(_, let command) = self { return command.documentedLayout }
         if documentedLevel >= 3 { return 6 + documentedLevel }
         if case .acquire(let request) = self, request.slots != 1 || request.intervalMilliseconds > 0
         {
             return 8
         }
         if case .release(_, .some) = self { return 8 }
-        if case .inPortions = self { return 9 }
         if case .sweep = self { return 9 }
-        if case .inSlot = self { return 8 }
         if case .keyed = self { return 8 }
         return 5 + documentedLevel
+    }
+}
+
+extension CommandEnvelope {
+    package var documentedLevel: UInt8 { isPortioned ? 3 : slot > 0 ? 2 : command.documentedLevel }
+    package var documentedLayout: UInt8 {
+        isPortioned ? 9 : slot > 0 ? 8 : command.documentedLayout
     }
 }

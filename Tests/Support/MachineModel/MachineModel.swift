@@ -101,9 +101,11 @@ package struct MachineModel: Sendable {
         logTime = max(logTime, record.logTimeMilliseconds)
         wallTime = record.wallTimeMilliseconds
         // Earlier layouts have no history. A restore before them has lost revisions too.
-        let needed = record.command.documentedLayout
+        let needed = record.envelope.documentedLayout
         if layout < 8, needed >= 8, incarnation > 0 { etcd.droppedThrough = index - 1 }
         layout = max(layout, needed)
+        (caller, namedSlot) = (record.envelope.caller ?? "", record.envelope.slot)
+        isPortioned = record.envelope.isPortioned
         let answer = perform(record.command)
         if hasEndedGroup { finishGroups() }
         groups = groups.filter { !members(of: $0.key).isEmpty }
@@ -124,12 +126,6 @@ package struct MachineModel: Sendable {
 
     private mutating func perform(_ command: Command) -> Answer {
         switch command {
-        case .by(let name, let command):
-            caller = name
-            return perform(command)
-        case .inPortions(let command):
-            isPortioned = true
-            return perform(command)
         case .sweep:
             sweep()
             hasEndedGroup = true
@@ -173,9 +169,6 @@ package struct MachineModel: Sendable {
         case .acquire(let request): return acquire(request)
         case .drain(let order): return drain(order)
         case .release(let key, let exitStatus): return release(key, exitStatus: exitStatus)
-        case .inSlot(let slot, let command):
-            namedSlot = slot
-            return perform(command)
         case .withdraw(let lease, let requestIDs):
             for id in requestIDs { withdraw(ParticipantKey(lease: lease, requestID: id)) }
         }

@@ -55,7 +55,8 @@ package struct StepMeter {
         let index = machine.lastApplied + 1
         let record = LogRecord(
             origin: 1, number: index, logTimeMilliseconds: time,
-            command: isPortioned ? command.portioned.revised : command)
+            envelope: isPortioned
+                ? CommandEnvelope(command.revised).portioned : CommandEnvelope(command))
         outcomes.removeAll(keepingCapacity: true)
         machine.apply(record, at: index, raftTerm: 1, into: &outcomes)
         switch outcomes.last {

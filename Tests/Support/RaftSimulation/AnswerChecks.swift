@@ -29,16 +29,16 @@ extension Simulation {
     ) throws(Violation) {
         let (id, commit) = (call.process.id, call.committed)
         switch (request, result) {
-        case (.command(let command, .latch(let name)), .view(let view, let index)):
+        case (.command(let command, _, .latch(let name)), .view(let view, let index)):
             mark(.shownWithAnswer)
             try require(
                 index > commit, "I18 no stale answer",
                 "\(command) shows \(name) at \(index), \(commit) was committed before it")
             try truth.check(view, of: name, after: command.plain, at: index)
-        case (.command(let command, .latch), .answer(.latched, _)),
-            (.command(let command, .latch), .answer(.applied, _)):
+        case (.command(let command, _, .latch), .answer(.latched, _)),
+            (.command(let command, _, .latch), .answer(.applied, _)):
             throw Violation("I27 answers", "\(command) is answered without the latch")
-        case (.command(let command, _), .answer(.keyed(let answer, let revision), let index)):
+        case (.command(let command, _, _), .answer(.keyed(let answer, let revision), let index)):
             let whole = try checkPromise(answer, at: index, to: call)
             try truth.check(.keyed(whole, revision: revision), to: command.plain, at: index)
             guard case .keyed(.grant(0, _, _)) = command, case .alive(let id, _) = answer else {
@@ -48,7 +48,7 @@ extension Simulation {
             try require(
                 id >= 1 << 62 && UInt64(id) & 0xFFFF_FFFF_FFFF != index, "I15 sessions",
                 "entry \(index) grants the lease \(id), which no node has drawn")
-        case (.command(let command, _), .answer(let answer, let index)):
+        case (.command(let command, _, _), .answer(let answer, let index)):
             try truth.check(answer, to: command.plain, at: index)
         case (.renew(let renewal), .renewed(let isAlive, let timeout, let view)):
             try truth.check(

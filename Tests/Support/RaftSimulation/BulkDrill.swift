@@ -29,9 +29,13 @@ struct BulkDrill {
     }
 
     @discardableResult
-    private mutating func apply(_ command: Command) throws(Violation) -> Answer? {
+    private mutating func apply(_ command: Command, by caller: String? = nil) throws(Violation)
+        -> Answer?
+    {
         let index = machine.lastApplied + 1
-        let record = LogRecord(origin: 1, number: index, logTimeMilliseconds: 1, command: command)
+        let record = LogRecord(
+            origin: 1, number: index, logTimeMilliseconds: 1,
+            envelope: CommandEnvelope(command, caller: caller))
         var outcomes: [Outcome] = []
         machine.apply(record, at: index, raftTerm: 1, into: &outcomes)
         model?.apply(record, at: index, in: 1)
@@ -113,7 +117,7 @@ struct BulkDrill {
         let names = (1...1_002).map { PrimitiveName(namespace: "bulk", name: "\($0)") }
         for (position, name) in names.enumerated() {
             try acquire(name, as: UInt64(position + 1))
-            try apply(.by("operator", .delete([name])))
+            try apply(.delete([name]), by: "operator")
         }
         let authors = [1, 2, 1_001].map { machine.deleter(of: names[$0]) }
         try require(

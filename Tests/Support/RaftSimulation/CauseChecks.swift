@@ -66,7 +66,9 @@ extension Simulation {
         process.record.causes.handed = process.clock
         guard options.clients.identities > 0 else { return }
         for proposal in forwarded.proposals {
-            guard let command = try? Command(decoding: proposal.command) else { continue }
+            guard let command = try? CommandEnvelope(decoding: proposal.command).command else {
+                continue
+            }
             try checkWithdrawal(command, number: proposal.number, by: process)
         }
     }

@@ -115,7 +115,7 @@ extension Simulation {
         record.leading?.logTime = stamp...stamp
         record.leading?.stampedAt = clock
         record.leading?.stampDueAt = nil
-        guard case .expire(let listed) = entry.command.whole else { return }
+        guard case .expire(let listed) = entry.command else { return }
         record.leading?.awaited = index
         let model = truth.models[record.applied]
         let due = model.dueSessions(at: stamp)

@@ -38,12 +38,12 @@ struct CommandCopies: Sendable {
     /// Notes an entry that was applied for the first time. Nodes put several keep-alives into one.
     mutating func noteApplied(_ record: LogRecord) throws(Violation) {
         switch record.command {
-        case .leaderElected, .restore, .closeGap, .expire, .withdraw, .inSlot, .inPortions, .sweep:
+        case .leaderElected, .restore, .closeGap, .expire, .withdraw, .sweep:
             return
         case .renew(let renewals):
             for renewal in renewals { try noteApplied(.renew([renewal]), record.origin) }
         case .openSession, .closeSession, .delete, .sequenced, .handOverByOperator, .evict,
-            .changeRules, .by, .brief, .grantLease, .acquire, .release, .keyed, .drain:
+            .changeRules, .brief, .grantLease, .acquire, .release, .keyed, .drain:
             try noteApplied(record.command, record.origin)
         }
     }
@@ -76,15 +76,12 @@ extension NodeFailure {
 }
 
 extension Command {
-    /// The command without its caller, its slot, its portions, its revision, its answer to a
-    /// preemptor and a lease id that a node has drawn, in the full form. A node chooses these.
+    /// The command without its revision, its answer to a preemptor and a lease id that a node has
+    /// drawn, in the full form. A node chooses these.
     var plain: Command {
-        if case .by(_, let command) = self { return command.plain }
-        if case .inSlot(_, let command) = self { return command.plain }
         if case .keyed(.grant(let id, let seconds, let isLong)) = self, id >= 1 << 62 {
             return .keyed(.grant(0, seconds: seconds, isLong: isLong))
         }
-        if case .inPortions(let command) = self { return command }
         if case .acquire(var request) = self {
             (request.mode.hearsDrain, request.mode.keepsGrant) = (false, false)
             request.isRevised = false

@@ -58,7 +58,8 @@ extension GivenCall {
             // A node leaves out the brief form at level 1, but never a slot.
             if case .brief = command { command = command.plain }
             if case .acquire = command { command = command.plain }
-            let level = command == NextRelease.command ? NextRelease.level : command.documentedLevel
+            var level = command == NextRelease.command ? NextRelease.level : command.documentedLevel
+            if case .request(.command(_, 1..., _)) = purpose { level = 2 }
             return simulation.members.configuration(at: applied).level < level
         // No second cluster runs here.
         case .standsBack: return false
@@ -92,7 +93,7 @@ extension GivenCall {
 
     /// Whether the node makes a linearizable read before it denies the call, as etcd does.
     private var needsQuorumForDenial: Bool {
-        if case .request(.command(.keyed, _)) = purpose { return true }
+        if case .request(.command(.keyed, _, _)) = purpose { return true }
         return if case .request(.read(.keyed)) = purpose { true } else { false }
     }
 

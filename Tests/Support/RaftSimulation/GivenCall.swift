@@ -130,8 +130,8 @@ final class GivenCall: @unchecked Sendable {
         case (.watchKeys, .answer(_, let index)): shownIndex = index
         case (.read(.primitives), .primitives(let names)):
             expect(names.count <= options.thresholds.namesOfRead, "I19 bounds", "lists \(names)")
-        case (.command(let command, _), .answer(_, let index)),
-            (.command(let command, _), .view(_, let index)):
+        case (.command(let command, _, _), .answer(_, let index)),
+            (.command(let command, _, _), .view(_, let index)):
             expect(
                 !command.plain.hasAuthor || log[index].caller == caller ?? "", "I43 rights",
                 "writes entry \(index) in the name of \"\(log[index].caller)\"")
@@ -205,7 +205,7 @@ final class GivenCall: @unchecked Sendable {
 
     /// The first right that the caller lacks for the call.
     private func lacking(_ caller: String, under rules: RuleModel) -> Denial? {
-        if case .request(.command(.grantLease, _)) = purpose {
+        if case .request(.command(.grantLease, _, _)) = purpose {
             let holdsAnywhere = rules.allows(caller, .hold) { _ in true }
             return holdsAnywhere ? nil : Denial(caller: caller, right: .hold, latch: nil)
         }
@@ -214,7 +214,7 @@ final class GivenCall: @unchecked Sendable {
                 caller: caller, right: right, latch: PrimitiveName(namespace: "etcd.v3", name: keys)
             )
         }
-        if case .request(.command(.keyed(.grant), _)) = purpose {
+        if case .request(.command(.keyed(.grant), _, _)) = purpose {
             return rules.allowsSomeKey(caller) ? nil : denial(.hold, keys: "*")
         }
         // Each range of a cluster's clients is one key, or all keys with a prefix.
@@ -266,7 +266,7 @@ extension GivenCall.Purpose {
 
     fileprivate var room: GivenCall.Room {
         switch self {
-        case .request(.command(_, .changes)): .participant
+        case .request(.command(_, _, .changes)): .participant
         case .request(.watch): .watch
         case .request(.watchKeys): .keyWatch
         case .stream: .stream
@@ -311,7 +311,7 @@ extension GivenCall.Purpose {
 
     fileprivate var needs: [(right: Right, latch: PrimitiveName?)] {
         switch self {
-        case .request(.command(let command, _)), .stream(let command): command.plain.needs
+        case .request(.command(let command, _, _)), .stream(let command): command.plain.needs
         case .request(.renew(let renewal)):
             renewal.primitive == .lease ? [] : [(.hold, renewal.primitive)]
         case .request(.read(.get(let name, _, _))): [(.hold, name)]
@@ -329,7 +329,7 @@ extension GivenCall.Purpose {
     fileprivate var keyNeeds: [(right: Right, range: KeyRange)] {
         switch self {
         case .request(.watchKeys(let interest, _)): return [(.observe, interest.range)]
-        case .request(.command(.keyed(.transact(let whole)), _)),
+        case .request(.command(.keyed(.transact(let whole)), _, _)),
             .request(.read(.keyed(.read(let whole)))), .request(.localKeys(.read(let whole))):
             var needs = whole.comparisons.map { (right: Right.observe, range: $0.range) }
             for operation in whole.success + whole.failure {
@@ -352,8 +352,8 @@ extension Command {
         case .drain(let order): [(.operate, order.latch)]
         case .delete(let names, _): names.map { (.operate, $0) }
         case .handOverByOperator(let name, _, _), .evict(let name, _, _, _): [(.operate, name)]
-        case .changeRules, .renew, .leaderElected, .restore, .closeGap, .expire, .by, .withdraw,
-            .inSlot, .inPortions, .sweep:
+        case .changeRules, .renew, .leaderElected, .restore, .closeGap, .expire, .withdraw,
+            .sweep:
             [(.admin, nil)]
         }
     }
@@ -371,7 +371,7 @@ extension Command {
             .drain:
             true
         case .closeSession, .sequenced, .brief, .acquire, .release, .renew, .leaderElected,
-            .restore, .closeGap, .expire, .by, .withdraw, .inSlot, .inPortions, .sweep:
+            .restore, .closeGap, .expire, .withdraw, .sweep:
             false
         }
     }

@@ -18,7 +18,7 @@ struct HandedCalls {
     mutating func noteSent(_ frame: PeerFrame, by id: ServerID) throws(Violation) {
         guard case .proposals(let forwarded) = frame else { return }
         for proposal in forwarded.proposals {
-            guard let command = try? Command(decoding: proposal.command) else { continue }
+            guard let command = try? CommandEnvelope(decoding: proposal.command) else { continue }
             let call = Handed(number: proposal.number, term: forwarded.term)
             try require(
                 handed.updateValue(false, forKey: call) != false, "I12 exactly once",
@@ -53,8 +53,6 @@ extension Command {
         case .openSession, .delete, .evict, .handOverByOperator, .grantLease, .keyed, .drain:
             false
         case .leaderElected, .restore, .renew, .closeSession, .closeGap, .expire, .changeRules: true
-        case .inPortions(let command): command.mayBeAppliedTwice
-        case .by(_, let command), .inSlot(_, let command): command.mayBeAppliedTwice
         }
     }
 }

@@ -177,8 +177,8 @@ extension History.Operation {
                 latch: "\(order.latch)", token: order.fencingToken, to: order.successor,
                 milliseconds: order.milliseconds)
         case .leaderElected, .restore, .renew, .sequenced(_, _, _, .openStream), .closeGap, .expire,
-            .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw, .inSlot, .keyed,
-            .inPortions, .sweep:
+            .changeRules, .brief, .grantLease, .acquire, .release, .withdraw, .keyed,
+            .sweep:
             // Clients send none of these as a command.
             .read(latch: "none", session: nil)
         }

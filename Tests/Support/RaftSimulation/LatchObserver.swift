@@ -99,8 +99,8 @@ struct LatchObserver: Sendable {
         case .closeGap(let session, let requestID) where isOpen(session):
             decidedUpTo[session] = max(decidedUpTo[session] ?? 0, requestID)
         case .sequenced(_, _, _, .openStream), .leaderElected, .openSession, .renew, .closeGap,
-            .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release, .withdraw, .inSlot,
-            .keyed, .inPortions, .sweep, .drain:
+            .expire, .changeRules, .brief, .grantLease, .acquire, .release, .withdraw, .keyed,
+            .sweep, .drain:
             break
         case .sequenced(let name, _, _, _), .closeSession(let name, _),
             .handOverByOperator(let name, _, _), .evict(let name, _, _, _):
@@ -190,8 +190,8 @@ struct LatchObserver: Sendable {
             }
         case (.leaderElected, _), (.restore, _), (.openSession, _), (.closeSession, _),
             (.delete, _), (.closeGap, _), (.expire, _), (.renew, _), (.handOverByOperator, _),
-            (.evict, _), (.changeRules, _), (.by, _), (.brief, _), (.grantLease, _), (.acquire, _),
-            (.release, _), (.withdraw, _), (.inSlot, _), (.keyed, _), (.inPortions, _), (.sweep, _),
+            (.evict, _), (.changeRules, _), (.brief, _), (.grantLease, _), (.acquire, _),
+            (.release, _), (.withdraw, _), (.keyed, _), (.sweep, _),
             (.drain, _):
             break
         }

@@ -13,7 +13,7 @@ extension LeaseClient {
         _ request: SimulatedClient.Request, operations numbers: [Int] = [],
         answer: @escaping (NodeResult) -> Void = { _ in }
     ) {
-        if case .command(let command, _) = request {
+        if case .command(let command, _, _) = request {
             operations += numbers.map { ($0, command.plain) }
         }
         let process = simulation.server()
@@ -55,10 +55,11 @@ extension LeaseClient {
 
     /// Sends a command whose answer goes into the history as it is.
     private func send(
-        _ command: Command, as kind: Kind, then: @escaping (Answer) -> Void = { _ in }
+        _ command: Command, slot: Int = 0, as kind: Kind,
+        then: @escaping (Answer) -> Void = { _ in }
     ) {
         let operation = simulation.history.begin(number, kind, at: simulation.now)
-        send(.command(command), operations: [operation]) { [self] result in
+        send(.command(command, slot: slot), operations: [operation]) { [self] result in
             guard case .answer(let answer, let index) = result else { return }
             simulation.history.end(operation, .answer(answer), index: index, at: simulation.now)
             then(answer)
@@ -188,8 +189,8 @@ extension LeaseClient {
     func publish(_ value: String, as wish: Wish, token: UInt64) {
         let (name, id) = (wish.request.latch, wish.request.key.owner)
         send(
-            Command.publish(name, id, requestID: 0, fencingToken: token, value: value).briefly
-                .addressed(toSlot: wish.slot),
+            Command.publish(name, id, requestID: 0, fencingToken: token, value: value).briefly,
+            slot: wish.slot,
             as: .ofLease(
                 .publishUnderLease(latch: "\(name)", lease: id, token: token, value: value)))
     }
@@ -197,14 +198,16 @@ extension LeaseClient {
     func handOver(as wish: Wish, token: UInt64, to target: String) {
         let (name, id) = (wish.request.latch, wish.request.key.owner)
         send(
-            Command.handOver(name, id, requestID: 0, fencingToken: token, to: target).briefly
-                .addressed(toSlot: wish.slot),
+            Command.handOver(name, id, requestID: 0, fencingToken: token, to: target).briefly,
+            slot: wish.slot,
             as: .ofLease(
                 .handOverUnderLease(latch: "\(name)", lease: id, token: token, to: target)))
     }
 
     /// Sends the command of an operator.
-    func command(_ command: Command) { send(command, as: .command(command)) }
+    func command(_ command: Command, slot: Int = 0) {
+        send(command, slot: slot, as: .command(command))
+    }
 
     /// Uses the lease of another client. It must not exist for this one, on whatever node.
     func tryLeaseOfAnother() {

@@ -165,8 +165,8 @@ final class LeaseClient {
         case 0: command(.delete([name]))
         case 1..<4:
             command(
-                Command.handOverByOperator(name, fencingToken: token, to: target)
-                    .addressed(toSlot: holder.slot))
+                Command.handOverByOperator(name, fencingToken: token, to: target), slot: holder.slot
+            )
         default:  // default: open set (a draw)
             command(
                 .evict(

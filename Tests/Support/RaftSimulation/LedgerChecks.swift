@@ -149,8 +149,8 @@ struct LedgerChecks: Sendable {
         switch command {
         case .evict, .handOverByOperator: true
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
-            .closeGap, .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release,
-            .withdraw, .inSlot, .keyed, .inPortions, .sweep, .drain:
+            .closeGap, .expire, .changeRules, .brief, .grantLease, .acquire, .release,
+            .withdraw, .keyed, .sweep, .drain:
             false
         }
     }
@@ -180,8 +180,8 @@ struct LedgerChecks: Sendable {
         case .handOverByOperator, .sequenced(_, _, _, .handOver): .handedOver
         case .restore: .restored
         case .delete: .deleted
-        case .leaderElected, .openSession, .renew, .sequenced, .closeGap, .changeRules, .by, .brief,
-            .grantLease, .acquire, .withdraw, .inSlot, .keyed, .inPortions, .sweep, .drain:
+        case .leaderElected, .openSession, .renew, .sequenced, .closeGap, .changeRules, .brief,
+            .grantLease, .acquire, .withdraw, .keyed, .sweep, .drain:
             .resigned
         }
     }

@@ -51,8 +51,8 @@ extension SimulatedClient {
             .evict:
             return .command(command.briefly, showing: .latch(name))
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
-            .closeGap, .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release,
-            .withdraw, .inSlot, .keyed, .inPortions, .sweep, .drain:
+            .closeGap, .expire, .changeRules, .brief, .grantLease, .acquire, .release,
+            .withdraw, .keyed, .sweep, .drain:
             return .command(command.briefly)
         }
     }

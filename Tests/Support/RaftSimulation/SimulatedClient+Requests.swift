@@ -7,7 +7,7 @@ extension SimulatedClient.Request {
     /// Whether a second application has no further effect.
     var isRepeatable: Bool {
         switch self {
-        case .command(let command, _): command.mayBeAppliedTwice
+        case .command(let command, _, _): command.mayBeAppliedTwice
         case .renew, .read, .localView, .watch, .renewKeys, .watchKeys, .localKeys, .keyProgress:
             true
         }
@@ -17,7 +17,8 @@ extension SimulatedClient.Request {
     /// attempt was sent. A call with a request id may get the answer of an earlier attempt instead.
     var isAnsweredByAttempt: Bool {
         switch self {
-        case .command(.openSession, _), .renew, .read, .localView, .watch, .renewKeys, .watchKeys,
+        case .command(.openSession, _, _), .renew, .read, .localView, .watch, .renewKeys,
+            .watchKeys,
             .localKeys, .keyProgress:
             true
         case .command: false
@@ -28,7 +29,7 @@ extension SimulatedClient.Request {
     /// stand alone.
     var allowsOthers: Bool {
         switch self {
-        case .command(let command, _): command.request != nil
+        case .command(let command, _, _): command.request != nil
         case .renew, .read, .localView, .watch, .renewKeys, .watchKeys, .localKeys, .keyProgress:
             true
         }
@@ -37,7 +38,7 @@ extension SimulatedClient.Request {
     /// The command that the request may put into the log.
     var command: Command? {
         switch self {
-        case .command(let command, _): command
+        case .command(let command, _, _): command
         case .renew(let renewal): .renew([renewal])
         case .renewKeys(let id): .keyed(.renew(id))
         case .read, .localView, .watch, .watchKeys, .localKeys, .keyProgress: nil
@@ -50,7 +51,7 @@ extension SimulatedClient.Request {
 
     /// The latch to show with the answer.
     var shownLatch: PrimitiveName? {
-        if case .command(_, .latch(let name)) = self { name } else { nil }
+        if case .command(_, _, .latch(let name)) = self { name } else { nil }
     }
 
     func forNode(
@@ -66,10 +67,10 @@ extension SimulatedClient.Request {
             return interest.start == 0 ? .read(.watch(watch), watch) : .keyed(.watch(watch))
         case .keyProgress: return .keyed(.progress(sink))
         case .localKeys(let query): return .keyed(.readLocally(query, sink))
-        case .command(let command, .changes(let interest, let onPlace)):
+        case .command(let command, _, .changes(let interest, let onPlace)):
             return .join(
                 command, JoinSink(simulation, process, interest, answer: sink, onPlace: onPlace))
-        case .command(let command, _): return .command(command, sink)
+        case .command(let command, let slot, _): return .command(command, slot: slot, sink)
         case .renew(let renewal): return .renew(renewal, sink)
         case .read(let query): return .read(query, sink)
         case .localView(let name):

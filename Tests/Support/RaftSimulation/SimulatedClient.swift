@@ -36,7 +36,7 @@ final class SimulatedClient {
     }
 
     enum Request {
-        case command(Command, showing: Sight = .nothing)
+        case command(Command, slot: Int = 0, showing: Sight = .nothing)
         case renew(Renewal)
         case read(ReadQuery)
         case localView(PrimitiveName)
@@ -257,7 +257,7 @@ final class SimulatedClient {
     private func note(_ request: Request) -> Int {
         let kind: History.Operation.Kind
         switch request {
-        case .command(let command, _): kind = .command(command)
+        case .command(let command, _, _): kind = .command(command)
         case .renew(let renewal): kind = .renewal(renewal)
         case .read(.get(let name, let session, _)): kind = .get(name, session)
         case .read(.view(let name)), .read(.history(let name)): kind = .get(name, nil)
@@ -406,7 +406,7 @@ final class SimulatedClient {
     }
 
     private func take(_ answer: Answer, of open: Call, _ attempt: Attempt) {
-        guard case .command(let command, _) = open.request else { return }
+        guard case .command(let command, _, _) = open.request else { return }
         switch answer {
         case .sessionOpened(let session):
             forgetSession()

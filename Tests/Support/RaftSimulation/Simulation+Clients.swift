@@ -64,7 +64,7 @@ extension Simulation {
         after(bound, ifUndisturbed: process) { [self] in
             guard !sink.isCompleted else { return }
             let applied = process.record.applied
-            if case .command(let command, _) = request,
+            if case .command(let command, _, _) = request,
                 let sweep = truth.sweeps.last(where: { $0 <= applied }), sweep > before,
                 [sweep - 1, applied].contains(where: {
                     truth.models[$0].isUnfinished(command.plain)
@@ -165,8 +165,8 @@ extension Simulation {
         case .sequenced(_, _, _, .leave): mark(.left)
         case .sequenced, .handOverByOperator, .evict: noteMove(record.command, outcomes.last)
         case .changeRules: if case .answer(.done)? = outcomes.last { mark(.changedRules) }
-        case .renew, .expire, .openSession, .closeSession, .restore, .by, .brief, .grantLease,
-            .acquire, .release, .withdraw, .inSlot, .keyed, .inPortions, .sweep, .drain:
+        case .renew, .expire, .openSession, .closeSession, .restore, .brief, .grantLease,
+            .acquire, .release, .withdraw, .keyed, .sweep, .drain:
             break
         }
         if truth.ledgers.isFull { mark(.ledgerFull) }
@@ -181,8 +181,8 @@ extension Simulation {
         case .sequenced(_, _, _, .publish): mark(.published)
         case .evict: mark(.evicted)
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
-            .closeGap, .expire, .changeRules, .by, .brief, .grantLease, .acquire, .release,
-            .withdraw, .inSlot, .keyed, .inPortions, .sweep, .drain:
+            .closeGap, .expire, .changeRules, .brief, .grantLease, .acquire, .release,
+            .withdraw, .keyed, .sweep, .drain:
             break
         }
     }

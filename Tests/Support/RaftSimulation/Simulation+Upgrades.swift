@@ -11,9 +11,8 @@ enum NextRelease {
     static let command = Command.delete([], evenIfHeld: false)
 
     /// The level that brought a command.
-    @Sendable static func level(of command: Command) -> UInt8 {
-        if case .by(_, let inner) = command { return level(of: inner) }
-        return command == Self.command ? level : command.level
+    @Sendable static func level(of envelope: CommandEnvelope) -> UInt8 {
+        envelope.command == command ? level : envelope.level
     }
 }
 
@@ -153,7 +152,7 @@ extension SimulatedClient.Request {
     /// The request that the release before leases makes of this call. Nil if it lacks the method.
     var atLevelOne: Self? {
         switch self {
-        case .command(let command, let sight):
+        case .command(let command, _, let sight):
             command.plain.documentedLevel == 1 ? .command(command.plain, showing: sight) : nil
         case .renew(let renewal): renewal.primitive == .lease ? nil : self
         case .watch, .renewKeys, .watchKeys, .localKeys, .keyProgress, .read(.keyed): nil

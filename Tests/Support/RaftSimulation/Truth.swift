@@ -84,11 +84,11 @@ struct Truth {
         machine.apply(whole, at: index, raftTerm: entry.term.rawValue, into: &outcomes)
         let given = outcomes
         simplifyOutcomes()
-        let level = whole.command.documentedLevel
-        let layout = whole.command.documentedLayout
+        let level = whole.envelope.documentedLevel
+        let layout = whole.envelope.documentedLayout
         if firstIndexes[layout] == nil { firstIndexes[layout] = index }
         if case .sweep = whole.command { sweeps.append(index) }
-        try checkOwner(whole.command, at: index)
+        try checkOwner(whole.envelope, at: index)
         noteTold(record, at: now)
         try copies.noteApplied(record)
         try latches.note(record, at: index, outcomes: outcomes, machine: machine, now: now)
@@ -146,8 +146,11 @@ struct Truth {
     }
 
     /// I36: a command for a session or lease of another caller changes nothing.
-    private mutating func checkOwner(_ command: Command, at index: UInt64) throws(Violation) {
-        guard case .by(let caller, let command) = command else { return }
+    private mutating func checkOwner(_ envelope: CommandEnvelope, at index: UInt64)
+        throws(Violation)
+    {
+        guard let caller = envelope.caller else { return }
+        let command = envelope.command
         if case .answer(.sessionOpened(let session))? = outcomes.last { owners[session] = caller }
         if case .answer(.leaseGranted(let lease))? = outcomes.last { owners[lease] = caller }
         let session: SessionID
@@ -158,8 +161,8 @@ struct Truth {
         case .acquire(let request): session = request.key.owner
         case .release(let key, _): session = key.owner
         case .leaderElected, .restore, .openSession, .delete, .closeGap, .expire,
-            .handOverByOperator, .evict, .changeRules, .by, .grantLease, .withdraw, .inSlot, .keyed,
-            .inPortions, .sweep, .drain:
+            .handOverByOperator, .evict, .changeRules, .grantLease, .withdraw, .keyed,
+            .sweep, .drain:
             return
         }
         guard let owner = owners[session], owner != caller else { return }

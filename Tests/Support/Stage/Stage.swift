@@ -4,7 +4,7 @@ package import NIOCore
 package import PeerTransport
 package import RaftCore
 package import RaftStorage
-import Sockets
+package import Sockets
 
 // The parts under a real node that runs in memory. One thread uses all of them.
 
@@ -100,5 +100,11 @@ extension LatchNode {
             links.tell = $0
             return links
         }
+    }
+}
+
+extension Caller {
+    package static func client(_ name: String) -> Caller {
+        PeerIdentity(cluster: "test", .client(name)).map { .known($0) } ?? .nobody("")
     }
 }

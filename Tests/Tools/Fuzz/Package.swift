@@ -113,13 +113,14 @@ let package = Package(
             dependencies: ["Files", "GRPCEdge", "Sockets", product("Yams", "Yams"), logging],
             sources: ["Configuration", "LogFormat.swift"],
             swiftSettings: watched),
+        .target(name: "Stage", dependencies: ["LatchNode"], swiftSettings: watched),
         .target(
             name: "FuzzEntries",
             dependencies: [
                 "CertificateAuthority", "BinaryCoding", "RaftCore", "LatchMachine", "RaftStorage",
                 "PeerTransport",
                 "LatchNode", "GRPCEdge", "AtomixAPI", "LatchAPI", "LatchService", "latchd",
-                "EtcdService", "Sockets", nioCore, nioEmbedded, protobuf, logging,
+                "EtcdService", "Stage", "Sockets", nioCore, nioEmbedded, protobuf, logging,
             ],
             swiftSettings: watched),
         .target(name: "CFuzzer"),
