@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/metadata"
+
+	pb "example.com/latchd/latchdv1"
 )
 
 // A cluster is what the client knows of its nodes. Two clusters would grant the same latch, so the
@@ -80,6 +82,16 @@ func (k *cluster) promote(n *node) {
 	n.failedAt = -k.failures
 }
 
+// preferLeader puts the leader first, because a follower would forward each call. Later only failures
+// move the client.
+func (k *cluster) preferLeader() {
+	for _, n := range k.nodes {
+		if i := n.identity; n.isDirect && i != nil && i.isReady() && i.GetNode().GetRole() == pb.Role_ROLE_LEADER {
+			k.promote(n)
+		}
+	}
+}
+
 func (k *cluster) isUnsettled() bool { return k.settled < k.doubts || k.objection != nil }
 
 // startSurvey needs c.mu.
@@ -138,6 +150,9 @@ func (c *Client) runSurvey(s *survey, doubts int) {
 	defer c.mu.Unlock()
 	k := &c.cluster
 	if answers > 0 {
+		if k.settled == 0 {
+			k.preferLeader()
+		}
 		k.settled = doubts
 	} else {
 		s.err = k.explain(failed)

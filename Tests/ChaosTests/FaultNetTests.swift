@@ -1,4 +1,5 @@
 import ClusterHarness
+import LocalMachine
 import Synchronization
 import Testing
 

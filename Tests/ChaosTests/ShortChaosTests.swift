@@ -3,6 +3,7 @@ import ClusterHarness
 import Foundation
 import HistoryChecker
 import LatchClient
+import LocalMachine
 import SeededRandom
 import Testing
 

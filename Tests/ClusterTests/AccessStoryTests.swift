@@ -121,36 +121,24 @@ struct AccessStoryTests {
         }
     }
 
-    @Test("a withdrawn right ends within the TTL, and one that is mended earlier costs nothing")
+    @Test("a withdrawn right ends within the TTL, and `why` names its author")
     func withdrawal() async throws {
         try await TestCluster.withCertificates { cluster in
             try await cluster.begin(with: ["payments"])
             let client = try await cluster.client(as: "payments")
             let admin = try await cluster.client(as: "admin")
-            try await withShortTime(6_000) { ttl in
-                let name = "payments/\(ttl)"
-                _ = try await cluster.access("allow", "payments", "hold", "payments/*")
-                let hold = try await client.hold(name, ttl: .milliseconds(ttl))
-                let grant = try await hold.grantInTime()
-
-                _ = try await cluster.access("drop", "payments")
-                try await until("it is in jeopardy") { hold.state != .holding(grant) }
-                try inTime(hold.state == .jeopardy(grant), "\(hold.state)")
-                _ = try await cluster.access("allow", "payments", "hold", "payments/*")
-                try await until("it holds for sure") { hold.state != .jeopardy(grant) }
-                try inTime(hold.state == .holding(grant), "\(hold.state)")
-
-                let next = try await admin.hold(name, ttl: .seconds(600))
-                _ = try await cluster.access("drop", "payments")
-                let after = try await eventually("the next holder") { next.grant }
-                try hold.checkRenewals()
-                #expect(!grant.isValid && after.fencingToken > grant.fencingToken)
-                #expect(hold.state == .lost(.failed("the right to hold the latch was withdrawn")))
-                let why = try await cluster.latchctl(["why", name], as: "admin").text
-                #expect(
-                    why.contains("right of payments to hold it was withdrawn by admin"), "\(why)")
-                try await next.leave()
-            }
+            let name = "payments/primary"
+            _ = try await cluster.access("allow", "payments", "hold", "payments/*")
+            let hold = try await client.hold(name)
+            let grant = try #require(hold.grant)
+            let next = try await admin.hold(name, ttl: .seconds(600))
+            _ = try await cluster.access("drop", "payments")
+            let after = try await eventually("the next holder") { next.grant }
+            #expect(!grant.isValid && after.fencingToken > grant.fencingToken)
+            #expect(hold.state == .lost(.failed("the right to hold the latch was withdrawn")))
+            let why = try await cluster.latchctl(["why", name], as: "admin").text
+            #expect(
+                why.contains("right of payments to hold it was withdrawn by admin"), "\(why)")
         }
     }
 

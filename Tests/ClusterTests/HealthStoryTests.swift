@@ -1,5 +1,6 @@
 import ClusterHarness
 import Foundation
+import LocalMachine
 import Testing
 
 @Suite("Health is what a write finds", .waiting)

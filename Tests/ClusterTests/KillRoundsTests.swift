@@ -4,6 +4,7 @@ import Foundation
 import GRPCCore
 import LatchAPI
 import LatchClient
+import LocalMachine
 import SeededRandom
 import Testing
 

@@ -1,6 +1,7 @@
 import ClusterHarness
 import Foundation
 import LatchClient
+import LocalMachine
 import Logging
 import ServiceLifecycle
 import Synchronization

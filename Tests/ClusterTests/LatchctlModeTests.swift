@@ -1,5 +1,6 @@
 import ClusterHarness
 import Foundation
+import LocalMachine
 import Testing
 
 @Suite("The modes of latchctl run as processes", .waiting)

@@ -1,5 +1,6 @@
 import ClusterHarness
 import Foundation
+import LocalMachine
 
 @testable import CommandGuard
 

@@ -3,6 +3,7 @@ import Chaos
 import ClusterHarness
 import Foundation
 import LatchAPI
+import LocalMachine
 import Testing
 
 @Suite("Leaders and followers that die or freeze (T4, T5, T6, P4, L1)", .working)

@@ -2,6 +2,7 @@ import ClusterHarness
 import GRPCCore
 import LatchAPI
 import LatchClient
+import LocalMachine
 import SwiftProtobuf
 import Testing
 

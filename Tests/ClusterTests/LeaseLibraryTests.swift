@@ -2,6 +2,7 @@ import ClusterHarness
 import Foundation
 import LatchAPI
 import LatchClient
+import LocalMachine
 import SeededRandom
 import Synchronization
 import Testing
@@ -123,48 +124,50 @@ struct LeaseLibraryTests {
 
     @Test("a dropped hold passes on after its deadline, while its lease keeps another latch")
     func dropped() async throws {
-        try await withShortTime(3_000) { try await dropped(ttl: .milliseconds($0)) }
-    }
-
-    private func dropped(ttl: Duration) async throws {
-        try await withClient { _, client in
-            let kept = try await client.hold("kept", ttl: ttl)
-            let grant = try await client.hold("dropped", ttl: ttl).grantInTime()
-            let began = try await client.withLatch(
-                "dropped", ttl: Self.long, wait: .seconds(hangGuard)
-            ) { _ in
-                ContinuousClock.now
+        try await withClient { cluster, other in
+            let time = ClientTime()
+            let client = try await cluster.client { $0.time = time }
+            let kept = try await client.hold("kept", ttl: Self.long)
+            let grant = try await #require(client.hold("dropped", ttl: Self.long).grant)
+            let next = try await other.hold("dropped", ttl: Self.long)
+            for _ in 0..<3 {
+                try await #expect(other.latch("dropped").fencingToken == grant.fencingToken)
+                try await time.renew(kept)
             }
-            try kept.checkRenewals()
-            #expect(began > grant.deadline && kept.grant != nil)
+            try await until("the next holder") { next.grant != nil }
+            #expect(!grant.isValid && kept.grant != nil)
             try await #expect(client.history("dropped").terms.first?.ended?.cause == .closed)
         }
     }
 
-    @Test("a withdrawn right ends one hold of a lease, and not the other")
+    @Test("a withdrawn right ends only its own hold, and costs nothing if it returns in time")
     func withdrawn() async throws {
-        try await withShortTime(4_000) { try await withdrawn(ttl: .milliseconds($0)) }
-    }
-
-    private func withdrawn(ttl: Duration) async throws {
         try await TestCluster.withCertificates { cluster in
             try await cluster.begin(with: ["payments"])
             for name in ["lost", "kept"] {
                 _ = try await cluster.access("allow", "payments", "hold", name)
             }
-            let (client, admin) = (
-                try await cluster.client(as: "payments"), try await cluster.client(as: "admin")
-            )
-            let lost = try await client.hold("lost", ttl: ttl)
-            let kept = try await client.hold("kept", ttl: ttl)
-            let grant = try await lost.grantInTime()
-            _ = try await cluster.access("drop", "payments", "lost")
-            let began = try await admin.withLatch("lost", ttl: Self.long, wait: .seconds(hangGuard))
-            { _ in
-                ContinuousClock.now
+            let time = ClientTime()
+            let client = try await cluster.client(as: "payments") { $0.time = time }
+            let lost = try await client.hold("lost", ttl: Self.long)
+            let kept = try await client.hold("kept", ttl: Self.long)
+            let grant = try #require(lost.grant)
+            func withdraw() async throws {
+                _ = try await cluster.access("drop", "payments", "lost")
+                // The node of the renewals may learn of the new rules only with the first one.
+                for _ in 0..<2 where lost.state == .holding(grant) { try await time.renew(kept) }
+                #expect(lost.state == .jeopardy(grant))
             }
-            for hold in [kept, lost] { try hold.checkRenewals() }
-            #expect(began > grant.deadline && kept.grant != nil)
+            try await withdraw()
+            _ = try await cluster.access("allow", "payments", "hold", "lost")
+            time.pass(Self.long / 10)
+            try await until("it holds for sure") {
+                time.pass(.seconds(5))
+                return lost.state == .holding(grant)
+            }
+            try await withdraw()
+            for _ in 0..<2 { try await time.renew(kept) }
+            #expect(!grant.isValid && kept.grant != nil)
             #expect(lost.state == .lost(.failed("the right to hold the latch was withdrawn")))
         }
     }

@@ -1,6 +1,7 @@
 import ClusterHarness
 import Foundation
 import LatchClient
+import LocalMachine
 import Testing
 
 /// Each of the two clusters would grant the same latch.

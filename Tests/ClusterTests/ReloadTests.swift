@@ -1,6 +1,7 @@
 import Chaos
 import ClusterHarness
 import Foundation
+import LocalMachine
 import Testing
 
 @Suite("SIGHUP reads the configuration again", .working)

@@ -2,6 +2,7 @@ import AtomixAPI
 import ClusterHarness
 import GRPCCore
 import LatchClient
+import LocalMachine
 import SwiftProtobuf
 import Testing
 

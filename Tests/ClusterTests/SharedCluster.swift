@@ -1,5 +1,6 @@
 import ClusterHarness
 import LatchClient
+import LocalMachine
 
 /// One cluster of three nodes for all tests that disturb no node. Each one uses its own latches.
 actor SharedCluster {

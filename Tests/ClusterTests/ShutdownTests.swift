@@ -5,6 +5,7 @@ import Foundation
 import GRPCCore
 import LatchAPI
 import LatchClient
+import LocalMachine
 import Testing
 
 @Suite("SIGTERM, and no leader (P8, P9, AC5)", .working)

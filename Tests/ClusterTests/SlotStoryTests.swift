@@ -1,7 +1,12 @@
 import ClusterHarness
 import Foundation
-import LatchClient
+import GRPCCore
+import LatchAPI
+import LocalMachine
+import SwiftProtobuf
 import Testing
+
+@testable import LatchClient
 
 @Suite("Slots and intervals with real nodes", .waiting)
 struct SlotStoryTests {
@@ -62,25 +67,26 @@ struct SlotStoryTests {
 
     @Test("two slots with one token under one lease stay apart, also for an observer")
     func oneToken() async throws {
-        try await withShortTime(2_000) { try await oneToken(of: "twins-\($0)", ttl: $0) }
-    }
-
-    private func oneToken(of name: String, ttl: UInt64) async throws {
+        let name = "twins"
         try await withClient { tool, client in
             let long = Duration.seconds(3_600)
             var observations = try client.observe(name).makeAsyncIterator()
             _ = try await observations.next()
-            // Both holders share the lease of this client, which the test lets expire.
+            // Both holders share the lease of this client, which the test revokes.
             let dying = try LatchCluster(endpoints: tool.endpoints)
             var holds: [LatchHold] = []
             for _ in 0..<2 {
-                holds.append(try await dying.hold(name, ttl: .milliseconds(ttl), slots: 2))
+                holds.append(try await dying.hold(name, ttl: long, slots: 2))
             }
             let a = try await client.hold(name, participant: "a", ttl: long, slots: 2)
             let b = try await client.hold(name, participant: "b", ttl: long, slots: 2)
-            let areHeld = holds.allSatisfy { $0.grant != nil }
+            let revoke = Latchd_V1_RevokeLeaseRequest.with {
+                $0.leaseID = holds[0].participation.lease.id
+            }
             await dying.shutdown()
-            try inTime(areHeld, "the lease has ended before both waiters came")
+            _ = try await client.calls.perform(client.calls.plan) {
+                try await $0.latches.revokeLease(revoke)
+            }
             let (first, second) = try await eventually("both hold") { () -> (Grant, Grant)? in
                 guard let first = a.grant, let second = b.grant else { return nil }
                 return (first, second)

@@ -1,5 +1,6 @@
 import GRPCEdge
 import LatchAPI
+import LocalMachine
 import Testing
 
 @testable import LatchClient
@@ -9,7 +10,7 @@ struct ClientStreamTests {
     /// Waits until the node has no open call. Returns the methods of those that were cancelled.
     private func cancelled(at node: ScriptedNode) async throws -> [String] {
         let server = try #require(node.seen.server)
-        try await eventually("all calls end") {
+        try await until("all calls end") {
             try await server.read().calls.allSatisfy { $0.meter.open == 0 }
         }
         return try await server.read().calls
@@ -20,7 +21,7 @@ struct ClientStreamTests {
     func sessionEnds() async throws {
         try await ScriptedNode.with(settings: .renewing) { node, client in
             try await client.withLatch("a", ttl: long) { _ in
-                try await eventually("both streams are open") {
+                try await until("both streams are open") {
                     node.seen.beats > 0 && !node.seen.openJoins.isEmpty
                 }
             }
@@ -34,7 +35,7 @@ struct ClientStreamTests {
         try await ScriptedLeases.with(settings: .patient { $0.shutdownTime = .seconds(10) }) {
             leases, node, client in
             try await client.withLatch("a", ttl: long) { _ in
-                try await eventually("a watch is open") { !leases.seen.watches.isEmpty }
+                try await until("a watch is open") { !leases.seen.watches.isEmpty }
             }
             // This revokes the idle lease, and leaves the connections open.
             await client.leases.shutDown()
@@ -49,7 +50,7 @@ struct ClientStreamTests {
         let nodes = scripts.map { ScriptedNode(leases: $0) }
         try await ScriptedNode.run(nodes) { client in
             let first = try await client.hold("a", ttl: long)
-            try await eventually("the keep-alives have a node") { client.keeper.endpoint != nil }
+            try await until("the keep-alives have a node") { client.keeper.endpoint != nil }
             let kept = try #require(
                 nodes.firstIndex { Endpoint($0.endpoint) == client.keeper.endpoint })
             let other = try #require(Endpoint(nodes[1 - kept].endpoint))
@@ -60,7 +61,7 @@ struct ClientStreamTests {
             #expect(scripts[kept].seen.acquires.count == before + 1)
 
             for node in nodes { await node.stop() }
-            try await eventually("no node is preferred") { client.keeper.endpoint == nil }
+            try await until("no node is preferred") { client.keeper.endpoint == nil }
             #expect(first.grant != nil && second.grant != nil)
         }
     }

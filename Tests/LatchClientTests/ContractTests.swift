@@ -1,5 +1,6 @@
 import GRPCEdge
 import LatchAPI
+import LocalMachine
 import Logging
 import Synchronization
 import Testing
@@ -14,7 +15,7 @@ private final class Steps: Sendable {
     func add(_ step: String) { steps.withLock { $0.append(step) } }
 
     func expect(_ step: String) async throws {
-        try await eventually(step) { all.contains(step) }
+        try await until(step) { all.contains(step) }
     }
 }
 
@@ -97,7 +98,7 @@ struct ContractTests {
         } _: { leases, _, client in
             var holds: [LatchHold] = []
             for ttl in [long, long, long * 2] { holds.append(try await client.hold("a", ttl: ttl)) }
-            try await eventually("both leases are watched") { leases.seen.watches.count >= 2 }
+            try await until("both leases are watched") { leases.seen.watches.count >= 2 }
             await client.shutdown()
             #expect(Set(leases.seen.released).subtracting([1]) == [2] && leases.seen.revoked == [2])
             #expect(holds.allSatisfy { $0.state == .lost(.failed("the client was shut down")) })
@@ -124,7 +125,7 @@ struct ContractTests {
             let waiter = Task {
                 try await client.withLatch("a", ttl: long) { _ in ContinuousClock.now }
             }
-            try await eventually("it waits") { !leases.seen.openAcquires.isEmpty }
+            try await until("it waits") { !leases.seen.openAcquires.isEmpty }
             let evictedAt = ContinuousClock.now
             leases.lose(1, token: 10, .evicted)
             try await leases.tellWatches()
@@ -168,7 +169,7 @@ struct ContractTests {
             $0 == 3 ? .holding(token: 30) : .queued(position: 1, index: 5)
         } _: { leases, log, client in
             let limited = Task { try await client.withLatch("b", ttl: long, wait: long) { _ in } }
-            try await eventually("it waits") { leases.seen.acquires.count == 1 }
+            try await until("it waits") { leases.seen.acquires.count == 1 }
             let hold = try await client.hold("a", ttl: long)
             try await log.expect(#"latch "a": still waiting"#)
             let nested = Task {
@@ -193,7 +194,7 @@ struct ContractTests {
         } _: { _, log, client in
             let latch = try Latch("a", on: client)
             let running = Task { try await latch.run() }
-            try await eventually("it holds") { latch.grant != nil }
+            try await until("it holds") { latch.grant != nil }
             try await log.expect("joining again in")
             running.cancel()
             try await running.value

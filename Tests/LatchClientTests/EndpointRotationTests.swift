@@ -6,6 +6,37 @@ import Testing
 struct EndpointRotationTests {
     private let nodes = ["a:1", "b:1", "c:1"].compactMap { Endpoint($0) }
 
+    @Test(
+        "a new lease begins at the leader, unless that has failed, has lost its role or is hidden")
+    func leader() {
+        func first(_ then: (inout EndpointRotation) -> Void = { _ in }) -> Endpoint {
+            var rotation = EndpointRotation(nodes)
+            rotation.learn(nodes, from: nodes[2], isLeader: true)
+            rotation.learn(nodes, from: nodes[1])
+            then(&rotation)
+            rotation.preferLeader()
+            return rotation.order()[0]
+        }
+        #expect(first() == nodes[2])
+        #expect(first { $0.failed(nodes[2]) } == nodes[0])
+        #expect(first { $0.learn(nodes, from: nodes[2]) } == nodes[0])
+        #expect(
+            first { $0.learn([nodes[2], nodes[2]], from: nodes[2], isLeader: true) } == nodes[0])
+    }
+
+    @Test("the tries of a process are spaced out only while its timers lag")
+    func turns() {
+        let now = ContinuousClock.now
+        func waits(lag: Duration) -> [Duration?] {
+            var turns = Turns()
+            return [0, 0, 100].map {
+                turns.take(lag: lag, overdue: lag, ttl: .seconds(10), at: now + .milliseconds($0))
+            }
+        }
+        #expect(waits(lag: .zero) == [nil, nil, nil])
+        #expect(waits(lag: .seconds(1)) == [nil, .milliseconds(500), nil])
+    }
+
     @Test("the node that answered last is asked first")
     func remembersTheGoodOne() {
         var rotation = EndpointRotation(nodes)

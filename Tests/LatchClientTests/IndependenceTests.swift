@@ -2,6 +2,7 @@ import Dispatch
 import Foundation
 import GRPCEdge
 import LatchAPI
+import LocalMachine
 import Logging
 import NIOCore
 import NIOPosix
@@ -33,11 +34,11 @@ struct IndependenceTests {
             do {
                 defer { log.gate.leave() }
                 try await log.expect("token 10 is lost")
-                try await eventually("the handler blocks") { isBlocked.load(ordering: .relaxed) }
+                try await until("the handler blocks") { isBlocked.load(ordering: .relaxed) }
                 let error = await #expect(throws: LatchError.self) {
                     try await client.withLatch("b", ttl: long) { grant in
                         let deadline = grant.deadline
-                        try await eventually("it is renewed") { grant.deadline > deadline }
+                        try await until("it is renewed") { grant.deadline > deadline }
                         leases.lose(2, token: 20, .handedOver)
                         try await leases.tellWatches()
                         try await Task.sleep(for: long)
@@ -59,7 +60,7 @@ struct IndependenceTests {
         log.gate.enter()
         for _ in 0..<ClientLog.capacity + 3 { queue.say(.warning, "text", of: request) }
         log.gate.leave()
-        try await eventually("all are written") { log.lines.count == ClientLog.capacity + 1 }
+        try await until("all are written") { log.lines.count == ClientLog.capacity + 1 }
         #expect(log.lines[1] == "warning: 3 messages were dropped: the log is too slow")
     }
 
@@ -73,13 +74,13 @@ struct IndependenceTests {
             func load(_ lane: Lane) throws -> Int {
                 try client.calls.channels.channel(for: client.endpoints[0], in: lane).transport.load
             }
-            try await eventually("two streams and six waiters are there") {
+            try await until("two streams and six waiters are there") {
                 try load(.renewals) == 8
             }
             #expect(try load(.calls) >= 114)
             leases.change { $0.areReleasesUnanswered = true }
             let leaving = holds.map { hold in Task { try await hold.leave(within: long) } }
-            try await eventually("all are sent") { Set(leases.seen.released).count == 120 }
+            try await until("all are sent") { Set(leases.seen.released).count == 120 }
             #expect(try load(.renewals) < 50)
             for task in leaving { task.cancel() }
         }
@@ -102,7 +103,7 @@ struct IndependenceTests {
             await node.stop()
             let mark = ContinuousClock.now
             try await node.start()
-            try await eventually("it is renewed") { hold.deadline > mark + hold.ttl }
+            try await until("it is renewed") { hold.deadline > mark + hold.ttl }
             #expect(hold.grant != nil)
             await client.shutdown()
         }
@@ -163,7 +164,7 @@ private func starve(hasLeases: Bool) async throws {
             }
         }
     }
-    try await eventually("it works") { steps.working.load(ordering: .relaxed) == 1 }
+    try await until("it works") { steps.working.load(ordering: .relaxed) == 1 }
     Thread.detachNewThread {
         steps.wait("both work") { steps.working.load(ordering: .relaxed) == 2 }
         for loop in MultiThreadedEventLoopGroup.singleton.makeIterator() {

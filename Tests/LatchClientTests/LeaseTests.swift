@@ -1,5 +1,7 @@
+import ClusterHarness
 import GRPCEdge
 import LatchAPI
+import LocalMachine
 import Testing
 
 @testable import LatchClient
@@ -26,19 +28,23 @@ struct SharedLeaseTests {
             // The lease that still holds a latch is left to its TTL.
             await client.shutdown()
             #expect(leases.seen.revoked == [1])
-            try await eventually("the hold ends") { hold.grant == nil }
+            try await until("the hold ends") { hold.grant == nil }
         }
     }
 
     @Test("an idle lease is revoked, and the next caller gets another")
     func idle() async throws {
-        try await withShortTTL(600) { ttl in
-            try await ScriptedLeases.with { leases, _, client in
-                try await client.withLatch("a", ttl: ttl) { _ in }
-                try await eventually("it is revoked") { leases.seen.revoked.contains(1) }
-                try await client.withLatch("a", ttl: ttl) { _ in }
-                #expect(leases.seen.acquires.last.map { $0.leaseID > 1 } == true)
+        let time = ClientTime()
+        try await ScriptedLeases.with(settings: .patient { $0.time = time }) { leases, _, client in
+            try await client.withLatch("a", ttl: long) { _ in }
+            time.pass(.seconds(29))
+            try await client.withLatch("a", ttl: long) { _ in }
+            try await until("it is revoked") {
+                time.pass(.seconds(30))
+                return leases.seen.revoked == [1]
             }
+            try await client.withLatch("a", ttl: long) { _ in }
+            #expect(leases.seen.acquires.map(\.leaseID) == [1, 1, 2])
         }
     }
 
@@ -50,24 +56,25 @@ struct SharedLeaseTests {
             for extra in 1...18 {
                 try await client.withLatch("a", ttl: long + .seconds(extra)) { _ in }
             }
-            try await eventually("the oldest are revoked") { leases.seen.revoked.count >= 2 }
+            try await until("the oldest are revoked") { leases.seen.revoked.count >= 2 }
             #expect(leases.seen.revoked.sorted() == [2, 3] && kept.grant != nil)
         }
     }
 
     @Test("a lease that the answers leave out ends after its deadline, and sessions take over")
     func omitted() async throws {
-        try await withShortTTL(2_000, omitted)
-    }
-
-    private func omitted(ttl: Duration) async throws {
-        try await ScriptedLeases.with { _ in
+        let (time, ttl) = (ClientTime(), long)
+        try await ScriptedLeases.with(settings: .patient { $0.time = time }) { _ in
             .queued(position: 1, index: 5)
         } _: { leases, node, client in
             let hold = try await client.hold("a", ttl: ttl)
             leases.change { ($0.omitsLeases, $0.grantRefusal) = (true, (.unimplemented, nil)) }
-            try await eventually("the wait ends") { hold.state == .lost(.sessionEnded) }
-            #expect(hold.participation.tracker.lifetime.deadline <= .now)
+            try await until("the wait ends") {
+                if hold.state == .lost(.sessionEnded) { return true }
+                time.pass(time.now < hold.deadline ? long / 6 : .seconds(2))
+                return false
+            }
+            #expect(hold.deadline <= time.now)
             let token = try await client.withLatch("a", ttl: ttl) { $0.fencingToken }
             #expect(token == 5 && node.seen.sessions == 1)
         }
@@ -78,7 +85,7 @@ struct SharedLeaseTests {
         try await ScriptedLeases.with { leases, _, client in
             leases.change { $0.undecided = [1] }
             let first = try await client.hold("a", ttl: .seconds(6))
-            try await eventually("it is late") { first.deadline - .now < .seconds(3) }
+            try await until("it is late") { first.deadline - .now < .seconds(3) }
             let second = try await client.hold("b", ttl: .seconds(6))
             #expect(leases.seen.acquires.map(\.leaseID) == [1, 2])
             #expect(second.deadline > first.deadline + .seconds(1))
@@ -120,12 +127,12 @@ struct SharedLeaseTests {
             #expect(hold.state == .queued(position: 2))
             #expect(await hold.holderName() == "other")
             leases.answerOpen(.refused(.unavailable, reason: nil))
-            try await eventually("it holds") { hold.grant != nil }
+            try await until("it holds") { hold.grant != nil }
             #expect(leases.seen.acquires.map(\.requestID) == [1, 2, 2, 2, 3, 3, 3])
             // The lease finds the participant under its last id.
             leases.lose(3, token: 10, .evicted)
             try await leases.tellWatches()
-            try await eventually("it is told") { hold.state == .lost(.evicted) }
+            try await until("it is told") { hold.state == .lost(.evicted) }
         }
     }
 
@@ -177,7 +184,7 @@ struct SharedLeaseTests {
             let pauses = Int((ContinuousClock.now - began) / .seconds(5))
             #expect((1...1 + pauses).contains(leases.seen.grantCalls) && node.seen.sessions == 3)
             leases.change { $0.grantRefusal = nil }
-            try await eventually("the finished upgrade is noticed") {
+            try await until("the finished upgrade is noticed") {
                 try await Task.sleep(for: .milliseconds(200))
                 return try await client.withLatch("a", ttl: long) { $0.fencingToken } == 10
             }
@@ -196,17 +203,17 @@ struct LeaseLossTests {
             let lost = try await client.hold("a", ttl: .seconds(6))
             let kept = try await client.hold("b", ttl: .seconds(6))
             let grant = try #require(lost.grant)
-            try await eventually("a watch is open") { !leases.seen.watches.isEmpty }
+            try await until("a watch is open") { !leases.seen.watches.isEmpty }
             leases.lose(1, token: 10, .expired)
             // Only a renewal that reports the loss can give a later deadline.
             let deadline = ContinuousClock.now + lost.ttl
-            try await eventually("it is in jeopardy") { lost.state == .jeopardy(grant) }
-            try await eventually("the loss is known") {
+            try await until("it is in jeopardy") { lost.state == .jeopardy(grant) }
+            try await until("the loss is known") {
                 leases.seen.renewals.last?.knownLosses == 1
             }
-            try await eventually("the other is renewed") { kept.deadline > deadline }
+            try await until("the other is renewed") { kept.deadline > deadline }
             #expect(lost.deadline < deadline)
-            try await eventually("it is released") { leases.seen.released == [1] }
+            try await until("it is released") { leases.seen.released == [1] }
             #expect(lost.state == .lost(.failed("the right to hold the latch was withdrawn")))
             #expect(leases.seen.releases[0].at > lost.deadline && kept.grant != nil)
         }
@@ -222,11 +229,11 @@ struct LeaseLossTests {
             let grant = try #require(hold.grant)
             leases.lose(1, token: 10, .expired)
             try await leases.tellWatches()
-            try await eventually("it asks again") { !leases.seen.openAcquires.isEmpty }
-            var tracker = hold.participation.tracker.current
+            try await until("it asks again") { !leases.seen.openAcquires.isEmpty }
+            var tracker = hold.participation.current
             #expect(hold.state == .jeopardy(grant))
             leases.answerOpen(.holding(token: 10))
-            try await eventually("it holds for sure") { hold.state == .holding(grant) }
+            try await until("it holds for sure") { hold.state == .holding(grant) }
 
             #expect(tracker.withdraw(index: 15, at: .now) == [])
             #expect(tracker.mend(withdrawal: 11, lifetime: tracker.lifetime, at: .now) == [])
@@ -247,13 +254,13 @@ struct LeaseLossTests {
         } _: { leases, _, client in
             let witness = try await client.hold("witness", ttl: long)
             let task = Task { try await client.withLatch("a", ttl: long) { $0.fencingToken } }
-            try await eventually("it has asked") { !leases.seen.openAcquires.isEmpty }
+            try await until("it has asked") { !leases.seen.openAcquires.isEmpty }
             leases.lose(2, token: 20, cause)
             // Without a cause, the node has forgotten this loss.
             if cause == .unspecified { leases.change { $0.forgotten = 1 } }
             leases.lose(1, token: 5, .deleted)
             try await leases.tellWatches()
-            try await eventually("the losses are applied") { witness.state == .lost(.deleted) }
+            try await until("the losses are applied") { witness.state == .lost(.deleted) }
             leases.answerOpen(.holding(token: 20))
             #expect(try await task.value == 30)
             #expect(
@@ -278,11 +285,11 @@ struct LeaseLossTests {
             let last = try await client.hold("d", ttl: long)
             leases.lose(2, token: 20, .evicted)
             try await leases.tellWatches()
-            try await eventually("it is told") { told.state == .lost(.evicted) }
+            try await until("it is told") { told.state == .lost(.evicted) }
             leases.change { $0.forgotten = 1 }
             leases.lose(4, token: 40, .evicted)
             try await leases.tellWatches()
-            try await eventually("it is told") { last.state == .lost(.evicted) }
+            try await until("it is told") { last.state == .lost(.evicted) }
             // The other stream has told the loss that the node has forgotten.
             let (grant, newGrant) = (try #require(old.grant), try #require(new.grant))
             #expect(old.state == .holding(grant))
@@ -290,15 +297,15 @@ struct LeaseLossTests {
             leases.lose(9, token: 9, .evicted)
             leases.change { ($0.forgotten, $0.index) = (3, 25) }
             try await leases.tellWatches(after: 2)
-            try await eventually("it asks again") { !leases.seen.openAcquires.isEmpty }
+            try await until("it asks again") { !leases.seen.openAcquires.isEmpty }
             #expect(old.state == .jeopardy(grant) && leases.seen.acquires.last?.requestID == 1)
             // A report that is older than the missing losses confirms nothing.
-            var tracker = old.participation.tracker.current
+            var tracker = old.participation.current
             #expect(tracker.receive(.holding(token: 10, term: 1), index: 25, at: .now) == [])
             #expect(tracker.mend(withdrawal: 25, lifetime: tracker.lifetime, at: .now) == [])
 
             leases.answerOpen(answer)
-            try await eventually("it is decided") { old.state != .jeopardy(grant) }
+            try await until("it is decided") { old.state != .jeopardy(grant) }
             #expect(goesOn ? old.state == .holding(grant) : old.grant == nil)
             #expect(grant.isValid == goesOn)
             #expect(new.state == .holding(newGrant) && leases.seen.released == [])
@@ -314,12 +321,12 @@ struct LeaseLossTests {
             let first = try #require(hold.grant)
             leases.lose(1, token: 10, .handedOver)
             try await leases.tellWatches()
-            try await eventually("it waits") { hold.state == .queued(position: 3) }
+            try await until("it waits") { hold.state == .queued(position: 3) }
             #expect(!first.isValid)
             leases.answerOpen(.holding(token: 20))
-            try await eventually("it holds again") { hold.grant?.fencingToken == 20 }
+            try await until("it holds again") { hold.grant?.fencingToken == 20 }
             #expect(leases.seen.acquires.map(\.requestID) == [1, 1])
-            var tracker = hold.participation.tracker.current
+            var tracker = hold.participation.current
             #expect(tracker.passOn(10, at: .now) == [] && tracker.held == 20)
         }
     }
@@ -335,7 +342,7 @@ struct LeaseLossTests {
                     // This body goes on, and the lease lives again.
                     leases.change { $0.undecided = [] }
                     try await Task {
-                        try await eventually("it is released") { leases.seen.released == [1] }
+                        try await until("it is released") { leases.seen.released == [1] }
                     }.value
                     #expect(leases.seen.releases[0].at > grant.deadline)
                     throw CancellationError()
@@ -355,7 +362,7 @@ struct AbandonedAcquisitionTests {
         try await ScriptedLeases.with(settings: .renewing) { leases, _, client in
             let kept = try await client.hold("kept", ttl: .seconds(6))
             let grant = try #require(try await client.hold("dropped", ttl: .seconds(6)).grant)
-            try await eventually("it is released") { leases.seen.released == [2] }
+            try await until("it is released") { leases.seen.released == [2] }
             #expect(leases.seen.releases[0].at > grant.deadline && !grant.isValid)
             #expect(kept.grant != nil && leases.seen.grantCalls == 1)
         }
@@ -366,7 +373,7 @@ struct AbandonedAcquisitionTests {
         try await ScriptedLeases.with(settings: .renewing) { leases, _, client in
             try await client.withStubbornWork(ttl: .seconds(2), patience: .milliseconds(50)) {
                 grant in
-                try await eventually("it is released") { leases.seen.released == [1] }
+                try await until("it is released") { leases.seen.released == [1] }
                 #expect(leases.seen.releases[0].at > grant.deadline && !grant.isValid)
             }
         }
@@ -379,9 +386,9 @@ struct AbandonedAcquisitionTests {
             leases.change { $0.isReleaseRefused = true }
             await #expect(throws: LatchError.self) { try await hold.leave() }
             let refused = leases.seen.refusedReleases
-            try await eventually("it goes on") { leases.seen.refusedReleases > refused + 1 }
+            try await until("it goes on") { leases.seen.refusedReleases > refused + 1 }
             leases.change { $0.isReleaseRefused = false }
-            try await eventually("it is released") { leases.seen.released == [1] }
+            try await until("it is released") { leases.seen.released == [1] }
         }
     }
 
@@ -399,7 +406,7 @@ struct AbandonedAcquisitionTests {
                     _ = try await client.hold("a", ttl: long)
                 }
                 #expect(error?.code == (isDenied ? .denied : .outcomeUnknown))
-                try await eventually("only that is released") {
+                try await until("only that is released") {
                     isDenied == leases.seen.released.isEmpty
                 }
             }
@@ -412,7 +419,7 @@ struct AbandonedAcquisitionTests {
             .silent
         } _: { leases, _, client in
             let task = Task { try await client.withLatch("a", ttl: long) { _ in } }
-            try await eventually("it has asked") { !leases.seen.openAcquires.isEmpty }
+            try await until("it has asked") { !leases.seen.openAcquires.isEmpty }
             task.cancel()
             await #expect(throws: CancellationError.self) { try await task.value }
             #expect(leases.seen.released == [1])

@@ -1,3 +1,4 @@
+import LocalMachine
 import Testing
 
 @testable import LatchClient
@@ -58,7 +59,7 @@ struct MixedClustersTests {
             #expect(hold.grant?.fencingToken == 5)
             try await beta.start(as: "beta")
             // Another client that reached only that node may hold the latch there.
-            try await eventually("the end") {
+            try await until("the end") {
                 guard case .lost(.failed(let reason)) = hold.state else { return false }
                 return reason.contains("\"alpha\"") && reason.contains("\"beta\"")
             }
@@ -74,16 +75,16 @@ struct MixedClustersTests {
     func takenOver() async throws {
         try await withTwoNodes(as: ["alpha", "alpha"]) { first, second, client in
             let hold = try await client.hold("a", ttl: long)
-            try await eventually("beats") { first.seen.beats + second.seen.beats > 0 }
+            try await until("beats") { first.seen.beats + second.seen.beats > 0 }
             let (carrier, other) = first.seen.beats > 0 ? (first, second) : (second, first)
             await carrier.stop()
             let before = carrier.seen
             try await carrier.start(as: "beta")
             await other.stop()
-            try await eventually("it is known") { !client.calls.cluster.names.isOne }
+            try await until("it is known") { !client.calls.cluster.names.isOne }
             try await other.start(as: "alpha")
             let beats = other.seen.beats
-            try await eventually("beats of the other node") { other.seen.beats > beats }
+            try await until("beats of the other node") { other.seen.beats > beats }
             #expect(hold.grant?.fencingToken == 5)
             await expectRefusal { _ = try await client.hold("b") }
             #expect(carrier.seen.beats == before.beats)
@@ -92,7 +93,7 @@ struct MixedClustersTests {
             await carrier.stop()
             try await carrier.start(as: "alpha")
             // The client rests for up to a second after an attempt to connect that failed.
-            try await eventually("a new hold") {
+            try await until("a new hold") {
                 guard let second = try? await client.hold("b") else { return false }
                 try await second.leave()
                 return true

@@ -1,5 +1,6 @@
 import GRPCEdge
 import LatchAPI
+import LocalMachine
 import SwiftProtobuf
 import Synchronization
 import Testing
@@ -174,9 +175,9 @@ struct ModeTests {
                 throw Missed(what: "nothing: an error after the request ends no service")
             }
             let running = Task { try await latch.run() }
-            try await eventually("the work begins") { steps.withLock { $0.count == 1 } }
+            try await until("the work begins") { steps.withLock { $0.count == 1 } }
             try await leases.drain(1, token: 10, .handOver)
-            try await eventually("it begins again") { steps.withLock { $0.count == 3 } }
+            try await until("it begins again") { steps.withLock { $0.count == 3 } }
             #expect(steps.withLock { $0 } == ["began 10", "true []", "began 20"])
             #expect(leases.seen.released == [1])
             running.cancel()
@@ -201,22 +202,22 @@ struct ModeTests {
             }
             func renewals(_ count: Int) async throws {
                 let before = leases.seen.renewals.count
-                try await eventually("it renews") { leases.seen.renewals.count >= before + count }
+                try await until("it renews") { leases.seen.renewals.count >= before + count }
             }
             let running = Task { try await latch.run() }
-            try await eventually("the work begins") { began.withLock { $0 } }
+            try await until("the work begins") { began.withLock { $0 } }
             let grant = try #require(latch.grant)
             try await leases.drain(1, token: 10, .handOver, within: 0)
             try await renewals(preemptible ? 1 : 4)
             #expect(grant.isValid)
             if preemptible {
                 try await leases.drain(1, token: 10, .preemption, within: 0)
-                try await eventually("the grant ends") { !grant.isValid }
+                try await until("the grant ends") { !grant.isValid }
                 try await renewals(4)
             }
             #expect(leases.seen.released.isEmpty)
             opener.finish()
-            try await eventually("it releases") { leases.seen.released == [1] }
+            try await until("it releases") { leases.seen.released == [1] }
             running.cancel()
             try await running.value
         }
@@ -236,7 +237,7 @@ struct ModeTests {
             for time: UInt64 in [600_000, 3_600_000, 200_000] {
                 try await leases.drain(1, token: 10, .preemption, within: time)
                 let near: ClosedRange<Duration> = .milliseconds(time / 2) ... .milliseconds(time)
-                try await eventually("it hears") { heard.withLock { near.contains($0) } }
+                try await until("it hears") { heard.withLock { near.contains($0) } }
             }
             try await hold.leave()
             await following.value
@@ -251,10 +252,10 @@ struct ModeTests {
             configuration.rejoin.evictionPause = .milliseconds(600)
             let latch = try Latch("a", on: client, configuration: configuration) { _ in }
             let running = Task { try await latch.run() }
-            try await eventually("it holds") { latch.grant != nil }
+            try await until("it holds") { latch.grant != nil }
             let asked = ContinuousClock.now
             try await leases.drain(1, token: 10, .eviction)
-            try await eventually("it holds again") { latch.grant?.fencingToken == 20 }
+            try await until("it holds again") { latch.grant?.fencingToken == 20 }
             #expect(leases.seen.released == [1] && .now - asked >= .milliseconds(300))
             running.cancel()
             try await running.value
@@ -268,7 +269,7 @@ struct ModeTests {
             configuration.ttl = long
             let latch = try Latch("a", on: client, configuration: configuration)
             let running = Task { try await latch.run() }
-            try await eventually("it holds") { latch.grant != nil }
+            try await until("it holds") { latch.grant != nil }
             let grant = try #require(latch.grant)
             try await leases.drain(1, token: 10, .preemption)
             #expect(await grant.draining()?.kind == .preemption)

@@ -28,9 +28,7 @@ struct ParticipantTrackerTests {
         #expect(tracker.receive(.holding(token: 7, term: 1), index: 7, at: at(20)) == [])
         #expect(tracker.holds(7, at: at(948)) && tracker.deadline(of: 7, at: at(948)) == at(999))
         #expect(!tracker.holds(7, at: at(949)) && tracker.deadline(of: 7, at: at(949)) == at(949))
-        #expect(tracker.nextMoment == at(600))
         #expect(tracker.advance(to: at(600)) == [.jeopardy])
-        #expect(tracker.nextMoment == at(949))
         #expect(
             tracker.advance(to: at(949)) == [.ended(.deadlinePassed), .over(.deadlinePassed)])
         #expect(tracker.receive(alive, sentAt: at(900), at: at(1_000)) == [])

@@ -1,6 +1,7 @@
 import ClusterHarness
 import GRPCEdge
 import LatchAPI
+import LocalMachine
 import Testing
 
 @testable import LatchClient
@@ -21,12 +22,12 @@ struct ParticipationTests {
             }
         } _: { node, client in
             let hold = try await client.hold("a", ttl: long)
-            try await eventually("the stream is opened again") { !node.seen.openJoins.isEmpty }
+            try await until("the stream is opened again") { !node.seen.openJoins.isEmpty }
             #expect(node.seen.joins.map(\.requestID) == [1, 1, 1, 1, 1, 1])
             #expect(node.seen.joins.map(\.noWait) == [true, false, false, false, false, false])
             #expect(hold.grant?.fencingToken == 5)
             node.endJoins(.failedPrecondition, reason: "unknown-session")
-            try await eventually("the end") { hold.state == .lost(.sessionEnded) }
+            try await until("the end") { hold.state == .lost(.sessionEnded) }
             #expect(node.seen.joins.count == 6)
         }
     }
@@ -47,7 +48,7 @@ struct ParticipationTests {
             }
         } _: { node, client in
             let hold = try await client.hold("a", ttl: long)
-            try await eventually("the stream is open") { !node.seen.openJoins.isEmpty }
+            try await until("the stream is open") { !node.seen.openJoins.isEmpty }
             #expect(node.seen.joins.map(\.requestID) == [1, 2, 2, 2, 3, 3, 3])
             try await hold.leave()
         }
@@ -62,18 +63,18 @@ struct ParticipationTests {
             configuration.ttl = long
             let latch = try Latch("a", on: client, configuration: configuration)
             let running = Task { try await latch.run() }
-            try await eventually("it holds") { !node.seen.openJoins.isEmpty && latch.grant != nil }
+            try await until("it holds") { !node.seen.openJoins.isEmpty && latch.grant != nil }
             let first = try #require(latch.grant)
             // A beat with an index before the grant changes nothing.
             node.setLife { $0.index = 49 }
             let beats = node.seen.beats
-            try await eventually("two beats") { node.seen.beats >= beats + 2 }
+            try await until("two beats") { node.seen.beats >= beats + 2 }
             #expect(first.isValid)
             node.setLife {
                 $0.index = 60
                 $0.cause = .evicted
             }
-            try await eventually("it is told") { latch.state == .lost(.evicted) }
+            try await until("it is told") { latch.state == .lost(.evicted) }
             #expect(!first.isValid)
             // The place is reported even if its index is older than that of the beat.
             node.say {
@@ -82,14 +83,14 @@ struct ParticipationTests {
                 $0.index = 55
             }
             // The messages count from 0, and the states from 1.
-            try await eventually("it waits") { latch.state == .queued(position: 3) }
+            try await until("it waits") { latch.state == .queued(position: 3) }
             node.setLife {
                 $0.index = 70
                 $0.cause = .unspecified
                 $0.fencingToken = 70
                 $0.term = 3
             }
-            try await eventually("it holds again") { latch.grant?.fencingToken == 70 }
+            try await until("it holds again") { latch.grant?.fencingToken == 70 }
             #expect(latch.grant?.term == 3)
             #expect(node.seen.joins.count == 2)
             running.cancel()
@@ -119,13 +120,13 @@ struct ParticipationTests {
     func leaveAfterEviction() async throws {
         try await ScriptedNode.with { node, client in
             let hold = try await client.hold("a", ttl: long)
-            try await eventually("the stream is open") { !node.seen.openJoins.isEmpty }
+            try await until("the stream is open") { !node.seen.openJoins.isEmpty }
             node.say {
                 $0.state = .out
                 $0.cause = .evicted
                 $0.index = 9
             }
-            try await eventually("it is lost") { hold.state == .lost(.evicted) }
+            try await until("it is lost") { hold.state == .lost(.evicted) }
             // The work of the former holder may still run.
             #expect(node.seen.closes == 0)
             try await hold.leave()
@@ -134,21 +135,26 @@ struct ParticipationTests {
         }
     }
 
-    @Test("a hold whose deadline passed leaves the queue before its session expires")
+    @Test(
+        "a hold whose deadline passed leaves the queue before its session expires",
+        .timeLimit(.minutes(1)))
     func leaveAfterDeadline() async throws {
-        try await withShortTTL(300, leaveAfterDeadline)
-    }
-
-    private func leaveAfterDeadline(ttl: Duration) async throws {
-        try await ScriptedNode.with { node, client in
-            let hold = try await client.hold("a", ttl: ttl)
-            _ = try await hold.grantInTime()
+        let time = ClientTime()
+        try await ScriptedNode.with(settings: .patient { $0.time = time }) { node, client in
+            let hold = try await client.hold("a", ttl: long)
+            let grant = try #require(hold.grant)
+            try await time.renew(hold)
             node.ignoreBeats()
-            try await eventually("it is lost") { hold.state == .lost(.deadlinePassed) }
+            // Only the timer of the lease moves these states.
+            var states = hold.states.makeAsyncIterator()
+            await #expect(states.next() == .holding(grant))
+            time.pass(long * 3 / 5)
+            await #expect(states.next() == .jeopardy(grant))
+            time.pass(grant.deadline - time.now - .milliseconds(250))
+            await #expect(states.next() == .lost(.deadlinePassed))
             #expect(node.seen.closes == 0)
             try await hold.leave()
-            // A late answer may leave the call little time. It is then repeated.
-            try await eventually("it is closed") { node.seen.closes > 0 }
+            #expect(node.seen.closes == 1)
         }
     }
 }
@@ -175,7 +181,7 @@ struct ShutdownPatienceTests {
         try await ScriptedNode.with(settings: .renewing) { node, client in
             let last = try await client.withStubbornWork(ttl: long, patience: long) { grant in
                 let beats = node.seen.beats
-                try await eventually("two more beats") { node.seen.beats >= beats + 2 }
+                try await until("two more beats") { node.seen.beats >= beats + 2 }
                 #expect(grant.isValid && node.seen.closes == 0)
             }
             #expect(last == .idle && node.seen.closes == 1)
@@ -189,11 +195,11 @@ struct ShutdownPatienceTests {
             let last = try await client.withStubbornWork(
                 ttl: .seconds(2), patience: .milliseconds(100)
             ) { grant in
-                try await eventually("the deadline passes") { !grant.isValid }
+                try await until("the deadline passes") { !grant.isValid }
                 beats = node.seen.beats
                 #expect(node.seen.closes == 0)
             }
-            try await eventually("it is left") { node.seen.closes > 0 }
+            try await until("it is left") { node.seen.closes > 0 }
             #expect(last == .idle && node.seen.beats == beats)
         }
     }

@@ -1,4 +1,5 @@
 import Dispatch
+import LocalMachine
 import Logging
 import Synchronization
 
@@ -35,7 +36,7 @@ final class RecordedLog: Sendable {
     }
 
     func expect(_ text: String) async throws {
-        try await eventually("the log has \(text)") { lines.contains { $0.contains(text) } }
+        try await until("the log has \(text)") { lines.contains { $0.contains(text) } }
     }
 
     /// Runs `body` with a node that has leases, and a client of it that has such a log.

@@ -1,5 +1,6 @@
 import GRPCEdge
 import LatchAPI
+import LocalMachine
 import NIOCore
 import SwiftProtobuf
 import Synchronization
@@ -112,7 +113,7 @@ final class ScriptedLeases: Sendable {
 
     /// Reports the losses after `known` on every WatchLease stream, and waits for one to exist.
     func tellWatches(after known: UInt64 = 0) async throws {
-        try await eventually("a watch is open") { !seen.watches.isEmpty }
+        try await until("a watch is open") { !seen.watches.isEmpty }
         let news = seen.news(of: 1, after: known)
         for call in seen.watches { call.loop.execute { ScriptedNode.send(news, on: call) } }
     }

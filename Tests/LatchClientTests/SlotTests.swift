@@ -1,5 +1,6 @@
 import GRPCEdge
 import LatchAPI
+import LocalMachine
 import SwiftProtobuf
 import Synchronization
 import Testing
@@ -111,7 +112,7 @@ struct SlotTests {
             old.report(exitStatus: 1)
             leases.lose(3, token: 30, .handedOver)
             try await leases.tellWatches()
-            try await eventually("the next grant") { passed.grant?.fencingToken == 40 }
+            try await until("the next grant") { passed.grant?.fencingToken == 40 }
             old.report(exitStatus: 2)
             try await passed.leave()
 
@@ -120,7 +121,7 @@ struct SlotTests {
             leases.change { $0.isReleaseRefused = true }
             await #expect(throws: LatchError.self) { try await late.leave() }
             leases.change { $0.isReleaseRefused = false }
-            try await eventually("it is repeated") { leases.seen.releases.count == 4 }
+            try await until("it is repeated") { leases.seen.releases.count == 4 }
             #expect(leases.seen.exitStatuses == [0, nil, nil, 255])
         }
     }
@@ -143,7 +144,7 @@ struct SlotTests {
             try? await client.withLatch("a", ttl: long, priority: 5, cancelled)
             try? await client.withLatch("a", ttl: long, priority: 5, reporting)
             try await client.withLatch("a", ttl: long, priority: 5) { _ in }
-            try await eventually("all are released") { leases.seen.releases.count == 6 }
+            try await until("all are released") { leases.seen.releases.count == 6 }
             let expected: [UInt32?] = [1, 1, nil, nil, 7, nil]
             #expect(leases.seen.exitStatuses == expected)
         }

@@ -1,4 +1,5 @@
 import ClusterHarness
+import LocalMachine
 import Synchronization
 
 @testable import LatchClient
@@ -20,28 +21,6 @@ extension LatchSettings {
 
     /// Patient settings with which renewals come often, even if the TTL cannot run out.
     static var renewing: LatchSettings { patient { $0.longestPeriod = .milliseconds(100) } }
-}
-
-/// Waits until a condition is true.
-func eventually(_ what: String, _ holds: () async throws -> Bool) async throws {
-    let deadline = ContinuousClock.now + .seconds(60)
-    while try await !holds() {
-        guard ContinuousClock.now < deadline else { throw Missed(what: what) }
-        try await Task.sleep(for: .milliseconds(10))
-    }
-}
-
-/// Runs a test in which a real TTL must run out. It begins again with a longer TTL if that happens
-/// before a call has ended, as on a stalled machine.
-func withShortTTL(_ milliseconds: UInt64, _ body: (Duration) async throws -> Void) async throws {
-    try await withShortTime(milliseconds) { time in
-        do {
-            try await body(.milliseconds(time))
-        } catch let error as LatchError {
-            let isLate = [.unreachable, .sessionLost, .grantLost].contains(error.code)
-            throw isLate ? TooSlow(description: "\(error)") : error
-        }
-    }
 }
 
 struct Missed: Error {
@@ -66,7 +45,7 @@ extension LatchCluster {
             await Task { for await _ in mayEnd {} }.value
         }
         let running = Task { try await latch.run() }
-        try await eventually("it works") { grants.withLock { !$0.isEmpty } }
+        try await until("it works") { grants.withLock { !$0.isEmpty } }
         running.cancel()
         try await body(grants.withLock { $0[0] })
         endWork.finish()

@@ -25,7 +25,7 @@ struct EnvironmentTests {
         let pipe = fullPipe()
         let latchd = try LatchdProcess(environment: [:], output: pipe.fileHandleForWriting)
         defer { latchd.kill() }
-        let isReady = try await eventually {
+        let isReady = await comesTrue {
             await latchd.answer(to: "/readyz") == "HTTP/1.1 200 OK"
         }
         #expect(isReady)
@@ -33,7 +33,7 @@ struct EnvironmentTests {
             #expect(await latchd.answer(to: "/api/node") == "HTTP/1.1 200 OK")
         }
         latchd.terminate()
-        #expect(try await eventually { !latchd.isRunning })
+        #expect(await comesTrue { !latchd.isRunning })
         latchd.kill()
         #expect(latchd.exitCode() == 0)
         withExtendedLifetime(pipe) {}
@@ -50,14 +50,14 @@ struct EnvironmentTests {
     func signals() async throws {
         let latchd = try LatchdProcess(environment: [:])
         defer { latchd.kill() }
-        #expect(try await eventually { latchd.output.contains("status site started") })
+        #expect(await comesTrue { latchd.output.contains("status site started") })
         for number in 1...Int32(31) where !Self.meant.contains(number) {
             latchd.send(number)
             #expect(await latchd.answer(to: "/livez") == "HTTP/1.1 200 OK", "signal \(number)")
         }
         for name in ["SIGQUIT", "SIGUSR1", "SIGUSR2", "SIGTSTP"] {
             #expect(
-                try await eventually { latchd.output.contains("\(name) does nothing") }, "\(name)")
+                await comesTrue { latchd.output.contains("\(name) does nothing") }, "\(name)")
         }
         latchd.terminate()
         #expect(latchd.exitCode() == 0)
@@ -70,7 +70,7 @@ struct EnvironmentTests {
         let terminal = FileHandle(fileDescriptor: slave, closeOnDealloc: true)
         let latchd = try LatchdProcess(environment: [:], output: terminal)
         defer { latchd.kill() }
-        #expect(try await eventually { await latchd.answer(to: "/livez") == "HTTP/1.1 200 OK" })
+        #expect(await comesTrue { await latchd.answer(to: "/livez") == "HTTP/1.1 200 OK" })
         close(master)
         latchd.send(SIGHUP)
         latchd.send(SIGHUP)
@@ -83,7 +83,7 @@ struct EnvironmentTests {
     func descriptors() async throws {
         let latchd = try LatchdProcess(environment: [:], before: "ulimit -n 900; ulimit -Sn 100")
         defer { latchd.kill() }
-        #expect(try await eventually { latchd.output.contains("status site started") })
+        #expect(await comesTrue { latchd.output.contains("status site started") })
         #expect(latchd.output.contains("too few files for limits.client_connections"))
         #expect(latchd.output.contains("client_connections=10000 limit=900"))
     }
@@ -129,7 +129,7 @@ struct EnvironmentTests {
         let before = Date.now - 0.001
         let latchd = try LatchdProcess(environment: Self.odd)
         defer { latchd.kill() }
-        #expect(try await eventually { latchd.output.contains("node started") })
+        #expect(await comesTrue { latchd.output.contains("node started") })
         let line = try #require(latchd.output.split(separator: "\n").last)
         let stamp = String(line.prefix { $0 != " " })
         let time = try Date.ISO8601FormatStyle(includingFractionalSeconds: true).parse(stamp)

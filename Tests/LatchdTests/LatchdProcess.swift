@@ -95,13 +95,3 @@ final class LatchdProcess: Sendable {
         process.waitUntilExit()
     }
 }
-
-/// Waits until a condition holds. Returns false if it still does not after a minute.
-func eventually(_ isDone: () async -> Bool) async throws -> Bool {
-    let end = ContinuousClock.now + .seconds(60)
-    while ContinuousClock.now < end {
-        if await isDone() { return true }
-        try await Task.sleep(for: .milliseconds(20))
-    }
-    return await isDone()
-}

@@ -1,4 +1,5 @@
 import Foundation
+import LocalMachine
 import NIOCore
 import NIOPosix
 import Testing
@@ -11,7 +12,7 @@ struct StopTests {
         defer { latchd.kill() }
         // A ready node has no write under way, so it cannot warn of a slow disk.
         try #require(
-            try await eventually { await latchd.answer(to: "/readyz") == "HTTP/1.1 200 OK" })
+            await comesTrue { await latchd.answer(to: "/readyz") == "HTTP/1.1 200 OK" })
         // Like a browser, keep the connection open between two requests.
         let viewer = try await ClientBootstrap(group: MultiThreadedEventLoopGroup.singleton)
             .connect(host: "127.0.0.1", port: latchd.statusPort) { channel in

@@ -1,3 +1,4 @@
+import LocalMachine
 import NIOCore
 import RaftCore
 import Testing
@@ -28,7 +29,7 @@ struct AcceptPauseTests {
             #expect(try await !isReading(one, afterFailingWith: error, times: 100))
             let waiting = try await RawPeer.connect(toPort: port)
             try await established.send(encoded([heartbeat(commit: 1)], seal: seal))
-            #expect(await eventually { one.frames == [heartbeat(commit: 1)] })
+            #expect(await comesTrue { one.frames == [heartbeat(commit: 1)] })
             let snapshots = try await waiting.shakeHands(hello(kind: .snapshot, nonce: 8))
             #expect(snapshots != nil)
             #expect(ContinuousClock.now - began >= Self.pause)
@@ -43,7 +44,7 @@ struct AcceptPauseTests {
             for _ in 0..<3 {
                 let error = IOError(errnoCode: ENFILE, reason: "accept")
                 #expect(try await !isReading(one, afterFailingWith: error))
-                #expect(try await eventually { try await isReading(one) })
+                #expect(try await comesTrue { try await isReading(one) })
             }
             let raw = try await RawPeer.connect(toPort: port)
             #expect(try await raw.shakeHands(hello()) != nil)

@@ -58,7 +58,7 @@ struct CertificateTests {
                 "refused 127.0.0.1: \(impostor.whenDialled)",
                 "127.0.0.1:\(ports.1): \(impostor.whenDialling)",
             ] {
-                let isTold = await eventually { one.refusals.contains { $0.hasPrefix(reason) } }
+                let isTold = await comesTrue { one.refusals.contains { $0.hasPrefix(reason) } }
                 #expect(isTold, "\(reason)\n\(one.refusals)")
             }
             #expect(!one.saw(.linkUp(two.id)) && !two.saw(.linkUp(one.id)))
@@ -66,7 +66,7 @@ struct CertificateTests {
             guard other == nil else { return }
             let plain =
                 "127.0.0.1: it speaks TLS, but the configuration of server 2 lacks the key tls"
-            #expect(await eventually { two.violations.contains(plain) }, "\(two.violations)")
+            #expect(await comesTrue { two.violations.contains(plain) }, "\(two.violations)")
         }
     }
 
@@ -108,7 +108,7 @@ struct CertificateTests {
                             leaderCommit: .zero, readRound: 0, expectsReply: true))))
             let frames = (0..<20).map { PeerFrame.readIndexRequest(number: $0) } + [large]
             try await one.sendAll(frames, to: two.id)
-            #expect(await eventually { two.frames.count == frames.count })
+            #expect(await comesTrue { two.frames.count == frames.count })
             #expect(two.frames == frames)
         }
     }

@@ -16,19 +16,19 @@ struct FlowTests {
         let three = configuration(3, port: port, peers: [(1, 1)])
         try await withNodes([three, one]) { nodes in
             let (three, one) = (nodes[0], nodes[1])
-            #expect(await eventually { one.saw(.linkUp(ServerID(2))) })
-            #expect(await eventually { one.saw(.linkUp(three.id)) })
+            #expect(await comesTrue { one.saw(.linkUp(ServerID(2))) })
+            #expect(await comesTrue { one.saw(.linkUp(three.id)) })
             let block = entries(
                 after: 1, payload: [UInt8](repeating: 1, count: 32 << 10), from: 1)
             let beats = (1...9).map { heartbeat(commit: $0, from: 1) }
             let accepted = try await fill(ServerID(2), with: block, then: beats, from: one)
             // Other peers still get their frames.
             try await one.sendAll([beats[0]], to: three.id)
-            #expect(await eventually { three.frames == [beats[0]] })
+            #expect(await comesTrue { three.frames == [beats[0]] })
 
             try await frozen.thaw()
             let expected = [PeerFrame](repeating: block, count: accepted) + [beats[8]]
-            _ = try await eventually { try frozen.frames().count >= expected.count }
+            _ = try await comesTrue { try frozen.frames().count >= expected.count }
             let arrived = try frozen.frames()
             #expect(arrived == expected)
             // Now there is room again.
@@ -62,7 +62,7 @@ struct FlowTests {
             let blocks = [PeerFrame](repeating: block, count: 10)
             let queued = try await one.send(blocks + beats, to: two.id)
             #expect(queued == 2 + 2)
-            #expect(await eventually { two.frames == [block, block, beats[1]] })
+            #expect(await comesTrue { two.frames == [block, block, beats[1]] })
         }
     }
 
@@ -73,7 +73,7 @@ struct FlowTests {
             let small = heartbeat(commit: 1, from: 1)
             let queued = try await one.send([large, small], to: two.id)
             #expect(queued == 1)
-            #expect(await eventually { two.frames == [small] })
+            #expect(await comesTrue { two.frames == [small] })
         }
     }
 
@@ -86,7 +86,7 @@ struct FlowTests {
                 snapshotChunk(chunk, offset: $0 << 20, total: total, from: 1)
             }
             try await one.sendAll(chunks + [heartbeat(commit: 1, from: 1)], to: two.id)
-            #expect(await eventually { two.frames.count == 5 })
+            #expect(await comesTrue { two.frames.count == 5 })
             // The heartbeat was sent last, on a connection of its own. It does not wait for the 4
             // MiB.
             #expect(two.frames.first == heartbeat(commit: 1, from: 1))
@@ -100,13 +100,13 @@ struct FlowTests {
             for number in 1...2 {
                 try await one.sendAll(
                     [snapshotChunk([1], offset: 0, total: 1, from: 1)], to: two.id)
-                #expect(await eventually { two.frames.count == number })
+                #expect(await comesTrue { two.frames.count == number })
                 // The idle time is as long as a link timeout, which has four ticks.
                 for _ in 0..<4 {
                     #expect(try await one.onLoop { $0.isConnected(ServerID(2), by: .snapshot) })
                     try await one.tick()
                 }
-                let isClosed = try await eventually {
+                let isClosed = try await comesTrue {
                     try await one.onLoop { !$0.isConnected(ServerID(2), by: .snapshot) }
                 }
                 #expect(isClosed)

@@ -1,5 +1,6 @@
 import BinaryCoding
 import Foundation
+import LocalMachine
 import NIOCore
 import PeerTransport
 import RaftCore
@@ -98,7 +99,7 @@ struct FuzzTests {
             let seal = try #require(try await raw.shakeHands(hello()), "LATCH_SEED=\(firstSeed)")
             let mark = PeerFrame.readIndexRequest(number: 0xFEED)
             try await raw.send(encoded([mark], seal: seal))
-            #expect(await eventually { one.frames.last == mark }, "LATCH_SEED=\(firstSeed)")
+            #expect(await comesTrue { one.frames.last == mark }, "LATCH_SEED=\(firstSeed)")
         }
     }
 

@@ -77,7 +77,7 @@ struct HandshakeTests {
         }
         try await withNodes([restored, old]) { nodes in
             #expect(
-                await eventually {
+                await comesTrue {
                     nodes[1].events.contains {
                         if case .outlived(ServerID(1), let reason) = $0 {
                             reason.contains("--join --set-aside")
@@ -99,7 +99,7 @@ struct HandshakeTests {
             $0.peers = [moved].compactMap { $0 }
         }
         try await withNodes([configuration(1, port: ports.0, peers: []), stranger]) { nodes in
-            #expect(await eventually { nodes[1].refusals.contains { $0.contains("refused us") } })
+            #expect(await comesTrue { nodes[1].refusals.contains { $0.contains("refused us") } })
             let refusal = nodes[1].refusals.first { $0.contains("refused us") }
             #expect(refusal?.hasPrefix("127.0.0.1:\(ports.0): ") == true)
         }
@@ -113,9 +113,9 @@ struct HandshakeTests {
             try await one.onLoop { $0.connect(to: $0.peers, level: 5) }
             let objection =
                 "node 2 knows only cluster version 4, and cluster test is at version 5. Install the newer latchd there"
-            #expect(await eventually { one.refusals.contains { $0.hasSuffix(": \(objection)") } })
+            #expect(await comesTrue { one.refusals.contains { $0.hasSuffix(": \(objection)") } })
             #expect(
-                await eventually {
+                await comesTrue {
                     two.refusals.contains { $0.hasSuffix("server 1 refused us: \(objection)") }
                 })
             let isLinked = try await one.onLoop { $0.isConnected(ServerID(2)) }
@@ -204,14 +204,14 @@ struct HandshakeTests {
             let one = nodes[0]
             let refused = TestNode(stranger)
             try await refused.transport.start()
-            #expect(await eventually { refused.refusals.count >= 3 })
+            #expect(await comesTrue { refused.refusals.count >= 3 })
             await refused.transport.shutdown()
             let told = one.refusals.filter { $0.contains("refused us") }
             #expect(told.count == 1)
 
             let welcome = TestNode(configuration(2, port: ports.1, peers: [(1, ports.0)]))
             try await welcome.transport.start()
-            #expect(await eventually { one.saw(.linkUp(ServerID(2))) })
+            #expect(await comesTrue { one.saw(.linkUp(ServerID(2))) })
             await welcome.transport.shutdown()
         }
     }
@@ -222,7 +222,7 @@ struct HandshakeTests {
         let three = configuration(3, port: port, peers: [(1, 1)])
         try await withNodes([three]) { _ in
             try await withNodes([configuration(1, port: 0, peers: [(2, port)])]) { nodes in
-                #expect(await eventually { nodes[0].refusals.count == 1 })
+                #expect(await comesTrue { nodes[0].refusals.count == 1 })
                 #expect(
                     nodes[0].refusals.first
                         == "127.0.0.1:\(port): server 2 refused us: "
@@ -241,7 +241,7 @@ struct HandshakeTests {
             }
             #expect(refusal.code == .notAHello)
             #expect(await raw.waitForClose())
-            #expect(await eventually { one.violations.count == 1 })
+            #expect(await comesTrue { one.violations.count == 1 })
         }
     }
 
@@ -262,7 +262,7 @@ struct HandshakeTests {
                 "server 2 connected from 127.0.0.1 and did not go on within 100 ms: it is slow, "
                 + "or packets to it are lost"
             // On a busy machine the Hello itself may come too late.
-            let isReported = try await eventually {
+            let isReported = try await comesTrue {
                 let peer = try await RawPeer.connect(toPort: port)
                 await peer.sendIfPossible(hello().bytes)
                 return await peer.waitForClose() && one.unfinished.last == known
@@ -281,7 +281,7 @@ struct HandshakeTests {
             var strangers: [RawPeer] = []
             for _ in 0..<50 { strangers.append(try await RawPeer.connect(toPort: port)) }
             let all = strangers
-            #expect(await eventually { all.count { !$0.isClosed } <= 8 })
+            #expect(await comesTrue { all.count { !$0.isClosed } <= 8 })
             let peer = try await RawPeer.connect(toPort: port)
             let seal = try await peer.shakeHands(hello())
             #expect(seal != nil)

@@ -1,4 +1,5 @@
 import BinaryCoding
+import LocalMachine
 import NIOCore
 import PeerTransport
 import RaftCore
@@ -72,7 +73,7 @@ struct HostileTests {
             #expect(one.frames == [heartbeat(commit: 1)])
             #expect(one.violations.first?.contains("it says server 3") == true)
             // The node still handles the earlier frames, as one batch.
-            #expect(await eventually { one.saw(.batchEnded) })
+            #expect(await comesTrue { one.saw(.batchEnded) })
         }
     }
 
@@ -124,7 +125,7 @@ struct HostileTests {
             _ = rest.writeFrame(.confirm, seal: &seal) { $0.writeInteger(welcome.nonce) }
             _ = rest.write(heartbeat(commit: 1), seal: &seal)
             try await first.send(rest)
-            #expect(await eventually { one.frames.count == 1 })
+            #expect(await comesTrue { one.frames.count == 1 })
 
             let second = try await RawPeer.connect(toPort: port)
             try await second.send(recording)
@@ -135,7 +136,7 @@ struct HostileTests {
             #expect(one.violations.first?.contains("checksum") == true)
             // The recorded session has not replaced the real connection.
             try await first.send(encoded([heartbeat(commit: 2)], seal: seal))
-            #expect(await eventually { one.frames.count == 2 })
+            #expect(await comesTrue { one.frames.count == 2 })
         }
     }
 
@@ -161,7 +162,7 @@ struct HostileTests {
             let seal = try #require(try await newer.shakeHands(hello(nonce: 3)))
             #expect(await older.waitForClose())
             try await newer.send(encoded([heartbeat(commit: 1)], seal: seal))
-            #expect(await eventually { one.frames.count == 1 })
+            #expect(await comesTrue { one.frames.count == 1 })
             #expect(!snapshot.isClosed && !newer.isClosed)
             #expect(one.violations == [])
         }

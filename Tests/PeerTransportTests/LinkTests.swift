@@ -20,11 +20,11 @@ struct LinkTests {
                 }
                 try await one.sendAll(batch, to: two.id)
             }
-            #expect(await eventually { two.events.count > total })
-            #expect(await eventually { two.frames.count == total })
+            #expect(await comesTrue { two.events.count > total })
+            #expect(await comesTrue { two.frames.count == total })
             let expected = (0..<total).map { PeerFrame.readIndexRequest(number: UInt64($0)) }
             #expect(two.frames == expected)
-            #expect(await eventually { two.events.last == .batchEnded })
+            #expect(await comesTrue { two.events.last == .batchEnded })
         }
     }
 
@@ -33,7 +33,7 @@ struct LinkTests {
         try await withPair { one, two in
             let frames = sampleFrames.map(\.frame)
             try await two.sendAll(frames, to: one.id)
-            #expect(await eventually { Set(one.frames) == Set(frames) })
+            #expect(await comesTrue { Set(one.frames) == Set(frames) })
         }
     }
 
@@ -44,13 +44,13 @@ struct LinkTests {
             if $0.serverID == ServerID(1) { $0.reconnectDelayMilliseconds = hour...hour }
         } _: { one, two in
             await two.transport.shutdown()
-            #expect(await eventually { one.saw(.unreachable(two.id)) })
+            #expect(await comesTrue { one.saw(.unreachable(two.id)) })
             #expect(try await one.onLoop { !$0.isConnected(ServerID(2)) })
             // The event repeats with each attempt, because a late message may have cleared the
             // evidence.
             for count in 2...3 {
                 try await one.onLoop { $0.mainLinks[ServerID(2)]?.dialNow() }
-                #expect(await eventually { one.count(of: .unreachable(two.id)) == count })
+                #expect(await comesTrue { one.count(of: .unreachable(two.id)) == count })
             }
             #expect(one.count(of: .linkDown(two.id)) == 1)
         }
@@ -73,10 +73,10 @@ struct LinkTests {
             let one = nodes[0]
             for round in 1...3 {
                 try await withNodes([second]) { others in
-                    #expect(await eventually { one.count(of: .linkUp(ServerID(2))) == round })
-                    #expect(await eventually { others[0].saw(.linkUp(ServerID(1))) })
+                    #expect(await comesTrue { one.count(of: .linkUp(ServerID(2))) == round })
+                    #expect(await comesTrue { others[0].saw(.linkUp(ServerID(1))) })
                 }
-                #expect(await eventually { one.count(of: .linkDown(ServerID(2))) == round })
+                #expect(await comesTrue { one.count(of: .linkDown(ServerID(2))) == round })
             }
         }
     }
@@ -86,13 +86,13 @@ struct LinkTests {
         try await withPair { one, two in
             try await one.onLoop { $0.disconnect(ServerID(2)) }
             try await two.onLoop { $0.disconnect(ServerID(1)) }
-            #expect(await eventually { one.saw(.linkDown(two.id)) && two.saw(.linkDown(one.id)) })
+            #expect(await comesTrue { one.saw(.linkDown(two.id)) && two.saw(.linkDown(one.id)) })
             #expect(
-                await eventually {
+                await comesTrue {
                     one.count(of: .linkUp(two.id)) >= 2 && two.count(of: .linkUp(one.id)) >= 2
                 })
             // The later disconnect may end a new connection too, and a frame on it is lost.
-            let hasArrived = try await eventually {
+            let hasArrived = try await comesTrue {
                 _ = try await one.send([.readIndexRequest(number: 5)], to: two.id)
                 return two.frames.contains(.readIndexRequest(number: 5))
             }
@@ -122,12 +122,12 @@ struct LinkTests {
         #expect(configuration.tickInterval == .minutes(15))
         try await withNodes([configuration]) { nodes in
             let one = nodes[0]
-            #expect(await eventually { one.saw(.linkUp(ServerID(2))) })
+            #expect(await comesTrue { one.saw(.linkUp(ServerID(2))) })
             for _ in 0..<4 {
                 #expect(try await one.onLoop { $0.isConnected(ServerID(2)) })
                 try await one.onLoop { $0.tick() }
             }
-            #expect(await eventually { one.saw(.linkDown(ServerID(2))) })
+            #expect(await comesTrue { one.saw(.linkDown(ServerID(2))) })
         }
         await frozen.stop()
     }

@@ -1,4 +1,5 @@
 import BinaryCoding
+import LocalMachine
 import NIOCore
 import NIOPosix
 import RaftCore
@@ -55,14 +56,14 @@ final class RawPeer: Sendable {
         try? await channel.writeAndFlush(bytes)
     }
 
-    func waitForClose() async -> Bool { await eventually { isClosed } }
+    func waitForClose() async -> Bool { await comesTrue { isClosed } }
 
     func close() async { try? await channel.close() }
 
     /// Returns the first received frame as a Welcome or a HandshakeRefusal.
     func answer() async throws -> Result<Welcome, HandshakeRefusal>? {
         var result: Result<Welcome, HandshakeRefusal>?
-        _ = try await eventually {
+        _ = try await comesTrue {
             var assembler = FrameAssembler(limit: WireLimits.handshakeFrameBytes)
             assembler.append(received)
             var seal = FrameSeal.unbound

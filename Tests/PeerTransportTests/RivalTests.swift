@@ -14,16 +14,16 @@ struct RivalTests {
         let copy = configuration(2, port: ports[2], peers: [(1, ports[0])])
         try await withNodes([one, two]) { nodes in
             #expect(
-                await eventually {
+                await comesTrue {
                     nodes[0].saw(.linkUp(ServerID(2))) && nodes[1].saw(.linkUp(ServerID(1)))
                 })
             try await withNodes([copy]) { copies in
                 #expect(
-                    await eventually { copies[0].dismissals.contains { $0.contains("runs twice") } }
+                    await comesTrue { copies[0].dismissals.contains { $0.contains("runs twice") } }
                 )
                 #expect(nodes[0].refusals.contains { $0.contains("node 2 runs twice") })
                 #expect(nodes[1].dismissals == [])
-                let isHeard = try await eventually {
+                let isHeard = try await comesTrue {
                     _ = try await nodes[1].send([.readIndexRequest(number: 1)], to: ServerID(1))
                     return !nodes[0].frames.isEmpty
                 }
@@ -39,7 +39,7 @@ struct RivalTests {
             for _ in 0..<4 {
                 try await withNodes([configuration(2, port: ports[1], peers: [(1, ports[0])])]) {
                     two in
-                    #expect(await eventually { two[0].saw(.linkUp(ServerID(1))) })
+                    #expect(await comesTrue { two[0].saw(.linkUp(ServerID(1))) })
                 }
             }
             #expect(nodes[0].refusals == [])
@@ -63,9 +63,9 @@ struct RivalTests {
                     })
             }
             let visitor = Rival(number: 1, address: "127.0.0.1", life: digestOfMembers)
-            #expect(await eventually { nodes[1].saw(.rivals([visitor])) })
+            #expect(await comesTrue { nodes[1].saw(.rivals([visitor])) })
             let visited = Rival(number: 2, address: "127.0.0.1:\(ports[1])")
-            #expect(await eventually { nodes[0].saw(.rivals([visited])) })
+            #expect(await comesTrue { nodes[0].saw(.rivals([visited])) })
             #expect(nodes[2].events == [])
             #expect(nodes[0].refusals + nodes[1].refusals == [])
         }

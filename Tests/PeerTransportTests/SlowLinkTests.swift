@@ -33,10 +33,10 @@ struct SlowLinkTests {
         two.peers = [.init(id: one.serverID, endpoint: one.endpoint)]
         try await withNodes([two, one]) { nodes in
             let (two, one) = (nodes[0], nodes[1])
-            try #require(await eventually { one.saw(.linkUp(two.id)) })
+            try #require(await comesTrue { one.saw(.linkUp(two.id)) })
             let frame = PeerFrame.raft(Message(from: one.id, term: Term(1), body: .timeoutNow))
             try await one.sendAll([frame], to: two.id)
-            #expect(await eventually { two.frames == [frame] })
+            #expect(await comesTrue { two.frames == [frame] })
         }
     }
 

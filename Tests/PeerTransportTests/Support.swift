@@ -8,16 +8,6 @@ import Testing
 
 @testable import PeerTransport
 
-/// Polls until `condition` is true. Returns false after a minute, as a guard against a hang.
-func eventually(_ condition: () async throws -> Bool) async rethrows -> Bool {
-    let deadline = ContinuousClock.now + .seconds(60)
-    while ContinuousClock.now < deadline {
-        if try await condition() { return true }
-        try? await Task.sleep(for: .milliseconds(1))
-    }
-    return try await condition()
-}
-
 /// One transport on a loop of its own, with all its events.
 final class TestNode: Sendable {
     let id: ServerID
@@ -66,7 +56,7 @@ final class TestNode: Sendable {
 
     /// Waits until an attempt to connect to server 2 has failed for this reason.
     func waitForObstacle(_ words: String) async throws {
-        let hasFailed = try await eventually {
+        let hasFailed = try await comesTrue {
             try await onLoop { $0.mainLinks[ServerID(2)]?.obstacle.contains(words) == true }
         }
         try #require(hasFailed)
@@ -76,7 +66,7 @@ final class TestNode: Sendable {
     func tick() async throws {
         let began = NIODeadline.now()
         try await onLoop { $0.tick() }
-        let isAnswered = try await eventually {
+        let isAnswered = try await comesTrue {
             try await onLoop { transport in
                 transport.mainLinks.values.allSatisfy {
                     ($0.connection?.confirmedAt ?? began) >= began
@@ -158,7 +148,7 @@ func withPair(
     // Server 2 listens first, so that server 1 needs only one attempt.
     try await withNodes([two, one]) { nodes in
         let (two, one) = (nodes[0], nodes[1])
-        try #require(await eventually { one.saw(.linkUp(two.id)) && two.saw(.linkUp(one.id)) })
+        try #require(await comesTrue { one.saw(.linkUp(two.id)) && two.saw(.linkUp(one.id)) })
         try await body(one, two)
     }
 }

@@ -1,4 +1,5 @@
 import Foundation
+import LocalMachine
 import NIOCore
 import PeerTransport
 import RaftCore
@@ -23,7 +24,7 @@ struct ThroughputTests {
                 }
             }
             let total = batches * batch
-            let arrived = await eventually { two.events.count >= total }
+            let arrived = await comesTrue { two.events.count >= total }
             #expect(arrived)
             let seconds = (ContinuousClock.now - began) / .seconds(1)
             print("peer link, \(batch) a batch: \(Int(Double(total) / seconds)) frames/s")

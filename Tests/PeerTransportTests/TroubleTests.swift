@@ -62,12 +62,12 @@ struct TroubleTests {
             }
         }
         try await withNodes(running) { nodes in
-            #expect(await eventually { nodes[0].saw(.linkUp(ServerID(3))) })
-            #expect(await eventually { nodes[1].saw(.linkUp(ServerID(1))) })
+            #expect(await comesTrue { nodes[0].saw(.linkUp(ServerID(3))) })
+            #expect(await comesTrue { nodes[1].saw(.linkUp(ServerID(1))) })
             let trouble = PeerTrouble(
                 kind: .noLink, peer: ServerID(2), endpoint: all[1].endpoints[0],
                 reason: "the name gone cannot be resolved: no name server answers")
-            #expect(await eventually { nodes[0].troubles.contains(trouble) })
+            #expect(await comesTrue { nodes[0].troubles.contains(trouble) })
         }
         gate.signal()
     }
@@ -88,9 +88,9 @@ struct TroubleTests {
         }
         try await withNodes([one, configuration(2, port: ports.1, peers: [])]) { nodes in
             let reason = "127.0.0.2: connection refused (nothing listens there)"
-            #expect(await eventually { nodes[0].troubles.contains { $0.reason == reason } })
+            #expect(await comesTrue { nodes[0].troubles.contains { $0.reason == reason } })
             here.withLock { $0 = true }
-            #expect(await eventually { nodes[0].saw(.linkUp(ServerID(2))) })
+            #expect(await comesTrue { nodes[0].saw(.linkUp(ServerID(2))) })
         }
     }
 
@@ -104,9 +104,9 @@ struct TroubleTests {
             let trouble = PeerTrouble(
                 kind: .noLink, peer: ServerID(2), endpoint: .loopback(port: ports.1),
                 reason: "connection refused (nothing listens there)")
-            #expect(await eventually { nodes[0].troubles.contains(trouble) })
+            #expect(await comesTrue { nodes[0].troubles.contains(trouble) })
             let two = configuration(2, port: ports.1, peers: [(1, ports.0)])
-            try await withNodes([two]) { _ in #expect(await eventually { nodes[0].isWell }) }
+            try await withNodes([two]) { _ in #expect(await comesTrue { nodes[0].isWell }) }
         }
     }
 
@@ -117,7 +117,7 @@ struct TroubleTests {
             $0.troubleMilliseconds = 100
         }
         try await withNodes([one]) { nodes in
-            #expect(await eventually { nodes[0].troubles.contains { $0.kind == .notDialled } })
+            #expect(await comesTrue { nodes[0].troubles.contains { $0.kind == .notDialled } })
         }
         await frozen.stop()
     }
@@ -132,7 +132,7 @@ struct TroubleTests {
         }
         try await withNodes([one]) { nodes in
             #expect(
-                await eventually { nodes[0].troubles.contains { $0.kind == .listensOnLoopback } })
+                await comesTrue { nodes[0].troubles.contains { $0.kind == .listensOnLoopback } })
         }
         try await withPair(configure: { $0.troubleMilliseconds = 100 }) { one, _ in
             try await one.tick()
@@ -153,7 +153,7 @@ struct TroubleTests {
             func reason(_ node: TestNode) -> String? {
                 node.troubles.first { $0.kind == .clockDiffers }?.reason
             }
-            #expect(await eventually { reason(one) != nil && reason(two) != nil })
+            #expect(await comesTrue { reason(one) != nil && reason(two) != nil })
             #expect(reason(one) == "its clock is 600 s ahead of this node's")
             #expect(reason(two) == "its clock is 600 s behind this node's")
             #expect(!one.saw(.linkDown(ServerID(2))))

@@ -26,7 +26,7 @@ public struct Grant: Sendable {
     private enum Source: Sendable {
         case fixed(ContinuousClock.Instant)
         /// The tracker knows all grants of a group by the token of the first one.
-        case tracker(any SharedTracker, token: UInt64)
+        case tracker(Acquisition, token: UInt64)
     }
 
     /// Creates a grant with a fixed deadline, for tests.
@@ -42,7 +42,7 @@ public struct Grant: Sendable {
         source = .fixed(deadline)
     }
 
-    init(fencingToken: UInt64, term: UInt64, slot: Int, tracker: any SharedTracker) {
+    init(fencingToken: UInt64, term: UInt64, slot: Int, tracker: Acquisition) {
         self.init(
             ParticipantTracker.GroupGrant(token: fencingToken, term: term, slot: slot),
             from: .tracker(tracker, token: fencingToken))
@@ -143,13 +143,13 @@ public struct Grant: Sendable {
     /// Reports a drain, each change of its kind or deadline, and nil when it is called off. Returns
     /// when the grant has ended or the task is cancelled.
     package func followDrains(_ report: (Drain?) -> Void) async {
-        await draining()
+        guard case .tracker(let tracker, _) = source else { return }
         let step: Duration = .milliseconds(100)
         var told: (number: Int, kind: Drain.Kind, end: ContinuousClock.Instant)?
-        while !Task.isCancelled {
+        await tracker.watchers.wait {
             let running: (number: Int, drain: Drain)? = self.running
             // A drain that has ended the grant was not called off.
-            guard isValid else { return }
+            guard isValid else { return true }
             if let number = told?.number, number != running?.number {
                 report(nil)
                 told = nil
@@ -162,7 +162,7 @@ public struct Grant: Sendable {
                     told = (number, drain.kind, now + drain.remaining)
                 }
             }
-            try? await Task.sleep(for: step)
+            return false
         }
     }
 

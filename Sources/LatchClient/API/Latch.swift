@@ -108,7 +108,7 @@ public final class Latch: Service {
     /// The current state.
     public var state: ParticipantState {
         // A deadline may have passed since the last message. Apply it first.
-        hold.withLock { $0 }?.participation.tracker.advance()
+        hold.withLock { $0 }?.participation.advance()
         return board.current
     }
 

@@ -28,7 +28,7 @@ public final class LatchHold: Sendable {
     /// How long the lease lives after its last keep-alive, in whole milliseconds.
     public var ttl: Duration { participation.request.ttl }
 
-    let participation: any Participation
+    let participation: Acquisition
     /// The file and line of the call that made this hold. Nil if they are not known.
     private let origin: String?
     private let board = StateBoard()
@@ -62,7 +62,7 @@ public final class LatchHold: Sendable {
 
     /// Warns, and stops the renewal, so the latch is free after the TTL. Prefer ``leave()``.
     deinit {
-        if participation.tracker.end == nil {
+        if participation.end == nil {
             participation.calls.log.say(
                 .warning,
                 "the hold\(origin.map { " from \($0)" } ?? "") was dropped without leave(), so it is given up",
@@ -91,7 +91,7 @@ public final class LatchHold: Sendable {
     func waitForEnd() async throws -> LossReason {
         try Task.checkCancellation()
         try await running.value
-        return participation.tracker.end ?? .removed
+        return participation.end ?? .removed
     }
 
     /// The id of this participant in ``LatchInfo/sessionIDs`` and in the ledger. Participants that
@@ -114,18 +114,18 @@ public final class LatchHold: Sendable {
     package var failure: LatchError? { participation.report.failure }
 
     /// Whether the cluster publishes the value of the request by itself, with the first grant.
-    package var publishesValue: Bool { participation is Acquisition }
+    package var publishesValue: Bool { participation.lease.session == nil }
 
     /// Whether the servers renew nothing, because the right to the latch was withdrawn.
-    package var lacksRight: Bool { participation.tracker.current.lacksRight }
+    package var lacksRight: Bool { participation.current.lacksRight }
 
     /// The moment until which the place is certainly alive.
-    public var deadline: ContinuousClock.Instant { participation.tracker.lifetime.deadline }
+    public var deadline: ContinuousClock.Instant { participation.lifetime.deadline }
 
     /// The current state.
     public var state: ParticipantState {
         // A deadline may have passed since the last message. Apply it first.
-        participation.tracker.advance()
+        participation.advance()
         return board.current
     }
 
@@ -154,9 +154,10 @@ public final class LatchHold: Sendable {
         try LatchName.check(value, "the value")
         // This needs no request id: to publish the same value twice under one token is harmless.
         let message = Latchd_V1_PublishRequest.with {
-            switch participation.owner {
-            case .session(let session): $0.session = session
-            case .lease(let id): ($0.leaseID, $0.latch) = (id, participation.request.name.wire)
+            if let session = participation.lease.session {
+                $0.session = session.wire
+            } else {
+                ($0.leaseID, $0.latch) = (participation.lease.id, participation.request.name.wire)
             }
             $0.fencingToken = grant.fencingToken
             $0.slot = UInt32(grant.slot)
@@ -188,12 +189,13 @@ public final class LatchHold: Sendable {
             throw LatchError(
                 .notFound, "no participant \(quoted(participant)) waits for \(quoted(name.name))")
         }
-        participation.tracker.update { $0.endGrant(at: $1) }
+        participation.update { $0.endGrant(at: $1) }
         let message = Latchd_V1_HandOverRequest.with {
             $0.latch = name.wire
-            switch participation.owner {
-            case .session(let session): $0.session = session
-            case .lease(let id): $0.leaseID = id
+            if let session = participation.lease.session {
+                $0.session = session.wire
+            } else {
+                $0.leaseID = participation.lease.id
             }
             $0.fencingToken = grant.fencingToken
             $0.slot = UInt32(grant.slot)
@@ -209,7 +211,7 @@ public final class LatchHold: Sendable {
             await participation.tryToLeave()
             throw error
         }
-        participation.tracker.update { $0.passOn(grant.fencingToken, at: $1) }
+        participation.update { $0.passOn(grant.fencingToken, at: $1) }
     }
 
     /// Leaves the latch. The next participant holds it at once.

@@ -56,6 +56,9 @@ public struct LatchSettings: Sendable {
     /// Looks up the names of nodes. Only tests replace it.
     package var names = HostNames.system
 
+    /// Nil: `ContinuousClock`.
+    package var time: (any TimeSource)?
+
     /// Creates the default settings.
     public init() {}
 

@@ -70,7 +70,7 @@ final class LatchWork: Sendable {
         await waitForEnd(of: work)
         impatience.cancel()
         let held: UInt64? = await impatience.value ? nil : grant.fencingToken
-        hold.participation.tracker.update { tracker, now in
+        hold.participation.update { tracker, now in
             tracker.held == held ? tracker.resign(.resigned, at: now) : []
         }
     }
@@ -82,7 +82,7 @@ final class LatchWork: Sendable {
             guard let drain = grant.runningDrain, drain.kind == .preemption,
                 drain.remaining == .zero
             else { continue }
-            hold.participation.tracker.update { tracker, now in
+            hold.participation.update { tracker, now in
                 tracker.held == grant.fencingToken ? tracker.endGrant(.preempted, at: now) : []
             }
             return true
@@ -93,7 +93,7 @@ final class LatchWork: Sendable {
     private var current: Task<Void, Never>? { state.withLock { $0.task } }
 
     /// Starts the work for `grant` after the work for the grant before has ended.
-    private func start(_ grant: Grant, of participation: any Participation) {
+    private func start(_ grant: Grant, of participation: Acquisition) {
         guard let body else { return }
         state.withLock { state in
             let before = state.task

@@ -29,7 +29,7 @@ public enum ParticipantState: Sendable, Hashable {
     }
 
     /// Returns the state that follows from a change that `tracker` reports.
-    func next(after change: ParticipantTracker.Change, of tracker: any SharedTracker)
+    func next(after change: ParticipantTracker.Change, of tracker: Acquisition)
         -> ParticipantState
     {
         switch change {

@@ -41,7 +41,7 @@ final class SingleGrant: Sendable {
             return .done(value)
         }
         if grant == nil { await participation.tryToLeave() }
-        let reason: LossReason = participation.tracker.end ?? .removed
+        let reason: LossReason = participation.end ?? .removed
         cluster.calls.log.say(.info, "joining again: \(reason)", of: request)
         return .lost(reason, participation.report.unseen)
     }
@@ -59,21 +59,21 @@ final class SingleGrant: Sendable {
         }
     }
 
-    private func waitForGrant(in participation: any Participation) async throws -> Grant? {
+    private func waitForGrant(in participation: Acquisition) async throws -> Grant? {
         try await participation.waitForGrant()
         try Task.checkCancellation()
         guard let (token, term, slot) = state.withLock({ $0.grant }) else {
             if let failure = participation.report.failure { throw failure }
             // Only the end of the time to wait resigns here.
-            guard participation.tracker.end == .resigned else { return nil }
+            guard participation.end == .resigned else { return nil }
             throw LatchError.waitedTooLong(for: participation.awaitedLatch)
         }
-        return Grant(fencingToken: token, term: term, slot: slot, tracker: participation.tracker)
+        return Grant(fencingToken: token, term: term, slot: slot, tracker: participation)
     }
 
     /// Runs `body`, and leaves. Cancels `body` when the grant is lost.
     private func work<Value: Sendable>(
-        under grant: Grant, in participation: any Participation,
+        under grant: Grant, in participation: Acquisition,
         _ body: @escaping @Sendable (Grant) async throws -> Value
     ) async throws -> Value? {
         let work = Task {
@@ -115,14 +115,14 @@ final class SingleGrant: Sendable {
     /// Leaves the latch, without waiting until the caller's task gets a thread. If no node confirms
     /// it, the library goes on in the background.
     /// - Returns: The task that leaves. Its result is the loss under the work, if there was one.
-    private func leave(_ participation: any Participation) -> Task<LossReason?, Never> {
+    private func leave(_ participation: Acquisition) -> Task<LossReason?, Never> {
         let loss: LossReason? = state.withLock { state in
             state.hasWorkEnded = true
             return state.loss
         }
         return LibraryThread.releases.start {
             try? await participation.leaveInTime()
-            if participation.tracker.end != .resigned { await participation.calls.log.flush() }
+            if participation.end != .resigned { await participation.calls.log.flush() }
             return loss
         }
     }

@@ -6,7 +6,12 @@ import Synchronization
 
 /// A participation under a ``SharedLease``: one Acquire and one Release. It has a stream only while
 /// it waits. It makes the calls, and the ``LeaseRules`` of its lease decide what they mean.
-final class Acquisition: Participation, SharedTracker {
+///
+/// Call either ``run()`` or ``waitForGrant()``, once. Then leave. It never joins again.
+final class Acquisition: Sendable {
+    /// Receives each change once and in order. It runs under the lock of the lease, so it must not
+    /// ask an acquisition, or block.
+    typealias Listener = @Sendable (ParticipantTracker.Change, Acquisition) -> Void
     private typealias Method = Latchd_V1_LatchService.Method
 
     /// The lock of the lease comes before the lock of this state.
@@ -24,8 +29,9 @@ final class Acquisition: Participation, SharedTracker {
     }
 
     let request: ParticipationRequest
+    /// Rings after each change, without a lock.
     let watchers: Watchers = Watchers()
-    private let lease: SharedLease
+    let lease: SharedLease
     private let listener: Listener
     private let state: Mutex<State>
     /// Rings after each notice.
@@ -39,8 +45,6 @@ final class Acquisition: Participation, SharedTracker {
     }
 
     var calls: Calls { lease.calls }
-    var tracker: any SharedTracker { self }
-    var owner: ParticipationOwner { .lease(lease.id) }
     var report: ParticipationReport { look { member, _ in member.report } }
     private var isPlaced: Bool { look { member, _ in member.isPlaced } }
     private var requestID: UInt64 { state.withLock { $0.requestID } }
@@ -55,6 +59,8 @@ final class Acquisition: Participation, SharedTracker {
         }
     }
 
+    /// The clock is read under the lock. So a token that is over for one task is never valid for
+    /// another task later.
     func read<Value: Sendable>(
         _ body: (ParticipantTracker, ContinuousClock.Instant) -> Value
     ) -> Value {
@@ -66,6 +72,33 @@ final class Acquisition: Participation, SharedTracker {
     ) {
         lease.change { rules, now in rules.update(requestID, at: now) { body(&$0.tracker, now) } }
     }
+
+    /// Applies the passing of time, and reports the changes to the listener.
+    func advance() {
+        update { $0.advance(to: $1) }
+    }
+
+    /// A copy of the tracker.
+    var current: ParticipantTracker { read { tracker, _ in tracker } }
+    var end: LossReason? { current.end }
+    var lifetime: Lifetime { current.lifetime }
+
+    func holds(_ token: UInt64) -> Bool {
+        read { $0.holds(token, at: $1) }
+    }
+
+    func note(exitStatus: UInt8, of token: UInt64) {
+        update { tracker, _ in
+            tracker.note(exitStatus: exitStatus, of: token)
+            return []
+        }
+    }
+
+    func deadline(of token: UInt64) -> ContinuousClock.Instant {
+        read { $0.deadline(of: token, at: $1) }
+    }
+
+    func ask() -> LeaseRules.Ask { lease.change { $0.ask(requestID, at: $1) } }
 
     /// Takes a request id. Runs under the lock of the lease.
     func join(_ rules: inout LeaseRules, at now: ContinuousClock.Instant) -> UInt64 {
@@ -89,17 +122,31 @@ final class Acquisition: Participation, SharedTracker {
         if let index = notice.withdrawal {
             LibraryThread.releases.start { await self.outlast(withdrawal: index) }
         }
+        if let last = notice.last, lease.session != nil {
+            // The work of a former holder may still run. Its caller leaves, or its session expires.
+            lease.close()
+            if !last.tracker.hasBegun, last.tracker.end != .resigned {
+                LibraryThread.releases.start { await self.tryToLeave() }
+            }
+        }
         alarm.ring()
         watchers.ring()
     }
 
     // MARK: Taking part
 
+    /// Takes the place and keeps it, until the participation is over or the task is cancelled.
+    /// If the caller does not leave after that, the latch is free after the TTL. A failure is in
+    /// ``report``.
     func run() async throws {
         defer { abandon() }
+        // The user of a hold ends a Join itself, after it has asked for the name of the holder.
+        if lease.session != nil { lease.change { rules, _ in rules.waitWithoutLimit(requestID) } }
         try await follow(untilGrant: false)
     }
 
+    /// Takes the place, and keeps it until the caller leaves. Returns when the first grant has
+    /// begun, the participation is over, or the task is cancelled.
     func waitForGrant() async throws {
         try await follow(untilGrant: true)
     }
@@ -109,7 +156,11 @@ final class Acquisition: Participation, SharedTracker {
         try await takePlace()
         while case let last = current, last.end == nil, !Task.isCancelled {
             if untilGrant, last.hasBegun { return }
-            if last.awaitsGrant { await askAgain() } else { await alarm.wait() }
+            if last.awaitsGrant, lease.session == nil {
+                await askAgain()
+            } else {
+                await alarm.wait()
+            }
         }
     }
 
@@ -119,6 +170,7 @@ final class Acquisition: Participation, SharedTracker {
         // Only the keep-alives notice a frozen node soon, and they move the streams of their node.
         plan.wanted = lease.keeper.endpoint
         do {
+            if let session = lease.session { return try await session.join(self) }
             try await calls.perform(plan) { attempt in
                 do {
                     try await self.acquire(in: attempt)
@@ -168,13 +220,13 @@ final class Acquisition: Participation, SharedTracker {
         }
         while isDoubted {
             try? await calls.perform(plan) { try await self.acquire(in: $0) }
-            if isDoubted { try? await rest(for: lease.schedule.pause) }
+            if isDoubted { await calls.pause(for: lease.schedule.pause) }
         }
     }
 
     /// Makes one Acquire. Returns after its last response.
     private func acquire(in attempt: Calls.Attempt) async throws {
-        let ask: LeaseRules.Ask = lease.change { $0.ask(requestID, at: $1) }
+        let ask: LeaseRules.Ask = ask()
         guard ask.isWanted else { throw CancellationError() }
         let isAnswered = Atomic(false)
         defer { state.withLock { $0.call = nil } }
@@ -229,14 +281,19 @@ final class Acquisition: Participation, SharedTracker {
 
     // MARK: The end
 
+    /// Ends the participation without a message to the servers.
     func endLocally(_ reason: LossReason) {
         update { $0.resign(reason, at: $1) }
     }
 
+    /// Takes no more renewals. A grant ends at its present deadline, and the latch passes on later.
     func abandon() {
+        if lease.session != nil { lease.keeper.remove(lease) }
         lease.change { $0.abandon(requestID, at: $1) }
     }
 
+    /// The participant holds nothing as soon as this call begins. A second call is harmless.
+    /// - Throws: ``LatchError`` if no node confirms it in time.
     func leave(within timeout: Duration) async throws {
         try await lease.release(within: timeout) { rules, now in
             rules.release(requestID, at: now)

@@ -95,3 +95,23 @@ extension Task where Success == Void, Failure == Never {
         await alarm.wait(until: .now + limit)
     }
 }
+
+/// Stands in for the clock of a client's leases. Only tests have one.
+package protocol TimeSource: Sendable {
+    var now: ContinuousClock.Instant { get }
+    func call(at moment: ContinuousClock.Instant, _ ring: @escaping @Sendable () -> Void)
+}
+
+// The time of leases, renewals and grants. The limits of calls always count real time.
+extension Calls {
+    var now: ContinuousClock.Instant { settings.time?.now ?? .now }
+
+    /// See ``Alarm/wait(until:)``.
+    func wait(_ alarm: Alarm, until moment: ContinuousClock.Instant?) async {
+        guard let time = settings.time, let moment else { return await alarm.wait(until: moment) }
+        time.call(at: moment, alarm.ring)
+        await alarm.wait()
+    }
+
+    func pause(for time: Duration) async { await wait(Alarm(), until: now + time) }
+}

@@ -41,7 +41,7 @@ final class LeasePool: Sendable {
     /// - Throws: ``LatchError``, `CancellationError`.
     func admit(
         _ request: ParticipationRequest, after unseen: UnseenTerm,
-        listener: @escaping SharedTracker.Listener
+        listener: @escaping Acquisition.Listener
     ) async throws -> Acquisition? {
         let start = ContinuousClock.now
         while true {
@@ -125,7 +125,7 @@ final class LeasePool: Sendable {
         }
         guard let oldest else { return }
         LibraryThread.releases.start { [calls] in
-            await oldest.revokeIfIdle(since: .now, within: calls.settings.attemptTimeout)
+            await oldest.revokeIfIdle(since: calls.now, within: calls.settings.attemptTimeout)
         }
     }
 
@@ -135,7 +135,7 @@ final class LeasePool: Sendable {
             $0.ttlMs = UInt64(clamping: milliseconds(ttl))
         }
         return try await calls.perform(calls.plan) { attempt -> SharedLease? in
-            let sentAt = ContinuousClock.now
+            let sentAt: ContinuousClock.Instant = self.calls.now
             let response: Latchd_V1_GrantLeaseResponse
             do {
                 response = try await attempt.latches.grantLease(message, options: attempt.options)
@@ -167,14 +167,8 @@ final class LeasePool: Sendable {
             state.isShutDown = true
             return Array(state.leases.values.joined())
         }
-        var ends: [Task<Void, Never>] = leases.map { lease in
+        let ends: [Task<Void, Never>] = (leases + keeper.joinedSessions).map { lease in
             LibraryThread.releases.start { await lease.shutDown(reason, within: limit) }
-        }
-        ends += keeper.joinedSessions.map { session in
-            LibraryThread.releases.start {
-                session.endLocally(reason)
-                if !session.tracker.current.hasBegun { try? await session.leave(within: limit) }
-            }
         }
         for end in ends { await end.value }
         // A second shutdown would wait for releases that no connection can carry.

@@ -87,8 +87,10 @@ package struct LeaseRules: Sendable {
     private var notices: [Notice] = []
     /// The log index of the newest news, and the members that it asks to drain.
     private var asked: (index: UInt64, members: [UInt64]) = (0, [])
+    private let isSession: Bool
 
-    package init(lifetime: Lifetime, at now: Instant) {
+    package init(lifetime: Lifetime, isSession: Bool = false, at now: Instant) {
+        self.isSession = isSession
         self.lifetime = lifetime
         (lastUse, appliedAt) = (now, now)
     }
@@ -149,9 +151,15 @@ package struct LeaseRules: Sendable {
         advance(to: now)
         let (requestID, size) = (lastRequestID + 1, request.mode.also.count + 1)
         (lastRequestID, load) = (lastRequestID + UInt64(size), load + size)
-        members[requestID] = MemberRules(request, after: unseen, lifetime: lifetime)
+        members[requestID] = MemberRules(
+            request, after: unseen, lifetime: lifetime, isOfSession: isSession)
         if lifetime.isOver { change(requestID, at: now) { _ in [] } }
         return requestID
+    }
+
+    /// Call it before the first answer.
+    mutating func waitWithoutLimit(_ requestID: UInt64) {
+        members[requestID]?.request.waitsUntil = nil
     }
 
     /// Notes that the work has ended, or that the program waits no longer.
@@ -236,12 +244,22 @@ package struct LeaseRules: Sendable {
     ) {
         // A renewal must not move the deadline of a grant that is lost.
         receive(news, at: now)
+        renew(answer, sentAt: sentAt, at: now)
+    }
+
+    /// A session has no news. Its answer shows its token, and whether its right is missing.
+    mutating func renew(
+        _ answer: Lifetime.Answer, showing token: ParticipantTracker.HeldToken? = nil,
+        isDenied: Bool = false, sentAt: Instant, at now: Instant
+    ) {
+        advance(to: now)
         guard answer != .lost else { return finish(at: now) }
         lifetime.receive(answer, sentAt: sentAt)
         appliedAt = now
         changeAll(at: now) {
             guard $0.release == nil, !$0.isAbandoned else { return [] }
-            return $0.tracker.receive(answer, sentAt: sentAt, at: now)
+            if isDenied { $0.tracker.noteRight(isDenied: true, sentAt: sentAt) }
+            return $0.tracker.receive(answer, token, sentAt: sentAt, at: now)
         }
     }
 
@@ -279,7 +297,9 @@ package struct LeaseRules: Sendable {
         var listed: [UInt64: Drain] = [:]
         for (requestID, drain) in news.drains { listed[firstID(of: requestID)] = drain }
         for requestID in asked.members + Array(listed.keys) {
+            guard members[requestID]?.release == nil else { continue }
             members[requestID]?.tracker.noteRunning(listed[requestID], at: now)
+            notices.append(Notice(requestID: requestID, changes: [], withdrawal: nil, last: nil))
         }
         asked = (news.index, Array(listed.keys))
     }

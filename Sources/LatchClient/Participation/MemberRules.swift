@@ -21,13 +21,18 @@ package struct MemberRules: Sendable {
     }
 
     /// The servers end a wait themselves. The client does it this much later, if they are silent.
-    /// With an interval only they know whether a term has begun, so they get more time.
-    private var waitDelay: Duration { hasInterval ? .seconds(2) : .milliseconds(100) }
+    /// With an interval only they know whether a term has begun, so they get more time. They know
+    /// no limit for a Join.
+    private var waitDelay: Duration {
+        isOfSession ? .zero : hasInterval ? .seconds(2) : .milliseconds(100)
+    }
     private var hasInterval: Bool { request.minimumInterval > .zero }
     /// The servers keep the other latches of a group that has lost one, until its Release.
     private var isGroup: Bool { request.mode.isGroup }
 
-    let request: ParticipationRequest
+    var request: ParticipationRequest
+    /// Whether its Release closes a session. That is needed even after the loss of its place.
+    private let isOfSession: Bool
     package var tracker: ParticipantTracker
     package var report: ParticipationReport
     /// Whether a node has reported a place for this request id.
@@ -46,8 +51,12 @@ package struct MemberRules: Sendable {
     /// The moment of the Release, if the program has stopped the renewals of this member.
     private var abandonedUntil: Instant?
 
-    init(_ request: ParticipationRequest, after earlier: UnseenTerm, lifetime: Lifetime) {
+    init(
+        _ request: ParticipationRequest, after earlier: UnseenTerm, lifetime: Lifetime,
+        isOfSession: Bool = false
+    ) {
         self.request = request
+        self.isOfSession = isOfSession
         self.earlier = earlier
         tracker = ParticipantTracker(
             lifetime: lifetime, isForOneGrant: request.isForOneGrant, isGroup: request.mode.isGroup)
@@ -81,7 +90,7 @@ package struct MemberRules: Sendable {
         guard release == nil else { return [] }
         let place: ParticipantTracker.Place
         switch answer {
-        case .place(.out) where !isPlaced:
+        case .place(.out) where !isPlaced && !isOfSession:
             (isUsedUp, release) = (true, isGroup ? .due : .needless)
             return []
         case .place(let reported): place = reported
@@ -95,7 +104,7 @@ package struct MemberRules: Sendable {
             (report.failure, place) = (failure, .out(.failed(failure.message)))
         }
         let isOut: Bool = if case .out = place { true } else { false }
-        if isOut, !isGroup || report.isBusy { release = .needless }
+        if isOut, !isOfSession, !isGroup || report.isBusy { release = .needless }
         if !isPlaced { waitEnd = request.waitsUntil.map { max($0, now) + waitDelay } }
         isPlaced = true
         guard isOut || index >= tracker.placeIndex else { return [] }
@@ -190,7 +199,7 @@ package struct MemberRules: Sendable {
         return changes
     }
 
-    private var mayBeInLatch: Bool { isPlaced || asks > 0 }
+    private var mayBeInLatch: Bool { isOfSession || isPlaced || asks > 0 }
 }
 
 /// The earliest moment at which an attempt of one call may have begun a term that the program never

@@ -4,7 +4,7 @@ import Synchronization
 /// Logs the losses of one participant, and each long wait without a time limit.
 final class ParticipantLog: Sendable {
     private struct State {
-        weak var participation: (any Participation)?
+        weak var participation: Acquisition?
         var token: UInt64 = 0
         var wait: UInt64?
     }
@@ -43,7 +43,7 @@ final class ParticipantLog: Sendable {
         }
     }
 
-    func watch(_ participation: any Participation) {
+    func watch(_ participation: Acquisition) {
         state.withLock { state in
             state.participation = participation
             beginWait(&state)
@@ -77,13 +77,13 @@ final class ParticipantLog: Sendable {
 
     private var waitText: String? {
         guard let participation = state.withLock({ $0.participation }),
-            participation.tracker.end == nil
+            participation.end == nil
         else { return nil }
         if outer?.isValid == true {
             return "still waiting for itself: the call was made under a grant of the same latch"
         }
         let holder: String = participation.report.holder
-        return holder.isEmpty || !participation.tracker.current.awaitsGrant
+        return holder.isEmpty || !participation.current.awaitsGrant
             ? "still waiting for the cluster" : "still waiting; \(quoted(holder)) held it last"
     }
 }

@@ -273,13 +273,6 @@ package struct ParticipantTracker: Sendable {
         }
     }
 
-    /// The next moment at which time alone causes a change. Nil if there is none.
-    package var nextMoment: Instant? {
-        guard end == nil else { return nil }
-        guard held != nil else { return nil }
-        return isInJeopardy ? lifetime.endsAt : min(lifetime.doubtAt, lifetime.endsAt)
-    }
-
     /// Whether the participant holds `token` at this moment.
     package func holds(_ token: UInt64, at now: Instant) -> Bool {
         held == token && lifetime.isCertain(at: now)

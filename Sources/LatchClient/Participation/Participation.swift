@@ -1,42 +1,5 @@
 import LatchAPI
 
-/// One participation in one latch, from its place in the queue to the end. It never joins again
-/// after a loss. It is an ``Acquisition``, or a ``JoinedSession`` on a cluster without leases.
-///
-/// Call either ``run()`` or ``waitForGrant()``, once. Then leave.
-protocol Participation: AnyObject, Sendable {
-    var request: ParticipationRequest { get }
-    var calls: Calls { get }
-    var tracker: any SharedTracker { get }
-    /// The session or the lease that a call of the holder names.
-    var owner: ParticipationOwner { get }
-    /// The newest facts that a node has reported with the place.
-    var report: ParticipationReport { get }
-
-    /// Takes the place and keeps it, until the participation is over or the task is cancelled.
-    /// If the caller does not leave after that, the latch is free after the TTL.
-    /// - Throws: ``LatchError`` or `CancellationError` if it cannot take the place. The error may
-    ///   also be in ``report``.
-    func run() async throws
-
-    /// Takes the place, and keeps it until the caller leaves. Returns when the first grant has
-    /// begun, the participation is over, or the task is cancelled. The participant resigns when
-    /// its time to wait is over.
-    /// - Throws: As ``run()`` does.
-    func waitForGrant() async throws
-
-    /// Leaves the latch. The participant holds nothing as soon as the call begins. A second call is
-    /// harmless.
-    /// - Throws: ``LatchError`` if no node confirms it in time.
-    func leave(within timeout: Duration) async throws
-
-    /// Takes no more renewals. A grant ends at its present deadline, and the latch passes on later.
-    func abandon()
-
-    /// Ends the participation without a message to the servers.
-    func endLocally(_ reason: LossReason)
-}
-
 /// The values that a new participation needs.
 package struct ParticipationRequest: Sendable {
     let name: LatchName
@@ -46,7 +9,7 @@ package struct ParticipationRequest: Sendable {
     /// Zero: no interval.
     let minimumInterval: Duration
     let mode: ParticipationMode
-    /// The text to publish with the first grant. Only an ``Acquisition`` does that.
+    /// The text to publish with the first grant. A Join cannot do that.
     var value: String = ""
     /// The end of the time to wait for the latch. Nil: no limit.
     package var waitsUntil: ContinuousClock.Instant?
@@ -106,11 +69,6 @@ package struct ParticipationRequest: Sendable {
     }
 }
 
-enum ParticipationOwner: Sendable {
-    case session(Latchd_V1_Session)
-    case lease(UInt64)
-}
-
 package struct ParticipationReport: Sendable {
     /// The id of the participant in the queue and in the ledger. 0 while it is not known.
     var sessionID: UInt64 = 0
@@ -135,10 +93,10 @@ extension LatchCluster {
     /// Prepares a participation under a lease, or with a session if the cluster grants no lease.
     func participate(
         _ request: ParticipationRequest, after unseen: UnseenTerm,
-        listener: @escaping SharedTracker.Listener
-    ) async throws -> any Participation {
+        listener: @escaping Acquisition.Listener
+    ) async throws -> Acquisition {
         let log: ParticipantLog = ParticipantLog(request, to: calls.log)
-        let participation: any Participation = try await prepare(request, after: unseen) {
+        let participation: Acquisition = try await prepare(request, after: unseen) {
             log.note($0)
             listener($0, $1)
         }
@@ -148,8 +106,8 @@ extension LatchCluster {
 
     private func prepare(
         _ request: ParticipationRequest, after unseen: UnseenTerm,
-        listener: @escaping SharedTracker.Listener
-    ) async throws -> any Participation {
+        listener: @escaping Acquisition.Listener
+    ) async throws -> Acquisition {
         if let acquisition = try await leases.admit(request, after: unseen, listener: listener) {
             return acquisition
         }
@@ -158,11 +116,17 @@ extension LatchCluster {
         guard request.slots == 1, request.minimumInterval == .zero else {
             throw leases.denial ?? LatchError.upgradeNeeded
         }
-        return try await JoinedSession(request, calls: calls, keeper: keeper, listener: listener)
+        let session: JoinedSession = try await JoinedSession(request, calls: calls)
+        let lease = SharedLease(
+            id: session.wire.id, lifetime: session.lifetime, pool: leases, session: session)
+        guard let member = lease.admit(request, after: unseen, isNew: true, listener: listener)
+        else { preconditionFailure("a lease that has not started takes a member") }
+        lease.start()
+        return member
     }
 }
 
-extension Participation {
+extension Acquisition {
     /// The latch that the place and the holder in ``report`` belong to.
     var awaitedLatch: LatchName { request.names[report.waitsFor] }
 
@@ -170,12 +134,12 @@ extension Participation {
     /// - Throws: ``LatchError`` if no node confirms it in time.
     func leaveInTime() async throws {
         // The servers end this term themselves. The ledger must not say that the holder left.
-        let isWithdrawn: Bool = tracker.end == .failed(LossReason.withdrawal)
-        if isWithdrawn, tracker.current.hasBegun, !request.mode.isGroup { return }
-        let lifetime: Lifetime = tracker.lifetime
+        let isWithdrawn: Bool = end == .failed(LossReason.withdrawal)
+        if isWithdrawn, current.hasBegun, !request.mode.isGroup { return }
+        let lifetime: Lifetime = self.lifetime
         // At the deadline the latch becomes free without this call, so an error is harmless.
-        guard .now < lifetime.endsAt else { return await tryToLeave() }
-        try await leave(within: lifetime.deadline - .now)
+        guard calls.now < lifetime.endsAt else { return await tryToLeave() }
+        try await leave(within: lifetime.deadline - calls.now)
     }
 
     /// Tries once to leave, so that other participants need not wait for the TTL. Works in a

@@ -47,3 +47,23 @@ struct Race: Sendable {
         return last + (open.isEmpty ? min(gap, late) : gap)
     }
 }
+
+/// Spaces out the further tries of one process, by the lag of its timers. NIO reads no socket while
+/// tasks are ready, so a starved process would only make handshakes, and never see its answers.
+struct Turns: Sendable {
+    private var next: Race.Instant?
+
+    /// Returns nil if a try may be sent, and else the time to wait.
+    /// - Parameters:
+    ///   - lag: How late the try's last timer has fired.
+    ///   - overdue: The time since the try was first due.
+    mutating func take(lag: Duration, overdue: Duration, ttl: Duration, at now: Race.Instant)
+        -> Duration?
+    {
+        let longest: Duration = min(ttl / 100, .milliseconds(100))
+        // The wait grows with the lag, because many short ones would be work too.
+        if let next, now < next { return min(overdue, longest * 5) }
+        next = now + min(lag * 4, longest)
+        return nil
+    }
+}

@@ -6,12 +6,6 @@ import Synchronization
 /// Renews all leases and sessions of a client over one stream. While a beat is late, further
 /// streams race with it as the ``BeatBook`` says, and all calls follow the winner.
 final class SessionKeeper: Sendable {
-    /// A lease or a session. The keeper treats both alike, and calls both sessions.
-    enum Renewed: Sendable {
-        case lease(SharedLease)
-        case session(JoinedSession)
-    }
-
     private struct Stream {
         let endpoint: Endpoint
         let requests: AsyncStream<Latchd_V1_KeepAliveRequest>.Continuation
@@ -24,7 +18,8 @@ final class SessionKeeper: Sendable {
 
     private struct State {
         var book = BeatBook()
-        var sessions: [UInt64: Renewed] = [:]
+        var sessions: [UInt64: SharedLease] = [:]
+        var keys: [ObjectIdentifier: UInt64] = [:]
         var lastKey: UInt64 = 0
         var running: Task<Void, Never>?
         /// The open streams, by number.
@@ -42,8 +37,7 @@ final class SessionKeeper: Sendable {
         var nextTry: ContinuousClock.Instant? { book.nextTry.map { max($0, yieldsUntil) } }
     }
 
-    /// The earliest next try of any client in this process.
-    private static let nextTurn: Mutex<ContinuousClock.Instant> = Mutex(.now)
+    private static let turns: Mutex<Turns> = Mutex(Turns())
 
     private let calls: Calls
     private let state = Mutex(State())
@@ -61,35 +55,32 @@ final class SessionKeeper: Sendable {
 
     var isIdle: Bool { state.withLock { $0.sessions.isEmpty } }
 
-    var joinedSessions: [JoinedSession] {
-        state.withLock {
-            $0.sessions.values.compactMap { if case .session(let one) = $0 { one } else { nil } }
-        }
+    var joinedSessions: [SharedLease] {
+        state.withLock { $0.sessions.values.filter { $0.session != nil } }
     }
 
-    /// Renews a session until ``remove(_:)`` is called with the returned key.
-    func add(_ session: Renewed) -> UInt64 {
-        let (schedule, confirmedAt) =
-            switch session {
-            case .lease(let lease): (lease.schedule, lease.lifetime.confirmedAt)
-            case .session(let session): (session.schedule, session.tracker.lifetime.confirmedAt)
-            }
-        let key = state.withLock { state in
+    /// Renews a lease or a session until ``remove(_:)``. The keeper calls both sessions.
+    func add(_ session: SharedLease) {
+        let (schedule, confirmedAt) = (session.schedule, session.lifetime.confirmedAt)
+        state.withLock { state in
+            if state.sessions.isEmpty, state.current == nil { calls.preferLeader() }
             state.lastKey += 1
             state.book.add(state.lastKey, schedule: schedule, confirmedAt: confirmedAt)
             state.sessions[state.lastKey] = session
+            state.keys[ObjectIdentifier(session)] = state.lastKey
             // A proxy may have no room for the stream later.
             if state.current == nil, !state.book.race.isRunning { state.current = open(&state) }
             state.running = state.running ?? LibraryThread.renewals.start { await self.run() }
-            return state.lastKey
         }
         alarm.ring()
-        return key
     }
 
     /// Stops the renewal of a session.
-    func remove(_ key: UInt64) {
+    func remove(_ session: SharedLease) {
         state.withLock { state in
+            guard let key = state.keys.removeValue(forKey: ObjectIdentifier(session)) else {
+                return
+            }
             state.book.remove(key)
             state.sessions[key] = nil
         }
@@ -100,10 +91,7 @@ final class SessionKeeper: Sendable {
     /// with unread bytes ends with a reset.
     func waitIfEnding(atMost limit: Duration) async {
         let (running, sessions) = state.withLock { ($0.running, Array($0.sessions.values)) }
-        let isEnding = sessions.allSatisfy {
-            if case .lease(let lease) = $0 { lease.isClosed } else { false }
-        }
-        if isEnding { await running?.wait(atMost: limit) }
+        if sessions.allSatisfy(\.isClosed) { await running?.wait(atMost: limit) }
     }
 
     /// Looks at once whether the sessions may go on.
@@ -111,13 +99,7 @@ final class SessionKeeper: Sendable {
 
     /// Ends all sessions as if the cluster no longer knew them.
     func loseAll() {
-        for session in takeAll() {
-            switch session {
-            case .lease(let lease): lease.noteEnd()
-            case .session(let session):
-                session.tracker.update { $0.receive(.lost, sentAt: $1, at: $1) }
-            }
-        }
+        for session in takeAll() { session.noteEnd() }
         alarm.ring()
     }
 
@@ -129,8 +111,8 @@ final class SessionKeeper: Sendable {
             if isIdle, await finish() { return }
             calls.refreshKnowledge()
             if let error = calls.cluster.wrongListError { abandonAll(error) }
-            let next: ContinuousClock.Instant = state.withLock { step(&$0, at: .now) }
-            await alarm.wait(until: next)
+            let next: ContinuousClock.Instant = state.withLock { step(&$0, at: calls.now) }
+            await calls.wait(alarm, until: next)
         }
     }
 
@@ -165,25 +147,21 @@ final class SessionKeeper: Sendable {
         return moments.compactMap { $0 }.min() ?? now
     }
 
-    /// Spaces out the tries of a thread that lags. NIO reads no socket while tasks are ready, so a
-    /// starved process would only make handshakes, and never see its answers.
     private func takeTurn(_ state: inout State, late: Duration, at now: ContinuousClock.Instant)
         -> Bool
     {
         guard let ttl = state.book.outstanding.map(\.ttl).min() else { return true }
-        let longest: Duration = min(ttl / 100, .milliseconds(100))
-        let isFree: Bool = Self.nextTurn.withLock { turn in
-            guard turn <= now else { return false }
-            turn = now + min(late * 4, longest)
-            return true
-        }
-        // The wait grows with the lag, because many short ones would be work too.
-        let wait: Duration = min(now - (state.book.nextTry ?? now), longest * 5)
-        if !isFree { state.yieldsUntil = now + wait * Double.random(in: 1...2) }
-        return isFree
+        let overdue: Duration = now - (state.book.nextTry ?? now)
+        guard
+            let wait = Self.turns.withLock({
+                $0.take(lag: late, overdue: overdue, ttl: ttl, at: .now)
+            })
+        else { return true }
+        state.yieldsUntil = now + wait * Double.random(in: 1...2)
+        return false
     }
 
-    private func takeAll() -> [Renewed] {
+    private func takeAll() -> [SharedLease] {
         state.withLock { state in
             defer { clear(&state) }
             return Array(state.sessions.values)
@@ -192,18 +170,14 @@ final class SessionKeeper: Sendable {
 
     /// Ends all sessions without a message to the servers.
     func abandonAll(_ error: LatchError) {
-        for session in takeAll() {
-            switch session {
-            case .lease(let lease): lease.endLocally(.failed(error.description))
-            case .session(let session): session.endLocally(.failed(error.description))
-            }
-        }
+        for session in takeAll() { session.endLocally(.failed(error.description)) }
         alarm.ring()
     }
 
     /// Forgets all sessions, and lets the nodes end the streams.
     private func clear(_ state: inout State) {
         state.book.removeAll()
+        state.keys = [:]
         (state.sessions, state.current, state.fallback, state.tried) = ([:], nil, nil, [:])
         calls.noteRenewal(took: .zero)
         for stream in state.streams.values {
@@ -295,10 +269,11 @@ final class SessionKeeper: Sendable {
         .with {
             $0.sequence = beat.sequence
             for key in beat.sessions {
-                switch state.sessions[key] {
-                case .lease(let lease): $0.leases.append(lease.renewal)
-                case .session(let session): $0.sessions.append(session.wire)
-                case nil: break
+                guard let lease = state.sessions[key] else { continue }
+                if let session = lease.session {
+                    $0.sessions.append(session.wire)
+                } else {
+                    $0.leases.append(lease.renewal)
                 }
             }
         }
@@ -318,32 +293,12 @@ final class SessionKeeper: Sendable {
             guard let beat else { return }
             var decided: Set<UInt64> = []
             for key in beat.sessions {
-                let answer: Lifetime.Answer
-                switch state.sessions[key] {
-                case .lease(let lease):
-                    guard let news = leases[lease.id] else {
-                        deliveries.append { lease.change { $0.noteOmission(at: $1) } }
-                        continue
-                    }
-                    guard let known = Lifetime.Answer(news.state, validForMs: news.validForMs)
-                    else { continue }
-                    answer = known
-                    deliveries.append { lease.receive(known, news, sentAt: beat.sentAt) }
-                case .session(let session):
-                    guard let life = lives[session.wire.id], let known = Lifetime.Answer(life)
-                    else { continue }
-                    answer = known
-                    deliveries.append {
-                        session.tracker.update {
-                            if life.denied { $0.noteRight(isDenied: true, sentAt: beat.sentAt) }
-                            return $0.receive(known, .init(life), sentAt: beat.sentAt, at: $1)
-                        }
-                    }
-                case nil: continue
-                }
-                if answer != .jeopardy { decided.insert(key) }
+                guard let lease = state.sessions[key] else { continue }
+                let (isDecided, apply) = lease.read(leases, lives, sentAt: beat.sentAt)
+                deliveries.append { lease.change(apply) }
+                if isDecided { decided.insert(key) }
             }
-            switch state.book.answer(beat, decided: decided, at: .now) {
+            switch state.book.answer(beat, decided: decided, at: calls.now) {
             case .won: deliveries += follow(beat, by: path, in: &state)
             case .failed: giveUp(stream, &state)
             case .late:
@@ -367,13 +322,13 @@ final class SessionKeeper: Sendable {
         (state.current, state.fallback) = (beat.stream, nil)
         state.tried = [winner: (beat.stream, 1)]
         for (number, stream) in state.streams where number != beat.stream { stream.finish() }
-        calls.noteRenewal(took: .now - beat.sentAt)
+        calls.noteRenewal(took: calls.now - beat.sentAt)
         guard !left.isEmpty else { return [path.prefer] }
-        let sessions: [Renewed] = Array(state.sessions.values)
+        let sessions: [SharedLease] = Array(state.sessions.values)
         return [{ self.move(sessions, from: left, to: path) }]
     }
 
-    private func move(_ sessions: [Renewed], from left: [Endpoint], to path: Path) {
+    private func move(_ sessions: [SharedLease], from left: [Endpoint], to path: Path) {
         let now: ContinuousClock.Instant = .now
         for endpoint in left {
             calls.recordOutcome(of: endpoint, failed: true)
@@ -382,12 +337,7 @@ final class SessionKeeper: Sendable {
         calls.recordOutcome(of: path.transport.endpoint, failed: false)
         path.prefer()
         for endpoint in left {
-            for session in sessions {
-                switch session {
-                case .lease(let lease): lease.leave(endpoint, before: now)
-                case .session(let one): one.stream.leave(endpoint, before: now)
-                }
-            }
+            for session in sessions { session.leave(endpoint, before: now) }
         }
     }
 }

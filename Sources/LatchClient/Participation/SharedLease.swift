@@ -26,25 +26,30 @@ final class SharedLease: Sendable {
     private static let parallelReleases = 32
 
     let id: UInt64
+    /// Nil for a real lease.
+    let session: JoinedSession?
     let schedule: KeepAliveSchedule
     let calls: Calls
     let keeper: SessionKeeper
     private let pool: LeasePool
-    /// The WatchLease stream.
-    private let stream: StreamFollower
+    /// The WatchLease stream, or the Join stream of a session.
+    let stream: StreamFollower
     private let state: Mutex<State>
     private let timeAlarm = Alarm()
     private let releaseAlarm = Alarm()
 
-    init(id: UInt64, lifetime: Lifetime, pool: LeasePool) {
+    init(id: UInt64, lifetime: Lifetime, pool: LeasePool, session: JoinedSession? = nil) {
+        self.session = session
         self.id = id
         self.pool = pool
         calls = pool.calls
         keeper = pool.keeper
         schedule = calls.settings.schedule(for: lifetime.ttl)
         stream = StreamFollower(
-            calls, patience: calls.settings.streamPatience, on: .renewals, isOfSession: true)
-        state = Mutex(State(rules: LeaseRules(lifetime: lifetime, at: .now)))
+            calls, patience: calls.settings.streamPatience,
+            on: session == nil ? .renewals : .releases, isOfSession: true)
+        state = Mutex(
+            State(rules: LeaseRules(lifetime: lifetime, isSession: session != nil, at: calls.now)))
     }
 
     var lifetime: Lifetime { state.withLock { $0.rules.lifetime } }
@@ -65,7 +70,7 @@ final class SharedLease: Sendable {
 
     /// Asks the rules. The clock is read under the lock.
     func read<Value: Sendable>(_ body: (LeaseRules, Instant) -> Value) -> Value {
-        state.withLock { body($0.rules, .now) }
+        state.withLock { body($0.rules, calls.now) }
     }
 
     /// Gives the rules an input, and does what follows from it.
@@ -76,7 +81,7 @@ final class SharedLease: Sendable {
     private func drive<Value: Sendable>(_ body: (inout State, Instant) -> Value) -> Value {
         var told: [(Acquisition, LeaseRules.Notice)] = []
         let (value, isSooner, hasDue, isEmptied, isOver) = state.withLock { state in
-            let (now, wasEmpty) = (Instant.now, state.rules.members.isEmpty)
+            let (now, wasEmpty) = (calls.now, state.rules.members.isEmpty)
             let value: Value = body(&state, now)
             told = Self.deliver(&state, at: now)
             let wakeAt: Instant? = state.rules.wakeAt
@@ -92,7 +97,7 @@ final class SharedLease: Sendable {
         for (member, notice) in told { member.react(to: notice) }
         if isSooner { timeAlarm.ring() }
         if hasDue { releaseAlarm.ring() }
-        if isEmptied { pool.noteIdle(self) }
+        if isEmptied, session == nil { pool.noteIdle(self) }
         return value
     }
 
@@ -118,7 +123,7 @@ final class SharedLease: Sendable {
     /// - Parameter isNew: Whether the caller has waited for this lease.
     func admit(
         _ request: ParticipationRequest, after unseen: UnseenTerm, isNew: Bool,
-        listener: @escaping SharedTracker.Listener
+        listener: @escaping Acquisition.Listener
     ) -> Acquisition? {
         drive { state, now in
             guard !state.isClosed, state.rules.admits(isNew: isNew, at: now) else { return nil }
@@ -158,6 +163,7 @@ final class SharedLease: Sendable {
             }
         }
         try await calls.perform(calls.planToLeave(within: timeout)) {
+            if let session = self.session { return try await session.close(in: $0) }
             try await self.calls.call(
                 Latchd_V1_LatchService.Method.Release.descriptor, request, in: $0)
         }
@@ -166,10 +172,29 @@ final class SharedLease: Sendable {
 
     // MARK: News from the servers
 
-    /// Applies the answer to a beat that was sent at `sentAt`.
-    func receive(_ answer: Lifetime.Answer, _ news: Latchd_V1_LeaseState, sentAt: Instant) {
-        change { $0.receive(answer, LeaseRules.News(news), sentAt: sentAt, at: $1) }
-        timeAlarm.ring()
+    /// Finds its part in the answer to a beat. `apply` must run without the keeper's lock.
+    func read(
+        _ leases: [UInt64: Latchd_V1_LeaseState], _ lives: [UInt64: Latchd_V1_SessionLife],
+        sentAt: Instant
+    ) -> (isDecided: Bool, apply: (inout LeaseRules, Instant) -> Void) {
+        if session != nil, let life = lives[id], let answer = Lifetime.Answer(life) {
+            return (
+                answer != .jeopardy,
+                {
+                    $0.renew(
+                        answer, showing: .init(life), isDenied: life.denied, sentAt: sentAt, at: $1)
+                }
+            )
+        }
+        if session == nil, let news = leases[id],
+            let answer = Lifetime.Answer(news.state, validForMs: news.validForMs)
+        {
+            return (
+                answer != .jeopardy, { $0.receive(answer, .init(news), sentAt: sentAt, at: $1) }
+            )
+        }
+        let isOmitted: Bool = session == nil && leases[id] == nil
+        return (false, { if isOmitted { $0.noteOmission(at: $1) } })
     }
 
     /// Notes that the servers have ended the lease.
@@ -198,19 +223,20 @@ final class SharedLease: Sendable {
     /// Ends all members, and releases those whose work cannot be running.
     func shutDown(_ reason: LossReason, within timeout: Duration) async {
         change { $0.giveUp(reason, at: $1) }
-        await revokeIfIdle(since: .now, within: timeout)
-        guard !isClosed else { return }
+        await revokeIfIdle(since: calls.now, within: timeout)
+        guard !isClosed || session != nil else { return }
         let due: [UInt64] = read { rules, _ in Array(rules.due) }
         await LibraryThread.releases.start { _ = await self.releaseAll(due) }.wait(atMost: timeout)
     }
 
     /// Stops all work for the lease.
-    private func close() {
+    func close() {
         let running = state.withLock { state in
             state.isClosed = true
             return state.running.take()
         }
         running?.cancel()
+        keeper.remove(self)
         pool.remove(self)
     }
 
@@ -218,7 +244,9 @@ final class SharedLease: Sendable {
     /// expires.
     func revokeIfIdle(since moment: Instant, within timeout: Duration) async {
         let isEnding = state.withLock { state in
-            guard !state.isClosed, state.rules.isIdle(since: moment) else { return false }
+            guard !state.isClosed, session == nil, state.rules.isIdle(since: moment) else {
+                return false
+            }
             state.isClosed = true
             return true
         }
@@ -236,10 +264,11 @@ final class SharedLease: Sendable {
 
     /// Keeps the lease alive until it is closed.
     func start() {
+        keeper.add(self)
         state.withLock { state in
+            guard !state.isClosed else { return }
             state.running = LibraryThread.renewals.start {
-                let key = self.keeper.add(.lease(self))
-                defer { self.keeper.remove(key) }
+                guard self.session == nil else { return await self.watchTime() }
                 await withDiscardingTaskGroup { group in
                     group.addTask { await self.watchTime() }
                     group.addTask { await self.watchLosses() }
@@ -254,13 +283,14 @@ final class SharedLease: Sendable {
     /// Gives the rules their timer; this needs no network. Also ends an idle lease.
     private func watchTime() async {
         while !Task.isCancelled {
-            await revokeIfIdle(since: .now - idleTime, within: calls.settings.attemptTimeout)
+            await revokeIfIdle(since: calls.now - idleTime, within: calls.settings.attemptTimeout)
             let next: Instant? = drive { state, now in
                 state.rules.advance(to: now)
-                state.timerAt = min(state.rules.wakeAt ?? now + idleTime, now + idleTime)
+                let look: Instant = now + min(idleTime, schedule.ttl / 3)
+                state.timerAt = min(state.rules.wakeAt ?? look, look)
                 return state.timerAt
             }
-            await timeAlarm.wait(until: next)
+            await calls.wait(timeAlarm, until: next)
         }
     }
 

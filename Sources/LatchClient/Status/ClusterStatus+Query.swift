@@ -119,7 +119,7 @@ extension Calls {
             status.identity = NodeIdentity(response, during: asked...ContinuousClock.now)
             cluster.record(status, of: endpoint)
             if status.cluster == cluster.name, !cluster.histories.isMixed {
-                learn(status.members, from: endpoint)
+                learn(status, from: endpoint)
             }
             return status
         } catch {

@@ -60,10 +60,14 @@ final class Calls: Sendable {
 
     func noteRenewal(took time: Duration) { channels.roundTrip = time }
 
-    func learn(_ members: [MemberStatus], from endpoint: Endpoint) {
-        let addresses = members.compactMap { Endpoint($0.clientAddress) }
-        rotation.withLock { $0.learn(addresses, from: endpoint) }
+    func learn(_ status: NodeStatus, from endpoint: Endpoint) {
+        let addresses = status.members.compactMap { Endpoint($0.clientAddress) }
+        rotation.withLock {
+            $0.learn(addresses, from: endpoint, isLeader: status.role == .leader && status.isReady)
+        }
     }
+
+    func preferLeader() { rotation.withLock { $0.preferLeader() } }
 
     /// Runs `body` with the connection to `endpoint`, and `timeout` as the time limit of a call.
     /// Every call begins here. It waits until the client knows that all endpoints belong to one

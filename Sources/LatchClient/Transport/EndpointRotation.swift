@@ -7,6 +7,8 @@ package struct EndpointRotation: Sendable {
     private var learned: [Endpoint] = []
     /// The addresses that belong to exactly one member. Any other may be a balancer.
     private(set) var direct: Set<Endpoint> = []
+    /// The member that has last called itself the leader, unless it has failed since then.
+    private var leader: Endpoint?
     private var preferred = 0
     /// The number of the last failure of each endpoint. An endpoint that has answered since has
     /// none.
@@ -35,11 +37,19 @@ package struct EndpointRotation: Sendable {
     ///
     /// Does nothing if `endpoint` is not among them. This client is then behind a port forward or a
     /// proxy, and the addresses may lead to other machines from here.
-    package mutating func learn(_ members: [Endpoint], from endpoint: Endpoint) {
+    package mutating func learn(
+        _ members: [Endpoint], from endpoint: Endpoint, isLeader: Bool = false
+    ) {
         guard members.contains(endpoint) else { return }
         learned = members.filter { !endpoints.contains($0) }
         direct = Set(members.filter { member in members.count { $0 == member } == 1 })
+        if isLeader || leader == endpoint {
+            leader = isLeader && direct.contains(endpoint) ? endpoint : nil
+        }
     }
+
+    /// Puts the leader first, because a follower would forward each call.
+    mutating func preferLeader() { if let leader { succeeded(leader) } }
 
     /// Notes an answer of `endpoint`, which is now tried first.
     package mutating func succeeded(_ endpoint: Endpoint) {
@@ -49,6 +59,7 @@ package struct EndpointRotation: Sendable {
 
     /// Notes a failure of `endpoint`.
     package mutating func failed(_ endpoint: Endpoint) {
+        if leader == endpoint { leader = nil }
         failures += 1
         failedAt[endpoint] = failures
     }

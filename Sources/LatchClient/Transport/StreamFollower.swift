@@ -101,7 +101,8 @@ final class StreamFollower: Sendable {
         let first: Duration = isOfSession ? calls.firstAnswerTime : calls.settings.attemptTimeout
         let firstLimit = ContinuousClock.now + first
         state.withLock {
-            $0 = State(endpoint: attempt.endpoint, reading: reading, quietUntil: firstLimit)
+            $0 = State(
+                endpoint: attempt.endpoint, reading: reading, began: .now, quietUntil: firstLimit)
         }
         let watchdog = Task(executorPreference: thread) {
             while case let limit = self.state.withLock({ $0.quietUntil }), limit > .now {

@@ -2,6 +2,7 @@ package import AtomixAPI
 import Foundation
 import GRPCCore
 import LatchClient
+import LocalMachine
 import SwiftProtobuf
 import Synchronization
 

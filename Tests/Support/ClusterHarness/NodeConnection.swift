@@ -2,6 +2,7 @@ import AtomixAPI
 import GRPCCore
 package import LatchAPI
 package import LatchClient
+import LocalMachine
 
 /// One gRPC connection to one node, with the generated stubs that a hand-written or stock client
 /// uses.

@@ -1,4 +1,5 @@
 package import Foundation
+import LocalMachine
 import Synchronization
 
 /// One real process of a test, such as a node.

@@ -1,4 +1,6 @@
 package import LatchClient
+import LocalMachine
+import Synchronization
 
 /// A short time of a test has run out before the step that had to come within it.
 package struct TooSlow: Error, CustomStringConvertible {
@@ -34,18 +36,36 @@ extension NodeProcess {
     }
 }
 
-extension LatchHold {
-    /// Throws ``TooSlow`` if the lease was not renewed in time.
-    package func checkRenewals() throws {
-        try inTime(![.lost(.deadlinePassed), .lost(.sessionEnded)].contains(state), "\(state)")
+/// A time for the leases of a client that passes only when a test says so. With a TTL of an hour,
+/// no stall of the machine can cost a grant.
+package final class ClientTime: TimeSource {
+    private typealias Timer = (moment: ContinuousClock.Instant, ring: @Sendable () -> Void)
+
+    private let state = Mutex((now: ContinuousClock.now, timers: [Timer]()))
+
+    package init() {}
+
+    package var now: ContinuousClock.Instant { state.withLock { $0.now } }
+
+    package func call(at moment: ContinuousClock.Instant, _ ring: @escaping @Sendable () -> Void) {
+        state.withLock { $0.timers.append((moment, ring)) }
+        pass(.zero)
     }
 
-    /// Waits for the grant. Throws ``TooSlow`` if the lease runs out before.
-    package func grantInTime() async throws -> Grant {
-        try await until("a grant or a loss") {
-            if case .lost = state { true } else { grant != nil }
+    package func pass(_ time: Duration) {
+        let due = state.withLock { state in
+            state.now += time
+            let now = state.now
+            defer { state.timers.removeAll { $0.moment <= now } }
+            return state.timers.filter { $0.moment <= now }
         }
-        guard let grant else { throw TooSlow(description: "\(state)") }
-        return grant
+        for timer in due { timer.ring() }
+    }
+
+    /// Lets a third of the TTL pass, and waits for the renewal of `hold`.
+    package func renew(_ hold: LatchHold) async throws {
+        let before = hold.deadline
+        pass(hold.ttl / 3)
+        try await until("a renewal") { hold.deadline > before }
     }
 }

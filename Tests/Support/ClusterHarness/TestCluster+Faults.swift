@@ -1,4 +1,5 @@
 import Foundation
+import LocalMachine
 
 // The ends of nodes that a fault allows, and the faults of disks and clocks.
 extension TestCluster {

@@ -277,12 +277,16 @@ package actor TestCluster {
     /// Returns a client of some or all nodes, which ends with the cluster. Its calls have a minute.
     ///
     /// - Parameter identity: The directory with its certificate. Nil: none.
-    package func client(of nodes: [Int]? = nil, as identity: String? = nil) throws -> LatchCluster {
+    package func client(
+        of nodes: [Int]? = nil, as identity: String? = nil,
+        _ change: @Sendable (inout LatchSettings) -> Void = { _ in }
+    ) throws -> LatchCluster {
         var settings = LatchSettings()
         settings.timeout = .seconds(60)
         // A repeated call may be refused because its first attempt has succeeded.
         if self.settings.timing == .patient { settings.attemptTimeout = settings.timeout }
         settings.tls = identity.map { folder.appendingPathComponent($0).path }
+        change(&settings)
         let client = try LatchCluster(
             endpoints: (nodes ?? ids).map(endpoint(of:)), settings: settings)
         clients.append(client)

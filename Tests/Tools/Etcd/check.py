@@ -73,7 +73,7 @@ def without_elections(servers, work, planned=0):
         except Exception:
             if sum(server.term() for server in servers) <= before + planned:
                 raise
-            print(f"REPEATED after an unplanned election:\n{traceback.format_exc()}", end="", flush=True)
+            print(f"a check is repeated, because of an unplanned election:\n{traceback.format_exc()}", end="", flush=True)
     return work(2)
 
 

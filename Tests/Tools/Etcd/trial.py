@@ -59,7 +59,11 @@ def holds_within(seconds, condition):
 
 def in_time(attempt):
     """Runs a setup that must end within the seconds that it gets. If it returns nothing, it gets more."""
-    found = next(filter(None, map(attempt, (2, 6, 18))), None)
+    for seconds in (2, 6):
+        if found := attempt(seconds):
+            return found
+        print(f"{attempt.__name__} is repeated, because {seconds} s were too short", flush=True)
+    found = attempt(18)
     assert found, f"{attempt.__name__} was never in time"
     return found
 

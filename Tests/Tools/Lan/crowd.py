@@ -3,7 +3,6 @@ import contextlib
 import json
 import math
 import os
-import signal
 import subprocess
 import time
 
@@ -31,11 +30,11 @@ def healthy(stage, seconds):
 @contextlib.contextmanager
 def paused(stage, seconds):
     """All nodes stand still until each client has a late renewal. The handshakes must not starve the clients."""
-    for process in stage.nodes.processes.values():
-        os.kill(process.pid, signal.SIGSTOP)
+    for node in stage.nodes.ids:
+        stage.nodes.freeze(node)
     time.sleep(stage.ttl / 3)
-    for process in stage.nodes.processes.values():
-        os.kill(process.pid, signal.SIGCONT)
+    for node in stage.nodes.ids:
+        stage.nodes.thaw(node)
     yield
 
 

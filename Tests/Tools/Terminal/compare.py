@@ -69,7 +69,7 @@ def compare(scene, nodes, name, brief=5):
     except TooSlow:
         if 3 * brief >= PATIENCE:
             raise
-        print(f"{name}: the machine is too slow for a TTL of {brief} s", flush=True)
+        print(f"{name} is repeated, because a TTL of {brief} s was too short", flush=True)
         compare(scene, nodes, name, 3 * brief)
         return
     expect(f"latchctl gives {found} instead of {expected}", found == expected)

@@ -87,7 +87,7 @@ class Loop(asyncio.SelectorEventLoop):
         lane = self._lanes.get(id(context))
         if not lane:
             return super().call_soon(callback, *arguments, context=context)
-        lane.backlog.append((callback, arguments))
+        self.defer(lane, callback, *arguments)
         # Tasks and futures never use the handle.
         return self._dummy
 

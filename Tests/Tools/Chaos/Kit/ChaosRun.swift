@@ -1,6 +1,7 @@
 package import ClusterHarness
 package import Foundation
 import HistoryChecker
+import LocalMachine
 
 /// A whole run: cluster, clients, faults, healing, and the check of the history.
 package struct ChaosRun: Sendable {

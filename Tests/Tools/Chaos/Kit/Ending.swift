@@ -2,6 +2,7 @@ import AtomixAPI
 package import ClusterHarness
 import HistoryChecker
 import LatchAPI
+import LocalMachine
 
 /// The demands on a cluster after all faults are over (liveness).
 package struct Ending: Sendable {

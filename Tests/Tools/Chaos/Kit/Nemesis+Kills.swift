@@ -1,6 +1,7 @@
 import ClusterHarness
 import Foundation
 import LatchAPI
+import LocalMachine
 
 extension Nemesis {
     /// Runs cycles of `kill -9`: a node dies under load, and is ready again before the next cycle.

@@ -2,6 +2,7 @@ import ClusterHarness
 import Foundation
 import LatchAPI
 import LatchClient
+import LocalMachine
 import Sockets
 import Synchronization
 

@@ -1,5 +1,6 @@
 package import ClusterHarness
 import HistoryChecker
+import LocalMachine
 import Synchronization
 
 /// Load through all nodes of a test's cluster, from clients that never let a session expire.

@@ -1,6 +1,7 @@
 package import ClusterHarness
 package import Foundation
 import HistoryChecker
+import LocalMachine
 
 /// Partial partitions of real nodes. Measures the time until a leader works, and whether the term
 /// changes after that.

@@ -44,3 +44,13 @@ package func until(
 ) async throws {
     try await eventually(what, within: seconds) { try await condition() ? () : nil }
 }
+
+/// Whether `condition` comes true before the ``hangGuard``. It is asked every few milliseconds.
+package func comesTrue(
+    isolation: isolated (any Actor)? = #isolation, _ condition: () async throws -> Bool
+) async rethrows -> Bool {
+    let result: Void? = try? await eventually("", longestPause: .milliseconds(2)) {
+        try await condition() ? () : nil
+    }
+    return result != nil ? true : try await condition()
+}
