@@ -44,8 +44,9 @@ test: setup ## Build and run all tests, up to real processes
 	@.ci/setup clients
 	@.ci/test $(TEST_FLAGS)
 
-verify: setup lint ## The gate: linters, no warnings, long tests, 10,000 seeds; edits nothing
+verify: setup lint ## The gate: linters, no warnings, long tests, 10,000 seeds, the budget; edits nothing
 	@.ci/setup clients
+	@.ci/setup counts
 	@LATCH_LONG=1 .ci/test --seeds 10000 $(STRICT)
 
 lint: ## Run the linters only: Swift, Python, Go and shell
@@ -60,11 +61,12 @@ demo: setup ## Three real nodes, three participants, two kill -9: who holds the 
 	@.ci/build --product latchctl
 	@Tests/Tools/Demo/demo.sh .build/debug
 
-bench: release ## Lock cycles beside etcd, ZooKeeper and latchd 0.1; BENCH='cycles --seconds 1' selects
+bench: release ## Lock cycles beside etcd, ZooKeeper and latchd 0.3; BENCH='cycles --seconds 1' selects
 	@.ci/setup bench
-	@$(if $(RELEASED),,.ci/build-released f88f290 release)
+	@$(if $(RELEASED),,.ci/build-released $(lastword $(RELEASES)) release latchcount)
 	@.ci/build -c release --product latchbench
-	@Tests/Tools/Bench/bench.py --bin .build/release --released $(or $(RELEASED),.build-f88f290/release) $(BENCH)
+	@.ci/build -c release --product latchcount
+	@Tests/Tools/Bench/bench.py --bin .build/release --released $(or $(RELEASED),.build-$(lastword $(RELEASES))/release) $(BENCH)
 
 sim: setup ## Simulate: SEED=42 tells one seed's story, SEEDS=20000 runs that many
 	@.ci/build -c release --product latchsim

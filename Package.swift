@@ -192,12 +192,13 @@ let package = Package(
             name: "latchsim", dependencies: ["RaftSimulation"], path: "Tests/Tools/latchsim",
             swiftSettings: strict),
         .target(
-            name: "Stage", dependencies: ["LatchNode"],
+            name: "Stage", dependencies: ["LatchNode", "PeerTransport", "RaftCore", "RaftStorage"],
             path: "Tests/Support/Stage", swiftSettings: strict),
         .executableTarget(
             name: "latchcount",
             dependencies: [
-                "Stage", "LatchService", "StatusSite", product("NIOEmbedded", "swift-nio"),
+                "Stage", "LatchService", "StatusSite", "LatchNode", "LatchMachine", "GRPCEdge",
+                "PeerTransport", "RaftCore", "ServiceSupport", product("NIOEmbedded", "swift-nio"),
             ],
             path: "Tests/Tools/Bench/latchcount", swiftSettings: strict),
         .executableTarget(

@@ -305,6 +305,7 @@ package final class LatchNode: @unchecked Sendable {
             receive(frame, from: server, at: now)
         }
         guard life.isRunning else { return }
+        guard !peers.arrivals.inputs.isEmpty else { return }
         for input in peers.arrivals.inputs.takeAll() { raft.step(input, at: now, into: &effects) }
     }
 }

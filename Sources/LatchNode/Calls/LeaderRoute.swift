@@ -9,7 +9,7 @@ struct LeaderRoute {
     /// The end of the last pause; nil if the leader has changed since then.
     private(set) var pausedUntil: Instant?
     /// Servers with a new link. Frames on the old link may be lost.
-    private var relinked: Set<ServerID> = []
+    private var relinked: [ServerID] = []
 
     func isPaused(at now: Instant) -> Bool { pausedUntil.map { $0 > now } ?? false }
 
@@ -20,10 +20,12 @@ struct LeaderRoute {
 
     mutating func leaderChanged() { pausedUntil = nil }
 
-    mutating func linkUp(to server: ServerID) { relinked.insert(server) }
+    mutating func linkUp(to server: ServerID) {
+        if !relinked.contains(server) { relinked.append(server) }
+    }
 
     /// Whether the link to the leader is new since the last question.
     mutating func takeNewLink(to leader: ServerID) -> Bool {
-        !relinked.isEmpty && relinked.remove(leader) != nil
+        relinked.firstIndex(of: leader).map { relinked.remove(at: $0) } != nil
     }
 }

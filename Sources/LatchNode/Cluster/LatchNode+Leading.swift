@@ -72,7 +72,7 @@ extension LatchNode {
         leadership.term = term
         leadership.leader = leader
         // All entries of earlier terms are applied, so log time continues from their last stamp.
-        let serves = isReadyToServe && hasAppliedInTerm
+        let serves = role == .leader && isReadyToServe && hasAppliedInTerm
         if serves, !leadership.isServing || gained {
             duties.clock.start(from: machine.logTimeMilliseconds, at: now)
             queueTurn()

@@ -310,7 +310,10 @@ extension LatchNode {
     ///
     /// Addresses are hints: what the peer said last, what the log says, what the file says.
     func connectToMembers() {
-        let isCommitted = askRaft { $0.log.configurationIndex <= $0.commitIndex }
+        let index: LogIndex = askRaft { $0.log.configurationIndex }
+        guard index != peers.linkedIndex || peers.introductions.hasNewAddresses else { return }
+        let isCommitted = index <= raft.commitIndex
+        peers.linkedIndex = isCommitted ? index : nil
         let isSame = peers.linked.map { $0 == (configuration, isCommitted) } ?? false
         guard !isSame || peers.introductions.hasNewAddresses else { return }
         let (before, now) = (

@@ -10,6 +10,8 @@ struct Peers {
     var introductions: Introductions = Introductions()
     /// The members to which the links go, and whether their configuration was committed.
     var linked: (configuration: ClusterConfiguration, isCommitted: Bool)?
+    /// The index of that configuration, if it is committed. No other can then have this index.
+    var linkedIndex: LogIndex?
     var digests: DigestLedger
     var rivalWatch: RivalWatch = RivalWatch()
 }

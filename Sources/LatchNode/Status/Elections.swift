@@ -31,16 +31,14 @@ struct Elections {
             let isKnown = all.last?.term == entry.term.rawValue && all.last?.hasBeginning == true
             let isLast = position + 1 == entries.endIndex || entries[position + 1].term > entry.term
             if isLast || !isKnown, let record = try? LogRecord(decoding: entry.payload) {
-                note(record, in: entry.term, ledBy: nil)
+                note(record, in: entry.term)
             }
         }
     }
 
-    /// Notes an applied record.
-    ///
-    /// - Parameter leader: The leader of `term`, if Raft still knows it.
-    mutating func note(_ record: LogRecord, in term: Term, ledBy leader: @autoclosure () -> UInt16?)
-    {
+    /// Notes an applied record. Returns whether the leader of its term is still unknown.
+    @discardableResult
+    mutating func note(_ record: LogRecord, in term: Term) -> Bool {
         let time = record.wallTimeMilliseconds
         if all.last?.term != term.rawValue {
             if all.count == Self.kept { all.removeFirst() }
@@ -52,8 +50,10 @@ struct Elections {
         if case .leaderElected = record.envelope.command {
             all[last].leader = record.origin
             all[last].hasBeginning = true
-        } else if all[last].leader == nil {
-            all[last].leader = leader()
         }
+        return all[last].leader == nil
     }
+
+    /// Names the leader of the newest term.
+    mutating func note(leader: UInt16?) { all[all.count - 1].leader = leader }
 }

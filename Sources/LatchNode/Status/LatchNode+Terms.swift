@@ -4,6 +4,7 @@ import Logging
 // Tells `termObserver`, and the log if `log.holders` is set, of each change of a holder.
 extension LatchNode {
     /// Reports a term of this slot that the entry at `index` began or ended.
+    @inline(never)
     func reportTerm(of name: PrimitiveName, in slot: Int, at index: UInt64) {
         if let termObserver, let change = machine.termChange(of: name, in: slot) {
             termObserver.termChanged(change)

@@ -187,6 +187,7 @@ extension LatchNode {
     }
 
     /// Lets another thread apply an entry to a copy of the machine. The entry stays the next one.
+    @inline(never)
     private func applyAside(_ entry: Entry, _ record: LogRecord) {
         committed.aside = (entry.index, nil)
         runInBackground { [weak self, machine] in

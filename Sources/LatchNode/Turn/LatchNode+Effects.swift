@@ -67,9 +67,9 @@ extension LatchNode {
         }
         deliver(outcomes, of: record, at: entry.index.rawValue)
         for latch in deleted { report(latch) }
-        committed.elections.note(
-            record, in: entry.term,
-            ledBy: entry.term == raft.currentTerm ? raft.leader?.number : nil)
+        if committed.elections.note(record, in: entry.term), entry.term == raft.currentTerm {
+            committed.elections.note(leader: raft.leader?.number)
+        }
         // A watch that has lost its right must not see the next entry.
         if case .changeRules = record.envelope.command { followRules() }
     }
@@ -94,13 +94,14 @@ extension LatchNode {
                 waitingUntil: now.advanced(byMilliseconds: settings.requestTimeoutMilliseconds))
         }
         var isWatched: Bool = !watchers.isEmpty
-        for outcome in outcomes {
-            if isWatched { tellWatchers(outcome) }
-            switch outcome {
+        // A loop over the outcomes themselves would copy each.
+        for position in outcomes.indices {
+            if isWatched { tellWatchers(outcomes[position]) }
+            switch outcomes[position] {
             case .answer(let answer):
                 if isOwn { answerOwnCall(of: record, with: answer, at: index) }
             case .earlyAnswer, .streamTaken, .sessionEnded:
-                answerSession(outcome, of: record, at: index)
+                answerSession(outcomes[position], of: record, at: index)
                 // An answer may have added a watcher.
                 isWatched = true
             case .changed(let name):

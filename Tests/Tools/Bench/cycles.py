@@ -48,14 +48,14 @@ class Shape:
 
 
 SHAPES = {
-    "single": Shape("1 client", 1, "own", 1.5, stock_goal=1, is_paced=True),
+    "single": Shape("1 client", 1, "own", 2, stock_goal=1, is_paced=True),
     "own": Shape("256 clients, each its own latch", 256, "own", stock_goal=2),
     "new": Shape("256 clients, new names", 256, "new"),
-    "10": Shape("one latch, 10 contenders", 10, "one", 3, stock_goal=2, is_paced=True),
+    "10": Shape("one latch, 10 contenders", 10, "one", 3.5, stock_goal=2, is_paced=True),
     "1000": Shape("one latch, 1,000 contenders", 1000, "one", stock_goal=2),
     "10000": Shape("one latch, 10,000 contenders", 10_000, "one"),
     "shared": Shape("256 clients on 12 connections, each its own latch", 256, "own", 3, 12, is_paced=True),
-    "shared-new": Shape("256 clients on 12 connections, new names", 256, "new", 3, 12),
+    "shared-new": Shape("256 clients on 12 connections, new names", 256, "new", 3.5, 12),
     "shared-1000": Shape("one latch, 1,000 contenders on 12 connections", 1000, "one", 3, 12),
     "slots": Shape("10 contenders for the last of 1,000 slots", 10, "one", slots=1000),
     "watched": Shape("one latch, 10 contenders, 10,000 other watches", 10, "one", watches=10_000),
@@ -89,16 +89,18 @@ class Sample:
             result.get("p50_ms"), result.get("p99_ms") if cycles >= 100 else None)
 
 
-def mean(kind: str, samples: Sequence[Sample]) -> float | None:
+def median(kind: str, samples: Sequence[Sample]) -> float | None:
     values = [getattr(sample, kind) for sample in samples]
-    return statistics.fmean(values) if values and None not in values else None
+    return statistics.median(values) if values and None not in values else None
 
 
 def rate_cell(samples: Sequence[Sample]) -> str:
-    """The rate, with the median and the 99th percentile of an acquisition."""
-    times = [mean(kind, samples) for kind in ("median", "p99")]
+    """The rate and its range, with the median and the 99th percentile of an acquisition."""
+    times = [median(kind, samples) for kind in ("median", "p99")]
     waits = "/".join(figure(one, 1 if one and one < 10 else 0) for one in times)
-    return figure(mean("rate", samples)) + (f" ({waits})" if times[0] else "")
+    rates = sorted(one.rate for one in samples)
+    spread = f" [{figure(rates[0])}–{figure(rates[-1])}]" if len(rates) > 1 else ""
+    return figure(median("rate", samples)) + spread + (f" ({waits})" if times[0] else "")
 
 
 class Results:
@@ -109,11 +111,11 @@ class Results:
         # By shape, system and share.
         self.paced: dict[tuple[str, str, str], list[Sample]] = {}
 
-    def mean(self, kind: str, shape: str, system: str) -> float | None:
-        return mean(kind, self.samples.get((shape, system), []))
+    def median(self, kind: str, shape: str, system: str) -> float | None:
+        return median(kind, self.samples.get((shape, system), []))
 
     def rate(self, shape: str, system: str) -> float | None:
-        return self.mean("rate", shape, system)
+        return self.median("rate", shape, system)
 
     def lead(self, shape: str) -> float | None:
         """The ratio of latchd's rate to that of the best peer."""
@@ -125,10 +127,9 @@ def takes_part(system: str, shape: Shape) -> bool:
         return system == "acquire"
     if shape.watches:
         return system in ("stock", "etcd")
-    # The released version refuses contender 1,025, and so does a latch of etcd's clients. The recipes of the peers read
-    # the whole queue at each hand-off.
+    # A latch of etcd's clients refuses contender 1,025. The recipes of the peers read the whole queue at each hand-off.
     if shape.clients > 1024:
-        return system not in (*PEERS, "released", "stock")
+        return system not in (*PEERS, "stock")
     # The library chooses its connections itself.
     return system != "swift" or shape.connections is None
 
@@ -137,6 +138,9 @@ def sample(
     run: Run, system: str, cluster: Servers, shape: Shape, first: int, seconds: float, rate: float = 0,
 ) -> Sample:
     endpoints, warm_up = cluster.endpoints_from_leader(first), min(1, run.seconds / 2)
+    if system == "acquire":
+        # Our libraries do the same.
+        endpoints = cluster.addresses[cluster.await_leader()]
     if system == "swift":
         command = [
             os.path.join(run.bin, "latchbench"), endpoints, str(shape.clients), shape.names, str(warm_up), str(seconds)]
@@ -183,19 +187,19 @@ def measure_shape(run: Run, name: str, clusters: dict[str, Servers], results: Re
             progress(
                 f"{shape.title}, {SYSTEMS[system]}: {rate_cell([one])} cycles/s; µs a cycle: "
                 f"servers {figure(one.servers)}, load {figure(one.load)}")
-    if "limit" in run.systems and takes_part("limit", shape):
-        results.samples[name, "limit"] = [limit_of(shape, run.seconds)]
+        if "limit" in run.systems and takes_part("limit", shape):
+            results.samples.setdefault((name, "limit"), []).append(limit_of(shape, min(run.seconds, 2)))
 
 
 def measure_paced(run: Run, name: str, clusters: dict[str, Servers], results: Results) -> None:
-    """Few cycles end at a low rate, so one round gets the time of all."""
+    """Few cycles end at a low rate, so one round gets the time of all, up to 6 s."""
     shape = SHAPES[name]
     for title, share in SHARES.items():
         for system in run.chosen("acquire", *PEERS):
             if not (capacity := results.rate(name, system)):
                 continue
             try:
-                one = sample(run, system, clusters[system], shape, 0, run.rounds * run.seconds, share * capacity)
+                one = sample(run, system, clusters[system], shape, 0, min(run.rounds * run.seconds, 6), share * capacity)
             except Failure as failure:
                 run.fault(f"{shape.title}, {SYSTEMS[system]} at {title}: {failure}")
                 continue
@@ -219,7 +223,7 @@ def measure(run: Run) -> None:
                 measure_paced(run, name, clusters, results)
     report(run, results)
     for name in run.shapes:
-        for system in ("acquire", "join"):
+        for system in ("acquire", "spread"):
             what = f"{SHAPES[name].title}, {SYSTEMS[system]}"
             run.compare(what, results.rate(name, system), results.rate(name, "released"))
 
@@ -238,7 +242,7 @@ def goal_rows(name: str, results: Results) -> list[list[str]]:
     if name == "10":
         add("rate to the limit", ratio(results.rate(name, "acquire"), results.rate(name, "limit")), LIMIT_GOAL)
     if system := {"10000": "acquire", "slots": "acquire", "1000": "stock", "watched": "stock"}.get(name):
-        growth = ratio(results.mean("servers", name, system), results.mean("servers", "10", system))
+        growth = ratio(results.median("servers", name, system), results.median("servers", "10", system))
         add(f"CPU time to that with 10 contenders ({SYSTEMS[system]})", growth, most=LONG_QUEUE_GOAL)
     return rows
 
@@ -260,7 +264,7 @@ def report(run: Run, results: Results) -> None:
     table("Cycles a second with etcd's own client " + WAITS, ["Shape", "latchd", "etcd", "to etcd"], [
         [*cells(name, ["stock", "etcd"]), figure(ratio(results.rate(name, "stock"), results.rate(name, "etcd")), 2)]
         for name in run.shapes if results.rate(name, "stock")])
-    ways, compared = run.chosen("acquire", "swift", "join", "released"), run.chosen("acquire", "join")
+    ways, compared = run.chosen("acquire", "spread", "swift", "join", "released"), run.chosen("acquire", "spread")
     if ways != run.chosen("acquire"):
         head = titles(ways) + [f"{SYSTEMS[system]} to {RELEASED}" for system in compared]
         table("Cycles a second by each way into latchd " + WAITS, head, [
@@ -270,8 +274,8 @@ def report(run: Run, results: Results) -> None:
     served = [system for system in run.chosen(*SYSTEMS) if system != "limit"]
     table("CPU time a cycle in µs: all three servers (the load program)", titles(served), [
         [SHAPES[name].title] + [
-            f"{figure(cpu)} ({figure(results.mean('load', name, system))})"
-            if (cpu := results.mean("servers", name, system)) else "–" for system in served]
+            f"{figure(cpu)} ({figure(results.median('load', name, system))})"
+            if (cpu := results.median("servers", name, system)) else "–" for system in served]
         for name in run.shapes if served])
     table("Goals", ["Shape", "Measure", "value", "goal", "met"], [
         row for name in run.shapes for row in goal_rows(name, results)])

@@ -3,7 +3,7 @@
 from contextlib import ExitStack
 from dataclasses import replace
 
-from cycles import SHAPES, WAITS, Sample, mean, rate_cell, sample
+from cycles import SHAPES, WAITS, Sample, median, rate_cell, sample
 from run import Run, figure, progress, ratio, table, verdict
 
 # The least ratio to etcd's rate, by shape.
@@ -12,9 +12,9 @@ TITLES = {"go": "Go package", "etcd": "etcd"}
 
 
 def row(name: str, ours: list[Sample], theirs: list[Sample]) -> list[str]:
-    lead, goal = ratio(mean("rate", ours), mean("rate", theirs)), GOALS[name]
+    lead, goal = ratio(median("rate", ours), median("rate", theirs)), GOALS[name]
     return [
-        SHAPES[name].title, *(f"{rate_cell(one)}; {figure(mean('load', one))}" for one in (ours, theirs)), figure(lead, 2),
+        SHAPES[name].title, *(f"{rate_cell(one)}; {figure(median('load', one))}" for one in (ours, theirs)), figure(lead, 2),
         f"≥ {goal}" if goal else "–", verdict(lead >= goal if lead and goal else None)]
 
 

@@ -166,8 +166,8 @@ def await_participants(cluster: Latchd, count: int) -> None:
 def held(run: Run) -> None:
     rows = []
     first: tuple[float, float] | None = None
-    for count in run.latches:
-        with run.latchd("acquire") as cluster:
+    for system, count in ((one, count) for one in ("acquire", *run.chosen("released")) for count in run.latches):
+        with run.latchd(system) as cluster:
             with running(run.lockload("hold", "acquire", cluster.endpoints_from_leader(), clients=count)) as load:
                 load.read()
                 seconds = load.read()["seconds"]
@@ -178,7 +178,7 @@ def held(run: Run) -> None:
             await_participants(cluster, max(0, count - LATCHES_PER_LEASE))
         first = first or (seconds, max(now))
         rows.append([
-            figure(count), figure(seconds, 1), " / ".join(map(figure, now)), " / ".join(map(figure, peak)),
+            f"{count:,} ({SYSTEMS[system]})", figure(seconds, 1), " / ".join(map(figure, now)), " / ".join(map(figure, peak)),
             f"{seconds / first[0]:.1f}, {max(now) / first[1]:.1f}", figure(revoke)])
     table("Latches that one client holds", [
         "Latches", "seconds to acquire", "MB of each node", "peak", "time, memory to the first row",

@@ -4,7 +4,7 @@ import os
 from collections import defaultdict
 from contextlib import ExitStack
 
-from cycles import WAITS, Sample, mean, rate_cell
+from cycles import WAITS, Sample, median, rate_cell
 from harness import Failure, Servers
 from harness.servers import cpu_seconds
 from run import HERE, Run, figure, progress, python_with, ratio, running, table, verdict
@@ -57,10 +57,10 @@ def measure(run: Run) -> None:
                     progress(f"Python, {shape}, {title}: {rate_cell([found])} cycles/s; µs a cycle: {figure(found.load)}")
 
     def row(shape: str) -> list[str]:
-        own, peers = ([rate for one in some if (rate := mean("rate", samples[shape, one]))] for some in (OWN, PEERS))
+        own, peers = ([rate for one in some if (rate := median("rate", samples[shape, one]))] for some in (OWN, PEERS))
         lead = ratio(min(own, default=None), max(peers, default=None))
         rounds = [samples[shape, one] for one in pythons]
-        cells = [f"{rate_cell(one)}; {figure(mean('load', one))}" if one else "–" for one in rounds]
+        cells = [f"{rate_cell(one)}; {figure(median('load', one))}" if one else "–" for one in rounds]
         return [shape, *cells, figure(lead, 2), "≥ 2", verdict(lead >= 2 if lead else None)]
 
     head = ["Shape", *(LIBRARIES[one][0] for one in pythons), "the slower way to the best peer", "goal", "met"]

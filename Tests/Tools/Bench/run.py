@@ -14,14 +14,14 @@ from typing import Any
 from harness import Etcd, Failure, Latchd, Servers, ZooKeeper
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-RELEASED = "f88f290"
+RELEASED = "0.3"
 # The titles of the systems, by their names in --systems.
 SYSTEMS = {
-    "acquire": "latchd", "etcd": "etcd", "zookeeper": "ZooKeeper",
+    "acquire": "latchd", "etcd": "etcd", "zookeeper": "ZooKeeper", "spread": "latchd, all nodes",
     "stock": "latchd, etcd's client", "swift": "Swift library", "join": "Join", "released": RELEASED, "limit": "limit",
 }
 # These systems get the calls of another one.
-CALLS = {"released": "join", "stock": "etcd"}
+CALLS = {"released": "acquire", "spread": "acquire", "stock": "etcd"}
 # The run fails below this share of the released version's rate. The rest is left to noise.
 LEAST_SHARE = 0.75
 
