@@ -471,3 +471,18 @@ func TestTwinsDifferAndRestartsDoNot(t *testing.T) {
 		t.Error("a twin must differ from a restart")
 	}
 }
+
+func TestClientBeginsAtLeader(t *testing.T) {
+	follower, _, ctx := start(t)
+	leader := newFake(t)
+	members := []*pb.MemberStatus{{Id: 1, ClientAddress: follower.address}, {Id: 2, ClientAddress: leader.address}}
+	leader.set(func() { leader.role, leader.members = pb.Role_ROLE_LEADER, members })
+	// Only a ready node vouches for silent members, so the survey waits for the leader.
+	follower.set(func() { follower.members, follower.isBehind = members, true })
+	for i := 0; i < 8; i++ {
+		take(ctx, t, open(t, Config{Endpoints: follower.address + "," + leader.address}), "a")
+	}
+	if len(leader.acquired) != 8 {
+		t.Fatalf("the leader got %d of 8 calls", len(leader.acquired))
+	}
+}

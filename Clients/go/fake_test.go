@@ -61,6 +61,9 @@ type fake struct {
 	ids      uint64
 	askedAt  time.Time
 	isLevel1 bool
+	isBehind bool
+	role     pb.Role
+	members  []*pb.MemberStatus
 	acquire  func(*pb.AcquireRequest, pb.LatchService_AcquireServer) error
 	// inMode answers AcquireInMode. Without it the fake is an old node.
 	inMode  func(*pb.AcquireRequest, pb.LatchService_AcquireServer) error
@@ -158,7 +161,7 @@ func (f *fake) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, e
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return &pb.StatusResponse{
-		Cluster: f.name, Node: &pb.NodeStatus{Id: 1, Ready: true},
+		Cluster: f.name, Node: &pb.NodeStatus{Id: 1, Ready: !f.isBehind, Role: f.role}, Members: f.members,
 		Identity: &pb.Identity{Life: f.life, Disks: map[uint64]uint64{1: f.life}},
 	}, nil
 }

@@ -18,7 +18,8 @@ package struct PrimitiveName: Hashable, Comparable, Sendable, CustomStringConver
     }
 
     package func hash(into hasher: inout Hasher) {
-        namespace.hashBytes(into: &hasher)
+        hasher.combine(namespace.utf8.count)
+        namespace.withBytes { hasher.combine(bytes: $0) }
         name.withBytes { hasher.combine(bytes: $0) }
     }
 

@@ -1,11 +1,12 @@
 import ClusterHarness
 import Foundation
 import LatchAPI
-import LatchClient
 import LocalMachine
 import SeededRandom
 import Synchronization
 import Testing
+
+@testable import LatchClient
 
 @Suite("The Swift library with leases", .waiting)
 struct LeaseLibraryTests {
@@ -130,10 +131,15 @@ struct LeaseLibraryTests {
             let kept = try await client.hold("kept", ttl: Self.long)
             let grant = try await #require(client.hold("dropped", ttl: Self.long).grant)
             let next = try await other.hold("dropped", ttl: Self.long)
-            for _ in 0..<3 {
-                try await #expect(other.latch("dropped").fencingToken == grant.fencingToken)
-                try await time.renew(kept)
+            let deadline = grant.deadline
+            for _ in 0..<2 { try await time.renew(kept) }
+            time.pass(deadline - time.now)
+            let isKept = kept.participation.lease.change { rules, now in
+                rules.advance(to: now)
+                return rules.members.count == 2 && rules.due.isEmpty
             }
+            #expect(isKept && next.grant == nil && !grant.isValid)
+            time.pass(Self.long / 100)
             try await until("the next holder") { next.grant != nil }
             #expect(!grant.isValid && kept.grant != nil)
             try await #expect(client.history("dropped").terms.first?.ended?.cause == .closed)
@@ -162,7 +168,7 @@ struct LeaseLibraryTests {
             _ = try await cluster.access("allow", "payments", "hold", "lost")
             time.pass(Self.long / 10)
             try await until("it holds for sure") {
-                time.pass(.seconds(5))
+                time.pass(.seconds(15))
                 return lost.state == .holding(grant)
             }
             try await withdraw()

@@ -148,9 +148,9 @@ struct ParticipationTests {
             // Only the timer of the lease moves these states.
             var states = hold.states.makeAsyncIterator()
             await #expect(states.next() == .holding(grant))
-            time.pass(long * 3 / 5)
+            try await time.awaitTimer(at: hold.participation.lifetime.confirmedAt + long * 3 / 5)
             await #expect(states.next() == .jeopardy(grant))
-            time.pass(grant.deadline - time.now - .milliseconds(250))
+            try await time.awaitTimer(at: grant.deadline - .milliseconds(250))
             await #expect(states.next() == .lost(.deadlinePassed))
             #expect(node.seen.closes == 0)
             try await hold.leave()

@@ -104,6 +104,11 @@ final class Acquisition: Sendable {
     func join(_ rules: inout LeaseRules, at now: ContinuousClock.Instant) -> UInt64 {
         state.withLock { state in
             state.requestID = rules.join(request, after: state.member.report.unseen, at: now)
+            if lease.session != nil {
+                rules.update(state.requestID, at: now) {
+                    $0.report.sessionID = lease.id; return []
+                }
+            }
             return state.requestID
         }
     }
@@ -136,8 +141,8 @@ final class Acquisition: Sendable {
     // MARK: Taking part
 
     /// Takes the place and keeps it, until the participation is over or the task is cancelled.
-    /// If the caller does not leave after that, the latch is free after the TTL. A failure is in
-    /// ``report``.
+    /// If the caller does not leave after that, the latch is free after the TTL. A failed Acquire
+    /// is in ``report``, and a failed Join throws.
     func run() async throws {
         defer { abandon() }
         // The user of a hold ends a Join itself, after it has asked for the name of the holder.
@@ -166,11 +171,16 @@ final class Acquisition: Sendable {
 
     /// Repeats the Acquire until a node reports a place, and reads that stream to its end.
     private func takePlace() async throws {
+        if let session = lease.session {
+            do { return try await session.join(self) } catch {
+                lease.close()
+                throw error
+            }
+        }
         var plan = calls.plan
         // Only the keep-alives notice a frozen node soon, and they move the streams of their node.
         plan.wanted = lease.keeper.endpoint
         do {
-            if let session = lease.session { return try await session.join(self) }
             try await calls.perform(plan) { attempt in
                 do {
                     try await self.acquire(in: attempt)
@@ -288,7 +298,14 @@ final class Acquisition: Sendable {
 
     /// Takes no more renewals. A grant ends at its present deadline, and the latch passes on later.
     func abandon() {
-        if lease.session != nil { lease.keeper.remove(lease) }
+        if lease.session != nil {
+            // Only its owner closes a session, so a waiter stays as it is.
+            guard current.held != nil else {
+                lease.close()
+                return watchers.ring()
+            }
+            lease.keeper.remove(lease)
+        }
         lease.change { $0.abandon(requestID, at: $1) }
     }
 

@@ -66,7 +66,7 @@ final class JoinedSession: Sendable {
         receive(response, to: ask, member.lease)
         let following = LibraryThread.releases.start { await self.follow(member, ask) }
         LibraryThread.releases.start {
-            await member.watchers.wait { member.end != nil }
+            await member.watchers.wait { member.end != nil || member.lease.isClosed }
             // The node ends the stream with the session.
             if member.end == .resigned { await following.wait(atMost: DirectCall.grace) }
             following.cancel()
@@ -119,7 +119,7 @@ final class JoinedSession: Sendable {
         guard !response.heartbeat, let place = ParticipantTracker.Place(response) else { return }
         lease.change {
             $0.receive(
-                .place(place), index: response.index, to: ask, sessionID: wire.id,
+                .place(place), index: response.index, to: ask,
                 holder: response.state == .queued ? response.holder : nil, at: $1)
         }
     }

@@ -64,8 +64,21 @@ package final class ClientTime: TimeSource {
 
     /// Lets a third of the TTL pass, and waits for the renewal of `hold`.
     package func renew(_ hold: LatchHold) async throws {
-        let before = hold.deadline
+        let (before, began) = (hold.deadline, ContinuousClock.now)
         pass(hold.ttl / 3)
-        try await until("a renewal") { hold.deadline > before }
+        try await until("a renewal") {
+            // The repetition of a failed renewal needs time too.
+            if hold.deadline == before, .now > began + .seconds(2) { pass(.seconds(1)) }
+            return hold.deadline > before
+        }
+    }
+
+    /// Goes to `moment`. Fails unless a timer is set for exactly that moment a second before.
+    package func awaitTimer(at moment: ContinuousClock.Instant) async throws {
+        pass(moment - now - .seconds(1))
+        try await until("the timer") {
+            state.withLock { $0.timers.contains { $0.moment == moment } }
+        }
+        pass(.seconds(1))
     }
 }

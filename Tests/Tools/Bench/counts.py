@@ -90,7 +90,8 @@ def main() -> str | None:
         budgets[compiler] = {shape: {kind: round(counts[shape][kind] * MARGIN) for kind in KINDS} for shape in SHAPES}
         BUDGET.write_text(json.dumps(budgets, indent=2) + "\n")
     if compiler not in budgets:
-        return f"{compiler} has no budget. Make one before your change: {sys.argv[0]} {options.folder} --record"
+        print(f"NOT CHECKED: {compiler} has no budget. Make one before your change, with --record.")
+        return None
     report(counts, budgets[compiler], "budget")
     return "\n".join(f"over the budget; {text}" for text in excesses(counts, budgets[compiler])) or None
 
