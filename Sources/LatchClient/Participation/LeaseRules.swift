@@ -297,7 +297,7 @@ package struct LeaseRules: Sendable {
         var listed: [UInt64: Drain] = [:]
         for (requestID, drain) in news.drains { listed[firstID(of: requestID)] = drain }
         for requestID in asked.members + Array(listed.keys) {
-            guard members[requestID]?.release == nil else { continue }
+            guard let member = members[requestID], member.release == nil else { continue }
             members[requestID]?.tracker.noteRunning(listed[requestID], at: now)
             notices.append(Notice(requestID: requestID, changes: [], withdrawal: nil, last: nil))
         }
