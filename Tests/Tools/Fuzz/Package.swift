@@ -113,7 +113,9 @@ let package = Package(
             dependencies: ["Files", "GRPCEdge", "Sockets", product("Yams", "Yams"), logging],
             sources: ["Configuration", "LogFormat.swift"],
             swiftSettings: watched),
-        .target(name: "Stage", dependencies: ["LatchNode"], swiftSettings: watched),
+        .target(
+            name: "Stage", dependencies: ["LatchNode", "PeerTransport", "RaftCore", "RaftStorage"],
+            swiftSettings: watched),
         .target(
             name: "FuzzEntries",
             dependencies: [
