@@ -9,8 +9,8 @@ let strict: [SwiftSetting] = [
     .enableUpcomingFeature("InternalImportsByDefault"),
 ]
 
-func product(_ name: String, _ package: String) -> Target.Dependency {
-    .product(name: name, package: package)
+func product(_ name: String, _ package: String, trait: String? = nil) -> Target.Dependency {
+    .product(name: name, package: package, condition: trait.flatMap { .when(traits: [$0]) })
 }
 
 let nioCore = product("NIOCore", "swift-nio")
@@ -25,6 +25,7 @@ let persistentMaps = product("HashTreeCollections", "swift-collections")
 let arguments = product("ArgumentParser", "swift-argument-parser")
 let grpcCore = product("GRPCCore", "grpc-swift-2")
 let grpcProtobuf = product("GRPCProtobuf", "grpc-swift-protobuf")
+let metrics = product("CoreMetrics", "swift-metrics", trait: "Metrics")
 
 let package = Package(
     name: "latchd",
@@ -33,6 +34,11 @@ let package = Package(
         .executable(name: "latchd", targets: ["latchd"]),
         .executable(name: "latchctl", targets: ["latchctl"]),
         .library(name: "LatchClient", targets: ["LatchClient"]),
+        .library(name: "LatchTesting", targets: ["LatchTesting"]),
+    ],
+    traits: [
+        .trait(name: "Metrics", description: "LatchClient reports to swift-metrics."),
+        .default(enabledTraits: []),
     ],
     dependencies: [
         .package(url: "https://github.com/apple/swift-nio.git", from: "2.101.2"),
@@ -46,59 +52,65 @@ let package = Package(
             url: "https://github.com/swift-server/swift-service-lifecycle.git", from: "2.13.0"),
         .package(url: "https://github.com/grpc/grpc-swift-2.git", from: "2.4.3"),
         .package(url: "https://github.com/grpc/grpc-swift-protobuf.git", from: "2.4.1"),
+        .package(url: "https://github.com/apple/swift-metrics.git", from: "2.13.0"),
     ],
     targets: [
         // The pure middle: no I/O, no clock, no randomness of its own.
-        .target(name: "BinaryCoding", swiftSettings: strict),
-        .target(name: "PlainText", swiftSettings: strict),
-        .target(name: "RaftCore", dependencies: ["BinaryCoding"], swiftSettings: strict),
+        .target(name: "LatchCoding", swiftSettings: strict),
+        .target(name: "LatchText", swiftSettings: strict),
+        .target(name: "RaftCore", dependencies: ["LatchCoding"], swiftSettings: strict),
         .target(
-            name: "LatchMachine", dependencies: ["BinaryCoding", deque, persistentMaps],
+            name: "LatchMachine",
+            dependencies: ["LatchCoding", "LatchText", deque, persistentMaps],
             swiftSettings: strict),
 
         // Addresses, names, listeners and TLS, for servers and clients.
         .systemLibrary(
-            name: "COpenSSL", pkgConfig: "openssl",
+            name: "CLatchOpenSSL", pkgConfig: "openssl",
             providers: [.apt(["libssl-dev"]), .brew(["openssl@3"])]),
         .target(
-            name: "Sockets", dependencies: ["Files", "COpenSSL", "PlainText", nioCore, nioPosix],
+            name: "Sockets",
+            dependencies: ["LatchFiles", "CLatchOpenSSL", "LatchText", nioCore, nioPosix],
             swiftSettings: strict),
 
         // Small parts that several targets share.
-        .target(name: "Files", dependencies: ["PlainText"], swiftSettings: strict),
-        .target(name: "Meters", dependencies: [nioCore], swiftSettings: strict),
+        .target(name: "LatchFiles", dependencies: ["LatchText"], swiftSettings: strict),
+        .target(name: "LatchMeters", dependencies: [nioCore], swiftSettings: strict),
         .target(
-            name: "CertificateAuthority", dependencies: ["COpenSSL", "Sockets"],
+            name: "LatchCertificates", dependencies: ["CLatchOpenSSL", "Sockets"],
             swiftSettings: strict),
         .target(
-            name: "ConsoleOutput", dependencies: ["Files", "PlainText"], swiftSettings: strict),
+            name: "LatchConsole", dependencies: ["LatchFiles", "LatchText"], swiftSettings: strict),
 
         // The three I/O modules. They do not know each other.
         .systemLibrary(
-            name: "CSQLite", pkgConfig: "sqlite3",
+            name: "CLatchSQLite", pkgConfig: "sqlite3",
             providers: [.apt(["libsqlite3-dev"]), .brew(["sqlite"])]),
         .target(
             name: "RaftStorage",
-            dependencies: ["BinaryCoding", "RaftCore", "CSQLite", "PlainText"],
+            dependencies: ["LatchCoding", "RaftCore", "CLatchSQLite", "LatchText"],
             swiftSettings: strict),
         .target(
             name: "PeerTransport",
-            dependencies: ["Meters", "BinaryCoding", "RaftCore", "Sockets", nioCore, nioPosix],
+            dependencies: ["LatchMeters", "LatchCoding", "RaftCore", "Sockets", nioCore, nioPosix],
             swiftSettings: strict),
         .systemLibrary(
-            name: "CNGHTTP2", pkgConfig: "libnghttp2",
+            name: "CLatchNGHTTP2", pkgConfig: "libnghttp2",
             providers: [.apt(["libnghttp2-dev"]), .brew(["nghttp2"])]),
-        .systemLibrary(name: "CZlib", providers: [.apt(["zlib1g-dev"])]),
+        .systemLibrary(name: "CLatchZlib", providers: [.apt(["zlib1g-dev"])]),
         .target(
             name: "GRPCEdge",
-            dependencies: ["Meters", "CNGHTTP2", "CZlib", "Sockets", nioCore, nioPosix, nioHTTP1],
+            dependencies: [
+                "LatchMeters", "CLatchNGHTTP2", "CLatchZlib", "Sockets", nioCore, nioPosix,
+                nioHTTP1,
+            ],
             swiftSettings: strict),
 
         // The node and its client-facing side.
         .target(
             name: "LatchNode",
             dependencies: [
-                "Meters", "BinaryCoding", "RaftCore", "LatchMachine", "RaftStorage",
+                "LatchMeters", "LatchCoding", "RaftCore", "LatchMachine", "RaftStorage",
                 "PeerTransport", "Sockets", nioCore, nioPosix, logging, deque, heap,
             ],
             swiftSettings: strict),
@@ -106,27 +118,29 @@ let package = Package(
             name: "LatchAPI", dependencies: [protobuf], exclude: ["Protos"], swiftSettings: strict),
         .target(name: "AtomixAPI", dependencies: [protobuf], swiftSettings: strict),
         .target(
-            name: "ServiceSupport",
+            name: "LatchServiceSupport",
             dependencies: ["LatchNode", "LatchMachine", "GRPCEdge", nioCore, protobuf],
             swiftSettings: strict),
         .target(
             name: "LatchService",
             dependencies: [
                 "AtomixAPI", "LatchAPI", "LatchNode", "LatchMachine", "RaftCore", "GRPCEdge",
-                "ServiceSupport", "Sockets", nioCore, protobuf,
+                "LatchServiceSupport", "Sockets", nioCore, protobuf,
             ],
             swiftSettings: strict),
         .target(
             name: "EtcdService",
             dependencies: [
-                "LatchNode", "LatchMachine", "RaftCore", "GRPCEdge", "ServiceSupport", "Sockets",
+                "LatchNode", "LatchMachine", "RaftCore", "GRPCEdge", "LatchServiceSupport",
+                "Sockets",
                 nioCore, protobuf,
             ],
             swiftSettings: strict),
         .target(
             name: "StatusSite",
             dependencies: [
-                "Meters", "LatchNode", "GRPCEdge", "LatchMachine", "RaftCore", "Sockets", nioCore,
+                "LatchMeters", "LatchNode", "GRPCEdge", "LatchMachine", "RaftCore", "Sockets",
+                nioCore,
                 nioPosix, nioHTTP1,
             ],
             resources: [
@@ -145,27 +159,31 @@ let package = Package(
             dependencies: [
                 "LatchAPI", "Sockets", grpcCore, grpcProtobuf, protobuf, nioCore, nioPosix,
                 nioHTTP2, logging, heap, product("ServiceLifecycle", "swift-service-lifecycle"),
+                metrics,
             ],
             swiftSettings: strict),
-        .target(name: "CProgram"),
-        .systemLibrary(name: "CProcess"),
+        .target(
+            name: "LatchTesting", dependencies: ["LatchClient", "LatchText", nioCore, nioPosix],
+            swiftSettings: strict),
+        .target(name: "CLatchProgram"),
+        .systemLibrary(name: "CLatchProcess"),
         .target(
             name: "CommandGuard",
-            dependencies: ["ConsoleOutput", "Files", "LatchClient", "CProcess"],
+            dependencies: ["LatchConsole", "LatchFiles", "LatchClient", "CLatchProcess"],
             swiftSettings: strict),
         .executableTarget(
             name: "latchctl",
             dependencies: [
-                "LatchClient", "CommandGuard", "CertificateAuthority", "ConsoleOutput", "Files",
-                "CProgram", arguments, nioCore, nioPosix, nioHTTP1,
+                "LatchClient", "CommandGuard", "LatchCertificates", "LatchConsole", "LatchFiles",
+                "CLatchProgram", arguments, nioCore, nioPosix, nioHTTP1,
             ],
             swiftSettings: strict),
         .executableTarget(
             name: "latchd",
             dependencies: [
                 "RaftCore", "RaftStorage", "PeerTransport", "LatchMachine", "LatchNode",
-                "LatchService", "EtcdService", "GRPCEdge", "StatusSite", "Sockets", "Files",
-                "CProgram", arguments, logging, nioCore, nioPosix, product("Yams", "Yams"),
+                "LatchService", "EtcdService", "GRPCEdge", "StatusSite", "Sockets", "LatchFiles",
+                "CLatchProgram", arguments, logging, nioCore, nioPosix, product("Yams", "Yams"),
                 product("ServiceLifecycle", "swift-service-lifecycle"),
                 product("UnixSignals", "swift-service-lifecycle"),
             ],
@@ -179,12 +197,12 @@ let package = Package(
             name: "HistoryChecker", path: "Tests/Support/HistoryChecker", swiftSettings: strict),
         .target(
             name: "MachineModel",
-            dependencies: ["BinaryCoding", "RaftCore", "LatchMachine", "LatchNode"],
+            dependencies: ["LatchCoding", "RaftCore", "LatchMachine", "LatchNode"],
             path: "Tests/Support/MachineModel", swiftSettings: strict),
         .target(
             name: "RaftSimulation",
             dependencies: [
-                "MachineModel", "HistoryChecker", "BinaryCoding", "RaftCore", "LatchMachine",
+                "MachineModel", "HistoryChecker", "LatchCoding", "RaftCore", "LatchMachine",
                 "LatchNode", "RaftStorage", "PeerTransport", "Sockets", nioCore, logging,
             ],
             path: "Tests/Support/RaftSimulation", swiftSettings: strict),
@@ -198,7 +216,8 @@ let package = Package(
             name: "latchcount",
             dependencies: [
                 "Stage", "LatchService", "StatusSite", "LatchNode", "LatchMachine", "GRPCEdge",
-                "PeerTransport", "RaftCore", "ServiceSupport", product("NIOEmbedded", "swift-nio"),
+                "PeerTransport", "RaftCore", "LatchServiceSupport",
+                product("NIOEmbedded", "swift-nio"),
             ],
             path: "Tests/Tools/Bench/latchcount", swiftSettings: strict),
         .executableTarget(
@@ -209,10 +228,10 @@ let package = Package(
             path: "Tests/Tools/Workers/latchworker", swiftSettings: strict),
         .target(
             name: "FaultyDisk",
-            dependencies: ["RaftCore", "RaftStorage", "CSQLite"],
+            dependencies: ["RaftCore", "RaftStorage", "CLatchSQLite"],
             path: "Tests/Support/FaultyDisk", swiftSettings: strict),
         .target(
-            name: "LocalMachine", dependencies: ["CertificateAuthority", "Sockets"],
+            name: "LocalMachine", dependencies: ["LatchCertificates", "Sockets"],
             path: "Tests/Support/LocalMachine",
             swiftSettings: strict),
         .target(
@@ -240,24 +259,24 @@ let package = Package(
             ],
             path: "Tests/Support/ReleasedAPI", packageAccess: false),
         .testTarget(
-            name: "BinaryCodingTests", dependencies: ["BinaryCoding"], swiftSettings: strict),
+            name: "BinaryCodingTests", dependencies: ["LatchCoding"], swiftSettings: strict),
         .testTarget(
-            name: "PlainTextTests", dependencies: ["PlainText", "SeededRandom"],
+            name: "PlainTextTests", dependencies: ["LatchText", "SeededRandom"],
             swiftSettings: strict),
         .testTarget(
             name: "RaftCoreTests",
-            dependencies: ["RaftCore", "BinaryCoding", "RaftSimulation", "SeededRandom"],
+            dependencies: ["RaftCore", "LatchCoding", "RaftSimulation", "SeededRandom"],
             exclude: ["Scenarios"],
             swiftSettings: strict),
         .testTarget(
             name: "LatchMachineTests",
-            dependencies: ["LatchMachine", "BinaryCoding", "MachineModel", "SeededRandom"],
+            dependencies: ["LatchMachine", "LatchCoding", "MachineModel", "SeededRandom"],
             exclude: ["Scenarios"],
             swiftSettings: strict),
         .testTarget(
             name: "RaftStorageTests",
             dependencies: [
-                "RaftStorage", "RaftCore", "FaultyDisk", "SeededRandom", "CSQLite",
+                "RaftStorage", "RaftCore", "FaultyDisk", "SeededRandom", "CLatchSQLite",
             ],
             swiftSettings: strict),
         .testTarget(
@@ -270,28 +289,30 @@ let package = Package(
         .testTarget(
             name: "SocketsTests",
             dependencies: [
-                "Files", "CertificateAuthority", "Sockets", "COpenSSL", "LocalMachine", nioCore,
+                "LatchFiles", "LatchCertificates", "Sockets", "CLatchOpenSSL", "LocalMachine",
+                nioCore,
                 nioPosix, product("NIOEmbedded", "swift-nio"),
             ],
             swiftSettings: strict),
         .testTarget(
             name: "PeerTransportTests",
             dependencies: [
-                "Meters", "CertificateAuthority", "PeerTransport", "RaftCore", "BinaryCoding",
+                "LatchMeters", "LatchCertificates", "PeerTransport", "RaftCore", "LatchCoding",
                 "Sockets", "SeededRandom", "LocalMachine", nioCore, nioPosix,
             ],
             swiftSettings: strict),
         .testTarget(
             name: "GRPCEdgeTests",
             dependencies: [
-                "CertificateAuthority", "GRPCEdge", "Sockets", "CNGHTTP2", "CZlib", "LocalMachine",
+                "LatchCertificates", "GRPCEdge", "Sockets", "CLatchNGHTTP2", "CLatchZlib",
+                "LocalMachine",
                 "SeededRandom", nioCore, nioPosix,
             ],
             swiftSettings: strict),
         .testTarget(
             name: "FuzzCorpusTests",
             dependencies: [
-                "Stage", "CertificateAuthority", "BinaryCoding", "RaftCore", "LatchMachine",
+                "Stage", "LatchCertificates", "LatchCoding", "RaftCore", "LatchMachine",
                 "RaftStorage", "PeerTransport", "LatchNode", "GRPCEdge", "AtomixAPI", "LatchAPI",
                 "LatchService", "latchd", "EtcdService", "SeededRandom", "Sockets", nioCore,
                 protobuf, logging, product("NIOEmbedded", "swift-nio"),
@@ -304,8 +325,9 @@ let package = Package(
         .testTarget(
             name: "LatchNodeTests",
             dependencies: [
-                "Stage", "LatchNode", "LatchMachine", "BinaryCoding", "PeerTransport", "RaftCore",
-                "RaftStorage", "SeededRandom", "CMalloc", "Sockets", "Meters", nioCore, logging,
+                "Stage", "LatchNode", "LatchMachine", "LatchCoding", "PeerTransport", "RaftCore",
+                "RaftStorage", "SeededRandom", "CMalloc", "Sockets", "LatchMeters", nioCore,
+                logging,
                 product("NIOEmbedded", "swift-nio"),
             ],
             swiftSettings: strict),
@@ -327,7 +349,7 @@ let package = Package(
         .testTarget(
             name: "StatusSiteTests",
             dependencies: [
-                "Stage", "Meters", "CertificateAuthority", "StatusSite", "GRPCEdge", "LatchNode",
+                "Stage", "LatchMeters", "LatchCertificates", "StatusSite", "GRPCEdge", "LatchNode",
                 "LatchMachine", "PeerTransport", "RaftCore", "RaftStorage", "Sockets",
                 "LocalMachine", nioCore, nioPosix, logging, product("Yams", "Yams"),
             ],
@@ -343,23 +365,23 @@ let package = Package(
         .testTarget(
             name: "LatchctlTests",
             dependencies: [
-                "ConsoleOutput", "latchctl", "CommandGuard", "LatchClient", "LatchAPI",
+                "LatchConsole", "latchctl", "CommandGuard", "LatchClient", "LatchAPI",
                 "LocalMachine", protobuf, arguments,
             ],
             swiftSettings: strict),
         .testTarget(
             name: "LatchClientTests",
             dependencies: [
-                "ConsoleOutput", "LatchAPI", "LatchClient", "latchctl", "CommandGuard",
-                "SeededRandom", "GRPCEdge", "LocalMachine", "ClusterHarness",
-                "CertificateAuthority", "Sockets", arguments, grpcCore, logging, nioCore, nioPosix,
+                "LatchConsole", "LatchAPI", "LatchClient", "latchctl", "CommandGuard",
+                "SeededRandom", "GRPCEdge", "LocalMachine", "ClusterHarness", "LatchTesting",
+                "LatchCertificates", "Sockets", arguments, grpcCore, logging, nioCore, nioPosix,
                 protobuf,
             ],
             swiftSettings: strict),
         .testTarget(
             name: "LatchdTests",
             dependencies: [
-                "Stage", "CertificateAuthority", "latchd", "LatchNode", "PeerTransport", "RaftCore",
+                "Stage", "LatchCertificates", "latchd", "LatchNode", "PeerTransport", "RaftCore",
                 "RaftStorage", "Sockets", "SeededRandom", "LocalMachine", arguments, logging,
                 nioCore, nioPosix, product("NIOEmbedded", "swift-nio"),
             ],
@@ -367,9 +389,9 @@ let package = Package(
         .testTarget(
             name: "ClusterTests",
             dependencies: [
-                "Files", "CertificateAuthority", "ClusterHarness", "Chaos", "LocalMachine",
+                "LatchFiles", "LatchCertificates", "ClusterHarness", "Chaos", "LocalMachine",
                 "SeededRandom", "LatchClient", "CommandGuard", "AtomixAPI", "LatchAPI", "Sockets",
-                grpcCore, protobuf, arguments, logging, nioCore, nioPosix,
+                "LatchTesting", grpcCore, protobuf, arguments, logging, nioCore, nioPosix,
                 product("ServiceLifecycle", "swift-service-lifecycle"),
                 // They are run, not imported.
                 "latchd", "latchctl",

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"example.com/latchd/internal/rules"
+	pb "example.com/latchd/latchdv1"
 )
 
 // Acquire waits for a latch. The caller must release the grant, also after a loss.
@@ -45,6 +46,8 @@ type wait struct {
 	setback error
 	// awaited is the index of the latch that holder holds.
 	awaited int
+	// paused is the pause of that latch in the newest answer.
+	paused *pb.PauseState
 	// timer logs a long wait.
 	timer *time.Timer
 }
@@ -76,12 +79,19 @@ func (w *wait) cause() (_ string, isOwn bool) {
 	switch {
 	case w.setback != nil:
 		return w.setback.Error(), false
+	case w.paused != nil:
+		return w.pauseText(), false
 	case w.holder != "" && w.awaited > 0:
 		return fmt.Sprintf("its further latch %q is held by %q", w.name(w.awaited), w.holder), false
 	case w.holder != "":
 		return fmt.Sprintf("it is held by %q", w.holder), false
 	}
 	return "no node has named its holder yet", false
+}
+
+func (w *wait) pauseText() string {
+	since := time.UnixMilli(int64(w.paused.SinceMs)).UTC().Format(time.RFC3339)
+	return fmt.Sprintf("the latch %q is paused by %q since %s: %q", w.name(w.awaited), w.paused.By, since, w.paused.Reason)
 }
 
 func (w *wait) note(setback error) {
@@ -167,12 +177,12 @@ func (c *Client) Elect(
 
 // run releases the grant even if work panics. loss is nil if the grant has lasted without a drain.
 func (g *Grant) run(ctx context.Context, work func(context.Context, *Grant) error) (loss *Error, result error) {
-	defer g.Release()
 	hasFailed := true
 	defer func() {
 		if hasFailed && ctx.Err() == nil {
 			g.handle.look(g.handle.noteFailure)
 		}
+		_ = g.release(!hasFailed && ctx.Err() == nil)
 	}()
 	result = work(g.bind(ctx), g)
 	hasFailed = result != nil

@@ -157,15 +157,7 @@ func (c *Client) Close() error {
 
 		ctx, cancel := context.WithTimeout(context.Background(), c.closeTime)
 		defer cancel()
-		var all sync.WaitGroup
-		for _, farewell := range farewells {
-			all.Add(1)
-			go func(farewell func(context.Context)) {
-				defer all.Done()
-				farewell(ctx)
-			}(farewell)
-		}
-		all.Wait()
+		together(ctx, farewells)
 		c.log.flush(ctx.Done())
 
 		c.stop()
@@ -182,6 +174,19 @@ func (c *Client) Close() error {
 		<-ctx.Done()
 	})
 	return nil
+}
+
+// together makes the calls at the same time, and waits for all.
+func together(ctx context.Context, calls []func(context.Context)) {
+	var all sync.WaitGroup
+	for _, call := range calls {
+		all.Add(1)
+		go func(call func(context.Context)) {
+			defer all.Done()
+			call(ctx)
+		}(call)
+	}
+	all.Wait()
 }
 
 // sleep returns the error of ctx, or ErrClosed, if one of them ends the pause.

@@ -18,7 +18,7 @@ import (
 
 // The kinds of an [Error]. Test for them with [errors.Is].
 var (
-	// ErrBusy means that another participant held the latch for all of the time to wait.
+	// ErrBusy means that the latch was held or paused for all of the time to wait.
 	ErrBusy = errors.New("latchd: busy")
 	// ErrSkipped means that a term began less than the [MinInterval] ago.
 	ErrSkipped = errors.New("latchd: skipped")

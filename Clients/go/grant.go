@@ -137,7 +137,26 @@ func (g *Grant) Publish(ctx context.Context, value string) error {
 //
 // It fails if no node confirms it before the deadline or within [Config.Timeout]. The client then
 // goes on trying in the background, so most callers can ignore the error.
-func (g *Grant) Release() error {
+//
+// The term counts as a success for `latchctl expect`, unless the grant was lost or a panic runs the
+// deferred call. After work that has failed, call [Grant.Abandon].
+func (g *Grant) Release() error { return g.release(!isUnwinding()) }
+
+// Abandon is Release for work that has failed or was cut short. Its term is no success.
+func (g *Grant) Abandon() error { return g.release(false) }
+
+// isUnwinding reports whether a panic or Goexit runs the caller. recover would end that panic.
+func isUnwinding() bool {
+	var callers [16]uintptr
+	for _, pc := range callers[:runtime.Callers(3, callers[:])] {
+		if name := runtime.FuncForPC(pc - 1).Name(); name == "runtime.gopanic" || name == "runtime.Goexit" {
+			return true
+		}
+	}
+	return false
+}
+
+func (g *Grant) release(isFinished bool) error {
 	p, l, c := g.handle.place, g.handle.lease, g.handle.lease.c
 	var left time.Duration
 	var cancelWork context.CancelFunc
@@ -145,6 +164,8 @@ func (g *Grant) Release() error {
 	l.stepFirst(func(at instant) {
 		if l.core.Advance(at); p.member.End == "" {
 			left, p.isReleasing = p.member.Deadline()-at, true
+			// An election steps down even if its drain is called off.
+			p.isFinished.Store(isFinished && !(p.isElection && p.isDraining))
 		}
 		cancelWork, p.cancelWork = p.cancelWork, nil
 		// After a withdrawn right the servers end the term. The ledger must not say that the holder left.

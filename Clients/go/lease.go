@@ -247,14 +247,22 @@ func (l *lease) farewell() (calls []func(context.Context)) {
 	l.over = newError(ErrLost, LostReleased, "the client is closed")
 	unused, areAll := l.core.Close(now())
 	l.settle()
-	if areAll {
-		return []func(context.Context){l.revoke}
-	}
 	for _, m := range unused {
-		p := m.Owner.(*place)
-		calls = append(calls, func(ctx context.Context) { _ = p.sendRelease(ctx, l.c.closeTime) })
+		// Only a Release can tell how the work has ended.
+		if p := m.Owner.(*place); !areAll || p.isFinished.Load() || p.exitStatus.Load() != nil {
+			calls = append(calls, func(ctx context.Context) { _ = p.sendRelease(ctx, l.c.closeTime) })
+		}
 	}
-	return calls
+	if !areAll {
+		return calls
+	}
+	releases := calls
+	return []func(context.Context){func(ctx context.Context) {
+		half, cancel := context.WithTimeout(ctx, l.c.closeTime/2)
+		defer cancel()
+		together(half, releases)
+		l.revoke(ctx)
+	}}
 }
 
 // revoke tries for a second. Without an answer the lease expires.

@@ -27,6 +27,9 @@ type place struct {
 	validUntil atomic.Int64
 	// exitStatus is what the Release reports about the work.
 	exitStatus atomic.Pointer[uint32]
+	// isFinished says that the work has come to its own end under a valid grant. Otherwise the Release
+	// is no success.
+	isFinished atomic.Bool
 
 	// The waiter is interrupted by stopWaiting, and learns of other changes by changed.
 	stopWaiting context.CancelFunc
@@ -189,6 +192,9 @@ func (p *place) explain() *Error {
 }
 
 func (w *wait) errBusy(holder string) *Error {
+	if w.paused != nil {
+		return newError(ErrBusy, "", "%s", w.pauseText())
+	}
 	if holder == "" {
 		return newError(ErrBusy, "", "the latch %q was not granted in the time given", w.name(w.awaited))
 	}
@@ -251,7 +257,9 @@ func (p *place) sendRelease(ctx context.Context, timeout time.Duration) error {
 		if l.session != nil {
 			return l.sendEnd(a)
 		}
-		release := &pb.ReleaseRequest{LeaseId: l.id, RequestId: p.member.ID, ExitStatus: p.exitStatus.Load()}
+		release := &pb.ReleaseRequest{
+			LeaseId: l.id, RequestId: p.member.ID, ExitStatus: p.exitStatus.Load(), Abandoned: !p.isFinished.Load(),
+		}
 		_, err := a.latches().Release(a.ctx, release, a.withTrailer())
 		return err
 	})

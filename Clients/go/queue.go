@@ -154,6 +154,10 @@ func (p *place) follow(a *attempt, goesOn func(rules.State, *pb.AcquireResponse)
 					p.wait.awaited, p.wait.holder = awaited, ""
 				}
 				p.answer, p.wait.holder, p.wait.setback = answer, either(answer.Holder, p.wait.holder), nil
+				p.wait.paused = nil
+				if len(answer.Pauses) > 0 {
+					p.wait.paused = answer.Pauses[0]
+				}
 			}
 			if !answer.Heartbeat {
 				p.cause = answer.Cause

@@ -440,3 +440,57 @@ tests:
             exp_annotations:
               summary: "Nobody has made a backup for two days."
               runbook: Runbooks.md#back-up
+
+  - name: a late job gives one alert, which outlasts one node and then all, and ends at a success
+    interval: 5s
+    input_series:
+      - {series: 'up{job="latchd", cluster="x", instance="a"}', values: '1x7 0x200'}
+      - {series: 'up{job="latchd", cluster="x", instance="b"}', values: '1x207'}
+      - {series: 'latchd_job_violated{job="latchd", cluster="x", instance="a", latch_namespace="app", latch="report", kind="late"}', values: '0 1x6 stale'}
+      - {series: 'latchd_unnamed_job_violations{job="latchd", cluster="x", instance="a", kind="late"}', values: '0x7 stale'}
+      - {series: 'latchd_job_violated{job="latchd", cluster="x", instance="b", latch_namespace="app", latch="report", kind="late"}', values: '0 0 1x9 stale _x107 1 1 0x9'}
+      - {series: 'latchd_unnamed_job_violations{job="latchd", cluster="x", instance="b", kind="late"}', values: '0x11 stale _x107 0x11'}
+      - {series: 'latchd_unnamed_job_violations{job="latchd", cluster="y", instance="c", kind="late"}', values: '0x207'}
+    alert_rule_test:
+      - {eval_time: 10s, alertname: LatchdJobViolated}
+      - eval_time: 15s
+        alertname: LatchdJobViolated
+        exp_alerts:
+          - &late
+            exp_labels: {severity: warning, job: latchd, cluster: x, latch_namespace: app, latch: report, kind: late}
+            exp_annotations:
+              summary: The latch "app/report" is late; latchctl check says more.
+              runbook: Runbooks.md#a-job-is-violated
+      - {eval_time: 40s, alertname: LatchdJobViolated, exp_alerts: [*late]}
+      - {eval_time: 1m, alertname: LatchdJobViolated, exp_alerts: [*late]}
+      - {eval_time: 9m, alertname: LatchdJobViolated, exp_alerts: [*late]}
+      - {eval_time: 10m, alertname: LatchdJobViolated, exp_alerts: [*late]}
+      - {eval_time: 10m10s, alertname: LatchdJobViolated}
+
+  - name: a hidden latch alerts beside a named one, until the expectation is dropped or the cluster is no target
+    interval: 5s
+    input_series:
+      - {series: 'up{job="latchd", cluster="x", instance="a"}', values: '1x9 stale'}
+      - {series: 'latchd_job_violated{job="latchd", cluster="x", instance="a", latch_namespace="app", latch="report", kind="late"}', values: '1x5 stale'}
+      - {series: 'latchd_unnamed_job_violations{job="latchd", cluster="x", instance="a", kind="late"}', values: '2x9 stale'}
+    alert_rule_test:
+      - eval_time: 20s
+        alertname: LatchdJobViolated
+        exp_alerts:
+          - *late
+          - &unnamed
+            exp_labels: {severity: warning, job: latchd, cluster: x, kind: late}
+            exp_annotations:
+              summary: A latch that Prometheus may not observe is late; latchctl check says more.
+              runbook: Runbooks.md#a-job-is-violated
+      - {eval_time: 30s, alertname: LatchdJobViolated, exp_alerts: [*unnamed]}
+      - {eval_time: 50s, alertname: LatchdJobViolated}
+
+  - name: the last word of a node that is then cut off raises no alert
+    interval: 5s
+    input_series:
+      - {series: 'up{job="latchd", cluster="x", instance="a"}', values: '1x20'}
+      - {series: 'latchd_job_violated{job="latchd", cluster="x", instance="a", latch_namespace="app", latch="report", kind="late"}', values: '0 1 stale'}
+      - {series: 'latchd_unnamed_job_violations{job="latchd", cluster="x", instance="a", kind="late"}', values: '0 0 stale'}
+    alert_rule_test:
+      - {eval_time: 30s, alertname: LatchdJobViolated}

@@ -169,3 +169,17 @@ groups:
         annotations:
           summary: Nobody has made a backup for two days.
           runbook: Runbooks.md#back-up
+      - alert: LatchdJobViolated
+        # Only nodes that are up to date have these metrics. While no node has them, a firing alert stays.
+        expr: >-
+          max by (job, cluster, latch_namespace, latch, kind) (latchd_job_violated) > 0
+          or max by (job, cluster, kind) (latchd_unnamed_job_violations) > 0
+          or (max by (job, cluster, latch_namespace, latch, kind) (ALERTS{alertname="LatchdJobViolated", alertstate="firing"})
+          and on (job, cluster) up unless on (job, cluster) latchd_unnamed_job_violations)
+        for: 10s
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            {{ if $labels.latch }}The latch {{ printf "%s/%s" $labels.latch_namespace $labels.latch | printf "%q" }}
+            {{- else }}A latch that Prometheus may not observe{{ end }} is {{ $labels.kind }}; latchctl check says more.
+          runbook: Runbooks.md#a-job-is-violated

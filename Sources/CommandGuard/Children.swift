@@ -1,4 +1,4 @@
-import CProcess
+import CLatchProcess
 import Foundation
 
 /// The children of this process.

@@ -1,8 +1,8 @@
-import ConsoleOutput
 import Dispatch
-import Files
 import Foundation
 import LatchClient
+import LatchConsole
+import LatchFiles
 import Synchronization
 
 /// The file that tells a command until when it certainly holds its latch. Every renewal replaces

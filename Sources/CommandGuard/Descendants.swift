@@ -1,4 +1,4 @@
-import CProcess
+import CLatchProcess
 import Foundation
 
 /// The living descendants of a process, from one reading of `/proc`. They are the processes to

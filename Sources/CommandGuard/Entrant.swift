@@ -1,5 +1,5 @@
-import ConsoleOutput
 import LatchClient
+import LatchConsole
 
 /// Takes part in the latch for one attempt of a ``RunSession``, and turns the states of the
 /// participant into inputs of ``RunCore``.
@@ -64,7 +64,9 @@ struct Entrant: Sendable {
                     rules.mode.isShared
                     ? latch.isShared : !latch.isShared && latch.slots == rules.slots
                 let hasRoom = fits && latch.waiting.isEmpty && latch.holders.count < latch.slots
-                guard latch.participants.isEmpty || hasRoom else { return .success(false) }
+                guard latch.pause == nil, latch.participants.isEmpty || hasRoom else {
+                    return .success(false)
+                }
             } catch let error as LatchError where error.code == .notFound {
                 continue
             } catch {
@@ -115,7 +117,8 @@ struct Entrant: Sendable {
     /// - Parameter continuations: ``RunSignals/continuations`` before the request.
     private func follow(after continuations: Int, _ hold: LatchHold) async throws(Refused) -> Bool {
         if hold.isBusy {
-            tell(.queued(position: rules.slots + 1, holder: await hold.holderName()))
+            let holder: String? = await hold.holderName()
+            tell(.queued(position: rules.slots + 1, holder: holder, pause: hold.pause))
             return false
         }
         var hasHeld = false
@@ -126,7 +129,10 @@ struct Entrant: Sendable {
             case .idle: continue
             case .queued(let position):
                 let latch = rules.mode.also.isEmpty ? nil : hold.awaitedLatch
-                tell(.queued(position: position, holder: await hold.holderName(), latch: latch))
+                let holder: String? = await hold.holderName()
+                // The holder and the pause may belong to a newer place, which comes next.
+                if case .queued(let newer) = hold.state, newer != position { continue }
+                tell(.queued(position: position, holder: holder, latch: latch, pause: hold.pause))
             case .holding(let grant), .jeopardy(let grant):
                 if !hasHeld { try await confirmTakeover(by: hold) }
                 if !hasHeld, !value.isEmpty, !hold.publishesValue { publish(on: hold) }

@@ -1,5 +1,5 @@
-package import ConsoleOutput
 package import LatchClient
+package import LatchConsole
 
 // The words that `latchctl run` and `latchctl hold` have in common.
 
@@ -21,7 +21,10 @@ extension Grant {
 /// - Parameters:
 ///   - position: The place among all participants, of which the holders come first.
 ///   - latch: The latch that a group waits for.
-package func waitingText(position: Int, holder: String?, latch: String? = nil) -> String {
+package func waitingText(
+    position: Int, holder: String?, latch: String? = nil, pause: LatchPause? = nil
+) -> String {
+    if let pause { return "waiting: \(latch.map(printable) ?? "the latch") is \(pause)" }
     let others = position > 2 ? " and \(counted(position - 2, "other", "others"))" : ""
     let before =
         holder.map { printable($0) + others }

@@ -8,6 +8,8 @@ struct GuardTiming: Hashable, Sendable {
     var margin: Duration
     /// The time from the report of jeopardy to the deadline.
     var jeopardyLead: Duration
+    /// The time from the start of the command to SIGTERM. Nil: no limit.
+    var maxTime: Duration?
 }
 
 /// Decides what the guard of a command does, and when. A value: time is an argument.
@@ -16,6 +18,7 @@ struct GuardTiming: Hashable, Sendable {
 /// of the command, until none is left.
 struct GuardCore {
     enum Input: Hashable {
+        case commandStarted
         case order(GuardOrder)
         /// The pipe from latchctl is closed, so latchctl is gone.
         case orphaned
@@ -46,6 +49,7 @@ struct GuardCore {
 
     private let timing: GuardTiming
     private var deadline: BootTime
+    private var overtimeAt: BootTime = BootTime(nanoseconds: .max)
     private var isWarned = false
     /// Set once the command is being ended. `killAt` is the latest moment for SIGKILL.
     private var ending: (reason: GuardReason, killAt: BootTime)?
@@ -82,7 +86,7 @@ struct GuardCore {
     /// Returns the latest moment for the next ``Input/tick``.
     func wake(after now: BootTime) -> BootTime {
         guard let ending else {
-            let due = isWarned ? termAt : min(jeopardyAt, termAt)
+            let due = min(isWarned ? termAt : min(jeopardyAt, termAt), overtimeAt)
             return end == nil ? due : min(due, now + Self.lookingPeriod)
         }
         if end == nil, now < ending.killAt { return ending.killAt }
@@ -92,6 +96,9 @@ struct GuardCore {
     mutating func handle(_ input: Input, at now: BootTime) -> [Action] {
         guard !isOver else { return [] }
         switch input {
+        case .commandStarted:
+            if let limit: Duration = timing.maxTime { overtimeAt = now + limit }
+            return []
         case .order(.deadline(let moment)):
             guard moment > deadline else { return check(now) }
             deadline = moment
@@ -139,6 +146,8 @@ struct GuardCore {
     private mutating func check(_ now: BootTime) -> [Action] {
         var actions: [Action] = []
         noteFinish(now)
+        // A guard that wakes late reports the reason that came first.
+        if ending == nil, overtimeAt <= min(now, termAt) { actions += begin(.overtime, now) }
         if ending == nil {
             if !isWarned, now >= jeopardyAt {
                 isWarned = true

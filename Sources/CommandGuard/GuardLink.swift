@@ -1,4 +1,4 @@
-import CProcess
+import CLatchProcess
 import Foundation
 
 /// The connection of latchctl to the guard: the process and two pipes.

@@ -1,6 +1,6 @@
-import CProcess
-import ConsoleOutput
+import CLatchProcess
 import Foundation
+import LatchConsole
 
 /// The guard: a process between latchctl and its command. It has one thread and one task: to end
 /// the command before the deadline, whatever happens to latchctl.
@@ -133,6 +133,7 @@ package final class GuardProcess {
         // If this fails, the trampoline's request to the kernel remains.
         _ = latchd_kill_at_own_end(-pid)
         if setup.sharesGroup { _ = latchd_kill_at_own_end(pid) }
+        step(.commandStarted)
         tell(.started(pid))
     }
 
@@ -313,7 +314,7 @@ package final class GuardProcess {
 
 extension GuardProcess.Setup {
     /// The positions of the numbers. The words of the two commands follow them.
-    private static let numbers = 2..<13
+    private static let numbers = 2..<14
 
     init?(_ arguments: [UnsafeMutablePointer<CChar>]) {
         let texts = arguments.map { String(cString: $0) }
@@ -328,7 +329,8 @@ extension GuardProcess.Setup {
             control: control, report: report,
             timing: GuardTiming(
                 killGrace: .nanoseconds(values[3]), margin: .nanoseconds(values[4]),
-                jeopardyLead: .nanoseconds(values[5])),
+                jeopardyLead: .nanoseconds(values[5]),
+                maxTime: values[11] > 0 ? .nanoseconds(values[11]) : nil),
             deadline: BootTime(nanoseconds: values[2]), sharesGroup: values[6] != 0,
             signals: SignalState(
                 ignored: UInt64(bitPattern: values[9]), blocked: UInt64(bitPattern: values[10])),
@@ -342,7 +344,7 @@ extension GuardProcess.Setup {
             Int64(control), Int64(report), deadline.nanoseconds, timing.killGrace.nanoseconds,
             timing.margin.nanoseconds, timing.jeopardyLead.nanoseconds, sharesGroup ? 1 : 0,
             Int64(jeopardyCommand.count), isRehearsal ? 1 : 0, Int64(bitPattern: signals.ignored),
-            Int64(bitPattern: signals.blocked),
+            Int64(bitPattern: signals.blocked), timing.maxTime?.nanoseconds ?? 0,
         ]
         return [cString("latchctl"), cString(GuardProcess.mode)] + values.map { cString("\($0)") }
             + jeopardyCommand + command

@@ -60,6 +60,8 @@ enum GuardReason: String, CaseIterable, Sendable {
     case deadline
     /// latchctl is gone.
     case orphaned
+    /// The command has run for its ``GuardTiming/maxTime``.
+    case overtime
 }
 
 /// A feature of the system that the guard needs.

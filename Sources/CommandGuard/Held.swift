@@ -67,11 +67,20 @@ extension LatchError {
 }
 
 extension LatchCluster {
+    /// Whether a latch of the hold is paused. `pause --drain` evicts, but only for the pause.
+    package func isPaused(_ hold: LatchHold, also: [String]) async -> Bool {
+        for name in [hold.name] + also {
+            if (try? await latch(name, namespace: hold.namespace))?.pause != nil { return true }
+        }
+        return false
+    }
+
     /// Whether a waiting group is out because a latch that it already had went to a preemptor or a
-    /// successor. Such a group queues again.
+    /// successor, or was drained for a pause. Such a group queues again.
     package func hasMadeWay(_ hold: LatchHold, also: [String]) async -> Bool {
         guard !also.isEmpty else { return false }
         if [.lost(.preempted), .lost(.handedOver)].contains(hold.state) { return true }
+        if hold.isGroupAsked, await isPaused(hold, also: also) { return true }
         // Only the history tells a forced preemption from an operator's eviction.
         for name in [hold.name] + also {
             let terms = (try? await history(name, namespace: hold.namespace))?.terms ?? []

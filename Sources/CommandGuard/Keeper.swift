@@ -1,4 +1,4 @@
-import CProcess
+import CLatchProcess
 import Foundation
 
 /// The parent of a guard that shares the caller's process group, where SIGSTOP and SIGKILL for the

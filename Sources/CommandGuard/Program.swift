@@ -1,4 +1,4 @@
-import CProcess
+import CLatchProcess
 import Foundation
 import LatchClient
 

@@ -6,7 +6,7 @@ import LatchClient
 struct RunCore {
     enum Input: Hashable, Sendable {
         /// `latch` is the one that a group waits for.
-        case queued(position: Int, holder: String?, latch: String? = nil)
+        case queued(position: Int, holder: String?, latch: String? = nil, pause: LatchPause? = nil)
         case holding(RunGrant)
         /// A renewal was acknowledged. The latch is certainly held until this moment.
         case renewed(BootTime)
@@ -62,6 +62,7 @@ struct RunCore {
     private var drainEnd: BootTime?
     private var isCalledOff: Bool = false
     private var isEvicted: Bool = false
+    private var isOvertime: Bool = false
     private var failure: String?
     /// The last SIGINT or SIGTERM for the command. After such a signal, a loss of the latch does
     /// not start the command again. SIGHUP and SIGQUIT do not count, because many commands survive
@@ -111,9 +112,9 @@ struct RunCore {
 
     private mutating func handleWaiting(_ input: Input, _ now: BootTime) -> [Action] {
         switch input {
-        case .queued(let position, let holder, let latch):
-            if rules.isOnlyIfFree { return finish(.busy(holder: holder)) }
-            let text = waitingText(position: position, holder: holder, latch: latch)
+        case .queued(let position, let holder, let latch, let pause):
+            if rules.isOnlyIfFree { return finish(.busy(holder: holder, pause: pause)) }
+            let text = waitingText(position: position, holder: holder, latch: latch, pause: pause)
             return [.say(text)] + checkWait(now)
         case .holding(let grant):
             wasGranted = true
@@ -265,7 +266,7 @@ struct RunCore {
             return old == moment ? [] : [.order(.moveDrain(moment))]
         }
         guard end == nil else { return [.order(.drain(moment))] }
-        guard drainEnd != moment, loss == nil, ending != SIGTERM else { return [] }
+        guard drainEnd != moment, loss == nil, !isOvertime, ending != SIGTERM else { return [] }
         (drainEnd, isCalledOff) = (moment, false)
         return [.order(.drain(moment)), .say("DRAINING: \(reason); the command gets SIGTERM")]
     }
@@ -306,6 +307,12 @@ struct RunCore {
             let reason = lacksRight ? LossReason.withdrawal : "no renewal was acknowledged in time"
             loss = reason
             return [.say("LOST: \(reason); ending the command")]
+        case .ending(.overtime):
+            isOvertime = true
+            lingeringAt = now + rules.budget.killGrace + Silence.patience
+            return [
+                .warn("--max-time \(TimeSpan(rules.maxTime ?? .zero)) is over; ending the command")
+            ]
         case .ending(.finished): return [.say("the command left processes behind; ending them")]
         case .ending(.told), .ending(.orphaned): return []
         case .exited(let how):
@@ -321,8 +328,13 @@ struct RunCore {
         }
     }
 
+    /// Whether the command was told to end, so that even status 0 is no success.
+    var wasInterrupted: Bool { ending != nil || drainEnd != nil }
+
     /// The result of the attempt, once no process is left.
     private var conclusion: RunEnd {
+        // The guard reports only its first reason. A later loss must not repeat a hung command.
+        if isOvertime { return .overtime }
         if let failure {
             let isCutShort: Bool = isStarted && (end == nil || loss != nil || drainEnd != nil)
             return rules.isRetried && isCutShort ? .lost(failure) : .failed(failure)

@@ -149,7 +149,8 @@ struct RunCourse {
         switch end {
         case .busy, .notInTime, .skipped: return true
         case .lost: return wasGranted || rules.minimumInterval > .zero
-        case .ended, .drained, .interrupted, .refused, .failed, .notExecuted: return false
+        case .ended, .overtime, .drained, .interrupted, .refused, .failed, .notExecuted:
+            return false
         }
     }
 }

@@ -4,12 +4,14 @@ package import LatchClient
 enum RunEnd: Hashable, Sendable {
     /// The command ended by itself.
     case ended(ProcessEnd)
+    /// The command was ended at `--max-time`.
+    case overtime
     /// The latch was lost. If the command ran, it was ended because of that.
     case lost(String)
     /// The holder was asked to drain, and the command has ended. Nil: it had not started.
     case drained(ProcessEnd?, isEviction: Bool = false)
-    /// Another participant holds the latch, and the user did not want to wait.
-    case busy(holder: String?)
+    /// The latch is held or paused, and the user did not want to wait.
+    case busy(holder: String?, pause: LatchPause? = nil)
     /// The latch was not granted in time.
     case notInTime
     /// A term began within the minimum interval, this long ago.
@@ -27,6 +29,7 @@ enum RunEnd: Hashable, Sendable {
     var code: Int32 {
         switch self {
         case .ended(let end): end.code
+        case .overtime: RunExit.overtime
         case .lost: RunExit.lost
         case .drained: RunExit.drained
         case .busy: RunExit.busy
@@ -55,6 +58,8 @@ package struct RunRules: Sendable {
     package var isOnlyIfFree = false
     /// `--retry`.
     var isRetried = false
+    /// `--max-time`, for each start of the command. Nil: no limit.
+    package var maxTime: Duration?
     /// `--slots`.
     package var slots: Int = 1
     /// `--min-interval`. Zero: none.
@@ -94,7 +99,7 @@ package struct RunRules: Sendable {
             // The lost term counts too, so the repetition has to wait for the end of its interval.
             let rest = max(minimumInterval - sinceLastTerm, .milliseconds(100))
             return isCutShort && wait.map { waited + rest < $0 } != false ? rest : nil
-        case .ended, .busy, .notInTime, .interrupted, .failed, .notExecuted: return nil
+        case .ended, .overtime, .busy, .notInTime, .interrupted, .failed, .notExecuted: return nil
         // The operator wants this participant gone, so it leaves the others time to come.
         case .drained(_, isEviction: true): return isRetried ? .milliseconds(2_500) : nil
         case .lost, .drained: return isRetried ? .milliseconds(100) : nil
@@ -111,7 +116,8 @@ package struct RunRules: Sendable {
         switch end {
         case .skipped where isCutShort: RunExit.lost
         case .busy, .notInTime, .skipped: isCutShort ? end.code : conflictCode ?? end.code
-        case .ended, .lost, .drained, .interrupted, .refused, .failed, .notExecuted: end.code
+        case .ended, .overtime, .lost, .drained, .interrupted, .refused, .failed, .notExecuted:
+            end.code
         }
     }
 }

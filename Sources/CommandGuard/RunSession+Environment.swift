@@ -1,6 +1,6 @@
-import ConsoleOutput
 import Foundation
 import LatchClient
+import LatchConsole
 
 extension RunSession.Plan {
     /// Returns the variables that the command gets. All are always set, because a `latchctl run`

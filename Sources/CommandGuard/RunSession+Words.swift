@@ -1,21 +1,23 @@
-import ConsoleOutput
 import LatchClient
+import LatchConsole
 
 extension RunSession.Plan {
     /// Reports the result of an attempt, and what follows it.
     func tell(_ end: RunEnd, _ next: String?) {
         switch end {
-        case .ended(.exited): break
+        case .ended(.exited), .overtime: break
         case .ended(.signaled(let number)): say("the command was ended by signal \(number)")
         case .lost(let reason):
             warn("the latch was lost: \(reason)" + (next.map { "; \($0)" } ?? ""))
         case .drained:
             let text = "drained: the latch was given up on request"
             if let next { say("\(text); \(next)") } else { warn(text) }
+        case .busy(_, let pause?):
+            say("\(rules.mode.also.isEmpty ? "the latch" : "one of the latches") is \(pause)")
         case .busy where rules.mode.isShared: say("a writer holds or waits, or 1,000 readers hold")
-        case .busy(let holder) where !rules.mode.also.isEmpty:
+        case .busy(let holder, _) where !rules.mode.also.isEmpty:
             say("one of the latches is held by \(holder.map(printable) ?? "somebody else")")
-        case .busy(let holder):
+        case .busy(let holder, _):
             let name = holder.map(printable) ?? "somebody else"
             let slots = rules.slots
             say(slots > 1 ? "all \(slots) slots are held, the first by \(name)" : "held by \(name)")

@@ -1,7 +1,7 @@
-import CProcess
-import ConsoleOutput
+import CLatchProcess
 import Foundation
 package import LatchClient
+import LatchConsole
 
 /// Executes the decisions of ``RunCourse`` and ``RunCore``: joins the latch, starts the guard,
 /// sends it the deadlines, and leaves.
@@ -311,8 +311,9 @@ package final class RunSession {
     }
 
     private func start(_ grant: RunGrant) -> [RunCore.Input] {
+        var timing: GuardTiming = plan.rules.budget.timing
+        timing.maxTime = plan.rules.maxTime
         // After a pause the next tick would kill the guard before it can say that it is late.
-        let timing = plan.rules.budget.timing
         guard BootTime.now < grant.deadline - timing.margin - timing.killGrace else {
             return [.report(.late), .report(.gone)]
         }
@@ -365,6 +366,7 @@ package final class RunSession {
         // The servers end this term themselves. The history must not say that the holder left.
         if case .lost = end, hold.lacksRight { return }
         hold.grant?.report(exitStatus: end.status)
+        if core.wasInterrupted { hold.giveUp() }
         do {
             try await hold.leave()
         } catch {

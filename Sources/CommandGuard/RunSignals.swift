@@ -1,4 +1,4 @@
-import CProcess
+import CLatchProcess
 import Dispatch
 import Foundation
 import Synchronization

@@ -1,4 +1,4 @@
-import CProcess
+import CLatchProcess
 import Foundation
 
 /// The signals that a process ignores and blocks at its start. Bit 0 is signal 1.

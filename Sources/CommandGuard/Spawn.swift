@@ -1,6 +1,6 @@
-import CProcess
-import Files
+import CLatchProcess
 import Foundation
+import LatchFiles
 
 /// Starts one process with `posix_spawn`.
 ///

@@ -1,5 +1,5 @@
-import ConsoleOutput
 import Foundation
+import LatchConsole
 
 /// The controlling terminal of this process, wherever its standard streams lead.
 final class Terminal {

@@ -1,6 +1,6 @@
-import CProcess
-import ConsoleOutput
+import CLatchProcess
 import Foundation
+import LatchConsole
 
 /// The first code in the new process. It does what `posix_spawn` cannot do, and then replaces
 /// itself with the command.

@@ -2,8 +2,8 @@ import Foundation
 import GRPCEdge
 import LatchMachine
 import LatchNode
+import LatchServiceSupport
 import NIOCore
-import ServiceSupport
 import SwiftProtobuf
 
 /// One Lock or Campaign call. It writes its key, and waits until no older key is in the queue.

@@ -1,8 +1,8 @@
 package import GRPCEdge
 import LatchMachine
 package import LatchNode
+import LatchServiceSupport
 import RaftCore
-import ServiceSupport
 import SwiftProtobuf
 
 /// etcd's v3 API on the client port (Docs/Etcd.md). It translates requests into calls of the node,

@@ -1,4 +1,4 @@
-import ServiceSupport
+import LatchServiceSupport
 import Sockets
 import SwiftProtobuf
 

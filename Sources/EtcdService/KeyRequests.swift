@@ -1,6 +1,6 @@
 import GRPCEdge
 import LatchMachine
-import ServiceSupport
+import LatchServiceSupport
 
 // Reads the requests of KV into the types of the state machine. The numbers of the fields are those
 // of etcd/rpc.proto. Unknown fields are skipped, and the last of several values counts.

@@ -3,9 +3,12 @@
 /// The server refuses a request that names another server, before a service sees it. It accepts a
 /// request without the fields.
 package final class Addressee: Sendable {
+    package typealias Check = @Sendable (UnsafeBufferPointer<UInt8>) -> Bool
+
     private let field: [UInt8]
     private let name: [UInt8]
     private let list: (field: [UInt8], entry: [UInt8])?
+    private let token: (field: [UInt8], fits: Check)?
     /// The answer to a request that names another server.
     let refusal: GRPCStatusFailure
 
@@ -13,15 +16,17 @@ package final class Addressee: Sendable {
     ///   - field: the name of the header field, in lower case.
     ///   - name: the name of this server, as the field contains it.
     ///   - list: a second field, which lists servers with commas, and this server's entry.
+    ///   - token: a third field, whose value the service judges.
     ///   - refusal: the answer to a request that names another server.
     package init(
         field: String, name: String, list: (field: String, entry: String)? = nil,
-        refusal: GRPCStatus,
+        token: (field: String, fits: Check)? = nil, refusal: GRPCStatus,
         trailers: [(name: String, value: String)]
     ) {
         self.field = Array(field.utf8)
         self.name = Array(name.utf8)
         self.list = list.map { (Array($0.field.utf8), Array($0.entry.utf8)) }
+        self.token = token.map { (Array($0.field.utf8), $0.fits) }
         self.refusal = GRPCStatusFailure(refusal.code, refusal.message, trailers: trailers)
     }
 
@@ -31,6 +36,9 @@ package final class Addressee: Sendable {
             return !value.split(separator: UInt8(ascii: ",")).contains {
                 $0.elementsEqual(list.entry)
             }
+        }
+        if name.count == token?.field.count, let token, name.elementsEqual(token.field) {
+            return !token.fits(value)
         }
         return name.count == field.count && name.elementsEqual(field)
             && !value.elementsEqual(self.name)

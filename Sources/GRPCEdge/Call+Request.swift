@@ -25,12 +25,12 @@ extension Call {
         refuseEarly(connection)
     }
 
-    /// Takes the length that a request in JSON announces. The time limit for those bytes begins.
+    /// Takes the length that a request in plain HTTP announces. The time limit for it begins.
     func expect(bytes: Int) {
         guard bytes > 0, let connection else { return }
         request.expectMessage(since: connection.liveness.sweeps)
         guard method.kind != .bidirectional, bytes > request.limit else { return }
-        refuse(JSONScanner.tooLarge(request.limit))
+        refuse(oversize)
     }
 
     /// Copies the borrowed bytes, because the read buffer will be freed before the frame ends.
@@ -45,7 +45,7 @@ extension Call {
     func requestEnded() {
         guard request.isAwaited else { return }
         request.received()
-        guard isOpen, let connection else { return }
+        guard isOpen, let connection else { return submitDelayedAnswer() }
         if method.kind == .bidirectional {
             endMessages()
             return
@@ -62,7 +62,8 @@ extension Call {
     }
 
     private func dispatch(_ request: UnsafeRawBufferPointer, _ connection: Connection) {
-        guard translation == nil else {
+        if let translation {
+            guard translation.connect == nil else { return dispatch(body: request, connection) }
             switch self.request.singleObject(in: request) {
             case .success(let json): return translate(json) { method.handler(self, $0) }
             case .failure(let failure): return refuse(failure)
@@ -121,6 +122,10 @@ extension Call {
 
     /// Refuses a request as soon as its first bytes show an error.
     private func refuseEarly(_ connection: Connection) {
+        guard translation?.connect == nil else {
+            if request.kept.count > request.limit { refuse(oversize) }
+            return
+        }
         let seenBytes = method.refusal == nil ? 0 : Self.refusedBytes
         guard let failure = request.earlyFailure(seeing: seenBytes) else { return }
         let taken = request.kept.take()
@@ -131,7 +136,7 @@ extension Call {
     /// Ends the call with an error of the server itself.
     ///
     /// - Parameter message: the received part of the message.
-    private func refuse(
+    func refuse(
         _ failure: GRPCStatusFailure,
         seeing message: UnsafeRawBufferPointer = UnsafeRawBufferPointer(start: nil, count: 0)
     ) {
@@ -148,7 +153,7 @@ extension Call {
         guard isOpen, !chunk.isEmpty else { return }
         guard connection.shared.reserveRequestBytes(chunk.count, for: connection.client) else {
             let message = "too many bytes of incomplete requests; try again later"
-            refuse(GRPCStatusFailure(method.overload, message))
+            refuse(method.postponement(method.overload, message))
             return
         }
         request.kept.keep(chunk)

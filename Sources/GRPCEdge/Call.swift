@@ -9,8 +9,8 @@ package final class Call: @unchecked Sendable {
     /// The event loop of this call.
     package let loop: any EventLoop
 
-    /// The time at which the client gives up, from grpc-timeout. The server then answers
-    /// DEADLINE_EXCEEDED and calls `onCancel`.
+    /// The time at which the client gives up, from grpc-timeout or connect-timeout-ms. The server
+    /// then answers DEADLINE_EXCEEDED and calls `onCancel`.
     package let deadline: NIODeadline?
 
     /// Runs when the call ends early, at most once, and never after `finish`.
@@ -43,6 +43,9 @@ package final class Call: @unchecked Sendable {
 
     /// Whether the request has the metadata `hasleader: true`.
     package internal(set) var needsLeader: Bool = false
+
+    /// Whether the same request does no harm if this one has taken effect. The service clears it.
+    package var isRepeatable: Bool = true
 
     /// The certificates of the server and its clients. Nil if the server has none.
     package var certificates: CertificateReport? { connection?.shard.certificates }
@@ -94,7 +97,7 @@ package final class Call: @unchecked Sendable {
         request = RequestState(
             limit: settings.maximumRequestBytes,
             since: method.kind == .bidirectional ? nil : connection.liveness.sweeps,
-            isJSON: translation != nil)
+            isJSON: translation?.format == .json)
         answer = AnswerState(limit: settings.maximumBufferedBytesPerCall)
     }
 
@@ -106,7 +109,7 @@ package final class Call: @unchecked Sendable {
     package func send(_ message: FramedMessage) {
         guard isOpen, let connection else { return }
         guard let translation else { return queue(message.bytes, connection) }
-        guard let bytes = try? translation.bytes(for: message) else {
+        guard let bytes = translation.bytes(for: message) else {
             return interrupt(with: GRPCStatus(.internalError, "the answer has no JSON"))
         }
         if !bytes.isEmpty { queue(bytes, connection) }
@@ -239,6 +242,10 @@ extension Call: NIOScheduledCallbackHandler {
     ) {
         guard isOpen, let connection else { return }
         let cancelled = onCancel
+        var trailers: ConnectAPI.Trailers = trailers
+        if trailers.isEmpty, isRepeatable, [.unavailable, .deadlineExceeded].contains(status.code) {
+            trailers = method.connect?.retryHint(status.code) ?? []
+        }
         settle(status, trailers, connection)
         forgetCallbacks()
         cancelled?()
@@ -267,7 +274,7 @@ extension Call: NIOScheduledCallbackHandler {
     private func settle(
         _ status: GRPCStatus, _ trailers: [(name: String, value: String)], _ connection: Connection
     ) {
-        if let bytes = translation?.lastBytes(for: status) {
+        if let bytes = translation?.lastBytes(for: status, trailers) {
             guard bytes.isEmpty || connection.allowsQueueing(bytes.count, behind: 0) else {
                 onCancel = nil
                 return connection.dropSlowReader(self)

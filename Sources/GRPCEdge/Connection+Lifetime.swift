@@ -14,10 +14,21 @@ extension Connection {
         liveness.greeted()
     }
 
+    /// Silent connections must not keep clients out. So only a caller that would be served may
+    /// wait, and only while there is room.
+    private var mayWaitUnused: Bool {
+        guard !shared.isCrowded(for: client) else { return false }
+        switch caller {
+        case .known, .unchecked: return true
+        case .nobody, .plaintext:
+            return settings.servesStrangers || settings.admitsStrangers() == true
+        }
+    }
+
     /// Runs once for each tick of the shard's timer.
     func sweep() {
         allowances.sweep()
-        switch liveness.sweep() {
+        switch liveness.sweep(isUnused: isUnused, mayWait: mayWaitUnused) {
         case .none:
             break
         case .ping:

@@ -52,8 +52,9 @@ extension Connection {
             let message =
                 "the request has \(head.listBytes) bytes of metadata; the limit is "
                 + "\(settings.maximumHeaderListBytes)"
-            if let request = head.plainRequest {
+            if let request = head.plainRequest(among: shared) {
                 let translation = Translation(request)
+                translation.connect = shared.methods.connect(at: request.path)
                 translation.status = .requestHeaderFieldsTooLarge
                 answer(translation, with: GRPCStatus(.resourceExhausted, message), streamID)
             } else {
@@ -61,25 +62,19 @@ extension Connection {
             }
             return spendFaultyStream()
         }
-        if let request = head.plainRequest { return openGatewayCall(request, streamID) }
-        switch head.refusal(by: settings.addressee) {
-        case .http(let fields):
-            var block = HeaderBlock()
-            for (name, value) in fields { block.append(name, value) }
-            session.submit(block, on: streamID)
-            setNeedsFlush()
-        case .grpc(let failure):
-            refuse(streamID, failure, session)
-        case nil:
-            guard let index = head.methodIndex else { return }
-            let refusal = open(index, streamID, until: head.deadline()) { call in
-                call.isCompressible = head.encoding == .zlib
-                call.needsLeader = head.needsLeader
-                if call.deadline != nil { newDeadlines.append(call) }
-            }
-            guard let refusal else { return }
-            refuse(streamID, GRPCStatusFailure(refusal.code, refusal.message), session)
+        if let request = head.plainRequest(among: shared) {
+            return openGatewayCall(request, streamID)
         }
+        if let failure = head.refusal(by: settings.addressee) {
+            return refuse(streamID, failure, session)
+        }
+        guard let index = head.methodIndex else { return }
+        let refusal = open(index, streamID, until: head.deadline()) { call in
+            call.isCompressible = head.encoding == .zlib
+            call.needsLeader = head.needsLeader
+            if call.deadline != nil { newDeadlines.append(call) }
+        }
+        if let refusal { refuse(streamID, refusal, session) }
     }
 
     /// Opens a call of the method at `index`, or returns why the caller may not have one now.
@@ -88,7 +83,7 @@ extension Connection {
     func open(
         _ index: Int, _ streamID: Int32, until deadline: NIODeadline?,
         _ translation: Translation? = nil, prepare: (Call) -> Void
-    ) -> GRPCStatus? {
+    ) -> GRPCStatusFailure? {
         let method = shared.methods.methods[index]
         if strangerReport == nil, let refusal = method.refusal(to: caller),
             case let isAdmitted = refusal.code == .unauthenticated
@@ -96,7 +91,9 @@ extension Connection {
             isAdmitted != true
         {
             guard settings.servesStrangers else {
-                return GRPCStatus(isAdmitted == nil ? .unavailable : refusal.code, refusal.message)
+                return isAdmitted == nil
+                    ? method.postponement(.unavailable, refusal.message)
+                    : GRPCStatusFailure(refusal.code, refusal.message)
             }
             let report = EdgeEvent.strangerServed(
                 method: method.path, reason: refusal.message, address: address)
@@ -108,7 +105,7 @@ extension Connection {
             translation: translation)
         guard link(call) else {
             let message = "too many calls are open on this server; try again later"
-            return GRPCStatus(method.overload, message)
+            return method.postponement(method.overload, message)
         }
         guard session?.adopt(call) == true else {
             unlink(call)
@@ -198,6 +195,7 @@ extension Connection {
     func endOverdueCalls() {
         var waiting = 0
         forEachCall { call in
+            call.submitDelayedAnswer()
             if call.request.isOverdue(liveness) {
                 call.interrupt(
                     with: GRPCStatus(.deadlineExceeded, "the request did not arrive in time"))

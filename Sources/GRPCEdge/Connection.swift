@@ -85,6 +85,9 @@ final class Connection: @unchecked Sendable {
         if let http2 { http2 } else { http1 }
     }
 
+    /// Whether the client has sent nothing, or only a whole TLS handshake.
+    var isUnused: Bool { session == nil && greeting.bytes.isEmpty && tls?.isShakingHands != true }
+
     var caller: Caller { tls?.caller ?? .unchecked }
 
     /// Returns whether a call that has `queued` bytes waiting may queue `count` more.

@@ -1,4 +1,4 @@
-import Meters
+import LatchMeters
 import NIOCore
 import Sockets
 import Synchronization

@@ -34,7 +34,8 @@ package struct EdgeSettings: Sendable {
     /// The interval between PING frames. The server closes a connection that has sent nothing
     /// since a PING when the next one is due.
     package var pingIntervalSeconds = 30
-    /// The time limit for the HTTP/2 preface. The server closes a connection that exceeds it.
+    /// The time limit for a TLS handshake or an HTTP/2 preface that has begun. The server closes a
+    /// connection that exceeds it.
     package var handshakeTimeoutMilliseconds = 10_000
     /// The time limit for a request to arrive and for a client to read.
     ///

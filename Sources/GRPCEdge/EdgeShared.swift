@@ -1,3 +1,4 @@
+import Sockets
 import Synchronization
 
 /// The state that all connections of a server share.
@@ -5,6 +6,7 @@ final class EdgeShared: Sendable {
     let methods: MethodTable
     let settings: EdgeSettings
     let events: EventGate
+    let isOnLoopback: Bool
     private let maximumConnections: Atomic<Int>
     private let maximumConnectionsPerAddress: Atomic<Int>
     private let connections = Atomic<Int>(0)
@@ -16,6 +18,7 @@ final class EdgeShared: Sendable {
         self.methods = MethodTable(methods: methods)
         self.settings = settings
         self.events = events
+        isOnLoopback = settings.endpoint.isLoopback
         maximumConnections = Atomic(settings.maximumConnections)
         maximumConnectionsPerAddress = Atomic(settings.connectionsPerAddress)
     }
@@ -28,6 +31,13 @@ final class EdgeShared: Sendable {
 
     var openConnections: Int { connections.load(ordering: .relaxed) }
     var connectionLimit: Int { maximumConnections.load(ordering: .relaxed) }
+
+    /// Whether more than half of the connections are taken, in total or of this address's share.
+    func isCrowded(for address: ClientAddress) -> Bool {
+        let own: Int? = address.ip.flatMap { ip in addresses.withLock { $0[ip]?.connections } }
+        let share: Int = maximumConnectionsPerAddress.load(ordering: .relaxed)
+        return openConnections > connectionLimit / 2 || own ?? 0 > share / 2
+    }
 
     /// Counts a new connection, or throws if a limit is reached.
     func admitConnection(from ip: String?) throws(ConnectionLimit) -> ClientAddress {

@@ -10,7 +10,8 @@ package struct AlreadyStarted: Error, CustomStringConvertible {
 
 /// A small gRPC server over HTTP/2. It serves unary, server-streaming and bidirectional calls.
 ///
-/// The ``Gateway`` of its settings takes the same calls as JSON, also over HTTP/1.
+/// The ``Gateway`` of its settings takes the same calls as JSON, also over HTTP/1. So do the
+/// methods of a ``ConnectAPI``.
 package final class GRPCServer: Sendable {
     enum Phase {
         case new

@@ -1,4 +1,4 @@
-import CNGHTTP2
+import CLatchNGHTTP2
 
 // Header fields in the form of libnghttp2.
 

@@ -1,4 +1,4 @@
-import CNGHTTP2
+import CLatchNGHTTP2
 import NIOCore
 import NIOHTTP1
 
@@ -104,9 +104,10 @@ final class HTTP2Session: HTTPSession {
         let source = nghttp2_data_source(ptr: Unmanaged.passUnretained(call).toOpaque())
         var provider = nghttp2_data_provider(source: source, read_callback: fillFrame)
         if let translation = call.translation {
+            guard !call.delayAnswer() else { return }
             var block = HeaderBlock()
             block.append(":status", String((translation.status ?? .ok).code))
-            for (name, value) in translation.headers { block.append(name, value) }
+            translation.forEachField { block.append($0, $1) }
             return withFields(block) {
                 _ = nghttp2_submit_response(session, call.streamID, $0, $1, &provider)
             }

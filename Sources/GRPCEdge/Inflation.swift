@@ -1,4 +1,4 @@
-import CZlib
+import CLatchZlib
 
 /// The compression that a request announces in grpc-encoding. Each message says whether it uses it.
 enum MessageEncoding {

@@ -11,10 +11,14 @@ struct Liveness {
         /// A header block did not end in time.
         case closeStalledHead
         case closeSilent
-        /// The client does not take the last bytes.
+        /// The client does not take the last bytes, or has never used its connection.
         case closeNow
     }
 
+    /// The time after which a connection without requests ends, unless it speaks HTTP/2.
+    static let idleSeconds: Int = 600
+
+    private let idleSweeps: Int
     private let handshakeSweeps: Int
     private let requestSweeps: Int
     private let pingSweeps: Int
@@ -22,6 +26,7 @@ struct Liveness {
     /// The number of sweeps so far.
     private(set) var sweeps = 0
     private var isGreeted = false
+    private var lastUnusedSweep: Int = 0
     private var isAwaitingPong = false
     private var lastPingSweep = 0
     private var headBeganInSweep: Int?
@@ -29,6 +34,7 @@ struct Liveness {
 
     init(_ settings: EdgeSettings) {
         let sweep = Self.sweepMilliseconds(settings)
+        idleSweeps = Self.idleSeconds * 1000 / sweep
         handshakeSweeps = max(1, settings.handshakeTimeoutMilliseconds / sweep)
         requestSweeps = max(1, settings.requestTimeoutMilliseconds / sweep)
         pingSweeps = max(1, settings.pingIntervalSeconds * 1000 / sweep)
@@ -56,12 +62,22 @@ struct Liveness {
     }
 
     /// Counts one sweep and returns the action that is due.
-    mutating func sweep() -> Action {
+    /// - Parameter isUnused: Whether the client has begun nothing. HTTP's clients connect ahead of
+    ///   need.
+    /// - Parameter mayWait: Whether an unused connection may outlast the time for a handshake.
+    mutating func sweep(isUnused: Bool = false, mayWait: @autoclosure () -> Bool = false) -> Action
+    {
         sweeps += 1
         if let closingBeganInSweep {
             return sweeps - closingBeganInSweep > handshakeSweeps ? .closeNow : .none
         }
-        guard isGreeted else { return sweeps > handshakeSweeps ? .closeUngreeted : .none }
+        if isUnused {
+            lastUnusedSweep = sweeps
+            return sweeps > (mayWait() ? idleSweeps : handshakeSweeps) ? .closeNow : .none
+        }
+        guard isGreeted else {
+            return sweeps - lastUnusedSweep > handshakeSweeps ? .closeUngreeted : .none
+        }
         if let headBeganInSweep, isOverdue(headBeganInSweep) { return .closeStalledHead }
         guard sweeps - lastPingSweep >= pingSweeps else { return .none }
         guard !isAwaitingPong else { return .closeSilent }

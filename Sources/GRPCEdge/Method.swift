@@ -44,6 +44,8 @@ package final class Method: Sendable {
     /// Whether a call with one request starts as soon as that is complete, as in servers in Go.
     /// The client need not end its stream, and further bytes are ignored.
     let startsAtFirstMessage: Bool
+    /// Nil if the method takes only gRPC at its path.
+    package let connect: ConnectAPI?
     let handler: Handler
     /// Nil: the server sends its own status.
     let refusal: Refusal?
@@ -52,13 +54,15 @@ package final class Method: Sendable {
 
     package init(
         _ path: String, kind: Kind, for access: Access = .clients, isResumable: Bool = false,
-        startsAtFirstMessage: Bool = false, refusal: Refusal? = nil, handler: @escaping Handler
+        startsAtFirstMessage: Bool = false, connect: ConnectAPI? = nil, refusal: Refusal? = nil,
+        handler: @escaping Handler
     ) {
         self.path = path
         self.kind = kind
         self.access = access
         self.isResumable = isResumable
         self.startsAtFirstMessage = startsAtFirstMessage
+        self.connect = connect
         self.handler = handler
         self.refusal = refusal
         pathBytes = Array(path.utf8)

@@ -1,4 +1,4 @@
-package import Meters
+package import LatchMeters
 import NIOCore
 import Sockets
 

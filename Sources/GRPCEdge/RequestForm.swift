@@ -1,4 +1,4 @@
-import CNGHTTP2
+import CLatchNGHTTP2
 
 /// Checks one header block by those rules of RFC 9113 §8.2 and §8.3 that etcd's server enforces.
 ///

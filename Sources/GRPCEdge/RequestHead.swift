@@ -3,13 +3,6 @@ import NIOHTTP1
 
 /// The facts that the server needs from a request's headers, collected field by field.
 struct RequestHead {
-    /// The answer to a request that reaches no method.
-    enum Refusal {
-        /// The request is not gRPC, so the answer is an HTTP status.
-        case http([(name: String, value: String)])
-        case grpc(GRPCStatusFailure)
-    }
-
     private(set) var methodIndex: Int?
     /// False for the trailers of a request.
     var isRequest = true
@@ -18,7 +11,7 @@ struct RequestHead {
     private(set) var needsLeader: Bool = false
     private(set) var form: RequestForm = RequestForm()
     private var httpMethod: HTTPMethod = .GET
-    /// The path and the regular fields of a request whose path is no method's.
+    /// The path and the regular fields of a request, until its content-type shows gRPC.
     private var plain: HTTPRequestHead?
     private var isGRPC = false
     private var timeout: TimeAmount?
@@ -35,9 +28,6 @@ struct RequestHead {
     ) {
         listBytes &+= name.count &+ value.count &+ 32
         form.take(name: name, value: value)
-        if plain != nil, name.first != UInt8(ascii: ":"), !form.isBroken {
-            plain?.headers.add(name: name.text, value: value.text)
-        }
         // The length of a name rules out most fields. Only these six and the addressee matter.
         switch name.count {
         case 5 where name.equals(":path"):
@@ -53,17 +43,25 @@ struct RequestHead {
             } else if name.equals("grpc-timeout") {
                 timeout = GRPCTimeout.parse(value)
                 isTimeoutMalformed = timeout == nil
+                if methodIndex != nil { return }
             }
         case 13 where name.equals("grpc-encoding"): encoding = MessageEncoding(value)
         default: if addressee?.isOther(name: name, value: value) == true { isMisdirected = true }
         }
+        // gRPC's clients send at most `te` and the timeout before the content-type.
+        guard !isGRPC, name.count > 2, name[0] != UInt8(ascii: ":"), !form.isBroken else { return }
+        if plain == nil { plain = HTTPRequestHead(version: .http2, method: .GET, uri: "") }
+        plain?.headers.add(name: name.text, value: value.text)
     }
 
-    /// The request, if it is for the ``Gateway``.
-    var plainRequest: HTTPRequestHead? {
-        guard !isGRPC, var plain else { return nil }
-        plain.method = httpMethod
-        return plain
+    /// Returns the request, unless it is gRPC.
+    ///
+    /// As in etcd, the content-type alone makes a request a call. Erlang's clients send no `te`.
+    func plainRequest(among shared: EdgeShared) -> HTTPRequestHead? {
+        guard !isGRPC else { return nil }
+        let uri: String? = methodIndex.map { shared.methods.methods[$0].path } ?? plain?.uri
+        return HTTPRequestHead(
+            version: .http2, method: httpMethod, uri: uri ?? "", headers: plain?.headers ?? [:])
     }
 
     /// Returns the time at which the client gives up, counted from now.
@@ -71,24 +69,17 @@ struct RequestHead {
         timeout.map { .now() + $0 }
     }
 
-    /// Returns the reason for a refusal, or nil if the server can handle the request.
-    ///
-    /// As in etcd, the content-type alone makes a request a call. Erlang's clients send no `te`.
-    func refusal(by addressee: Addressee?) -> Refusal? {
-        guard isGRPC else {
-            // The gRPC specification demands 415 for a wrong content-type.
-            let isPost: Bool = httpMethod == .POST
-            return .http(isPost ? [(":status", "415")] : [(":status", "405"), ("allow", "POST")])
-        }
+    /// Returns the reason for a refusal, or nil if the server can handle the request of gRPC.
+    func refusal(by addressee: Addressee?) -> GRPCStatusFailure? {
         if isTimeoutMalformed {
-            return .grpc(GRPCStatusFailure(.internalError, "grpc-timeout is malformed"))
+            return GRPCStatusFailure(.internalError, "grpc-timeout is malformed")
         }
-        if isMisdirected, let addressee { return .grpc(addressee.refusal) }
+        if isMisdirected, let addressee { return addressee.refusal }
         guard methodIndex != nil else {
-            return .grpc(GRPCStatusFailure(.unimplemented, "this server has no such method"))
+            return GRPCStatusFailure(.unimplemented, "this server has no such method")
         }
         // Clients compress only the messages that shrink. So the first call fails, not a later one.
-        return encoding == .unknown ? .grpc(MessageEncoding.refusal) : nil
+        return encoding == .unknown ? MessageEncoding.refusal : nil
     }
 
     /// Accepts "application/grpc", alone or followed by "+" or ";".

@@ -61,7 +61,7 @@ package struct StreamKey: Hashable, Comparable, Sendable {
 package struct LatchState: Hashable, Sendable {
     /// The Atomix term counter (`Latch.id`). It grows by one with every holder.
     package var term: UInt64
-    /// The participant that holds the latch; nil if there is none.
+    /// The participant that holds the latch; nil if there is none. In a pause, others may wait.
     package var holder: String?
     /// The queue, with the holder first.
     package var participants: [String]
@@ -120,6 +120,8 @@ package struct Limits: Hashable, Sendable {
     /// The log time without a session after which a latch is forgotten. Eight days let the operator
     /// of a weekly job still see its last run.
     package var forgetAfterMilliseconds: UInt64 = 8 * 86_400_000
+    /// The expectations, and likewise the pauses.
+    package var jobs: Int = 10_000
     /// The keys of etcd's API. One request looks at no more.
     package var keysInAll: Int = 100_000
     package var keysPerLease: Int = 1_024

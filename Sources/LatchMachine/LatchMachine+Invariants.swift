@@ -1,6 +1,6 @@
-import BinaryCoding
 import DequeModule
 import HashTreeCollections
+import LatchCoding
 
 extension LatchMachine {
     /// Describes every broken invariant of the state; empty if all hold. Takes time in proportion
@@ -51,10 +51,14 @@ extension LatchMachine {
         _ primitive: Primitive, _ name: PrimitiveName, _ broken: inout [String]
     ) {
         let latch = primitive.latch
-        if latch.holder != latch.participants.first {
+        let job: Job? = state.jobs.value[name]
+        if primitive.hasJob != (job != nil) || primitive.pause != job?.pause {
+            broken.append("\(name): it has another job")
+        }
+        if latch.holder != latch.participants.first, primitive.pause == nil {
             broken.append("\(name): the holder is not the oldest participant")
         }
-        let isEmpty = primitive.sessions.isEmpty && latch.holder == nil
+        let isEmpty = primitive.sessions.isEmpty && primitive.queue.isEmpty && job == nil
         if isEmpty != (primitive.unusedSinceMilliseconds != nil) {
             broken.append("\(name): it is unused and has sessions or participants, or neither")
         }

@@ -151,8 +151,8 @@ package struct LatchMachine: Sendable {
             return grantLease(timeoutMilliseconds: timeout, &step)
         case .acquire(let request):
             return acquire(request, &step)
-        case .release(let key, let exitStatus):
-            return release(key, exitStatus: exitStatus, &step)
+        case .release(let key, let exitStatus, let isAbandoned):
+            return release(key, exitStatus: exitStatus, isAbandoned: isAbandoned, &step)
         case .keyed(let command):
             return .keyed(perform(keys: command, &step), revision: revision)
         case .sweep:
@@ -168,8 +168,11 @@ package struct LatchMachine: Sendable {
             endSessions(expiries.filter(isDue).map(\.session).sorted(), .expired, &step)
             endOverdueAcquisitions(&step)
             endOverdueDrains(&step)
+            endOverduePauses(&step)
             forgetUnused(&step)
             return .done
+        case .job(let name, let change):
+            return order(change, for: name, &step)
         case .drain(let order):
             return drain(order, &step)
         case .handOverByOperator(let name, let token, let participant):

@@ -20,8 +20,8 @@ struct ReplicatedState: Sendable {
     /// `primitives`.
     var holders = 0
     var extraSlots = 0
-    /// Every latch without a session or participant, the longest unused first. It follows from
-    /// `primitives`.
+    /// Every latch without a session, participant or job, the longest unused first. It follows
+    /// from `primitives`.
     var unused = SortedChunks<UnusedLatch>()
     var leases = SortedTable<LeaseID, Lease>()
     /// The acquisitions with a time limit. This and the next two follow from `leases`.
@@ -48,6 +48,7 @@ struct ReplicatedState: Sendable {
     var deletions = DeletionLog()
     var access = AccessRules()
     var keySpace: Boxed<KeySpace> = Boxed(KeySpace())
+    var jobs: Boxed<Jobs> = Boxed(Jobs())
 
     /// The highest level of any applied command.
     var level: UInt8 { layout == 6 ? 1 : layout <= 8 ? 2 : layout == 9 ? 3 : 4 }

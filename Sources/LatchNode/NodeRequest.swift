@@ -13,6 +13,10 @@ package protocol ReplySink: AnyObject, Sendable {
     var shownLatch: PrimitiveName? { get }
     /// Gets the answer if the command is applied after this sink has heard that it timed out.
     var lateSink: (any ReplySink)? { get }
+    /// The longest time for which its keep-alive may wait for others.
+    var longestDelayMilliseconds: UInt64 { get }
+    /// The grants that the caller wants to hear about with the renewal of their lease.
+    var claims: [GrantClaim] { get }
     func complete(_ result: NodeResult)
 }
 
@@ -20,6 +24,8 @@ extension ReplySink {
     package var canAskElsewhere: Bool { false }
     package var shownLatch: PrimitiveName? { nil }
     package var lateSink: (any ReplySink)? { nil }
+    package var longestDelayMilliseconds: UInt64 { .max }
+    package var claims: [GrantClaim] { [] }
 }
 
 /// Receives what a node says about itself. The node calls it on `loop`, at most once.
@@ -209,6 +215,8 @@ package enum ReadQuery: Sendable {
     case history(PrimitiveName)
     /// Latches in order of (namespace, name), after `after`.
     case list(namespace: String?, prefix: String, after: PrimitiveName?, limit: Int)
+    /// The same for jobs.
+    case jobs(namespace: String?, prefix: String, after: PrimitiveName?, limit: Int)
     /// The names of all latches, or of those in one namespace.
     case primitives(namespace: String?)
     /// The rules.
@@ -239,6 +247,7 @@ package enum NodeResult: Sendable {
     indirect case view(LatchView?, index: UInt64)
     indirect case history(LatchView?, deletedBy: String?)
     case latches([LatchView], index: UInt64)
+    case jobs([JobView])
     case primitives([PrimitiveName])
     indirect case access(AccessRules, index: UInt64)
     indirect case failed(NodeFailure)

@@ -2,7 +2,7 @@ import AtomixAPI
 import GRPCEdge
 import LatchMachine
 import LatchNode
-import ServiceSupport
+import LatchServiceSupport
 import SwiftProtobuf
 
 // `atomix.leader.LeaderLatchService`, byte compatible (Docs/Reference/Atomix.md).
@@ -131,6 +131,7 @@ extension LatchService {
             case .answer(.closed, _), .answer(.deleted, _):
                 .init(header: .init(session: session))
             case .answer, .renewed, .lease, .latch, .unknownSession, .view, .history, .latches,
+                .jobs,
                 .primitives,
                 .access,
                 .failed:

@@ -1,6 +1,6 @@
 import GRPCEdge
 import LatchAPI
-import ServiceSupport
+import LatchServiceSupport
 import SwiftProtobuf
 
 /// A request of a stock Atomix client. Go does not check texts, so they may contain any bytes, but

@@ -2,8 +2,8 @@ import GRPCEdge
 import LatchAPI
 import LatchMachine
 import LatchNode
+import LatchServiceSupport
 import RaftCore
-import ServiceSupport
 import Sockets
 import SwiftProtobuf
 
@@ -15,6 +15,8 @@ extension LatchService {
             method("Cluster/Status", for: .certified, status),
             method("Cluster/ListLatches", listLatches), method("Cluster/GetLatch", getLatch),
             method("Cluster/ChangeMembers", changeMembers),
+            method("Cluster/Expect", expect), method("Cluster/ListJobs", listJobs),
+            method("Cluster/Pause", pause), method("Cluster/Resume", resume),
             // A node knows the whole state anyway.
             method("Cluster/Backup", kind: .serverStreaming, for: .certified) {
                 (call: Call, request: Latchd_V1_BackupRequest) throws(Failure) in
@@ -70,6 +72,8 @@ extension LatchService {
         let change: MemberRequest
         switch request.change {
         case .remove(let id):
+            // A repetition may remove the replacement, which has the same number.
+            call.isRepeatable = false
             change = .remove(number: UInt16(clamping: id), isForced: request.force)
         case .size(let count) where [1, 3, 5, 7].contains(count):
             change = .resize(Int(count))
@@ -93,15 +97,8 @@ extension LatchService {
     @Sendable private func listLatches(
         _ call: Call, _ request: Latchd_V1_ListLatchesRequest
     ) throws(Failure) {
-        try LatchRequest.check(request.namespace, "namespace")
-        try LatchRequest.check(request.prefix, "prefix")
-        let after = PrimitiveName(pageToken: request.pageToken)
-        guard request.pageToken.isEmpty || after != nil else {
-            throw .invalid("page_token is invalid: use next_page_token of the page before, or none")
-        }
-        let size =
-            request.pageSize == 0
-            ? Self.defaultPageSize : min(Int(request.pageSize), Self.maximumPageSize)
+        let (after, size): (PrimitiveName?, Int) = try LatchRequest.page(
+            request, atMost: Self.maximumPageSize)
         let query = ReadQuery.list(
             namespace: request.hasNamespace ? request.namespace : nil, prefix: request.prefix,
             after: after,
@@ -109,10 +106,12 @@ extension LatchService {
             limit: size + 1)
         let sink = call.sink { result in
             guard case .latches(let rows, let index) = result else { return nil }
+            let now: UInt64 = node.settings.wallClock()
             let page = rows.prefix(Self.rowsOfPage(rows, atMost: size))
             return Latchd_V1_ListLatchesResponse.with {
                 $0.latches = page.map {
-                    Latchd_V1_LatchEntry($0.name, Latchd_V1_LatchState($0, hasSessions: false))
+                    Latchd_V1_LatchEntry(
+                        $0, Latchd_V1_LatchState($0, hasSessions: false), atWallTime: now)
                 }
                 $0.index = index
                 if page.count < rows.count, let last = page.last {
@@ -131,12 +130,12 @@ extension LatchService {
             bytes += row.state.participants.reduce(100) { $0 + $1.utf8.count + 4 }
             bytes += row.holders.reduce(0) { $0 + $1.name.utf8.count + $1.value.utf8.count + 60 }
             bytes += row.drains.reduce(0) { $0 + $1.successor.utf8.count + 30 }
+            bytes += row.pause.map { $0.author.utf8.count + $0.reason.utf8.count } ?? 0
             if bytes > 2 << 20 { return max(position, 1) }
         }
         return min(rows.count, size)
     }
 
-    private static let defaultPageSize = 100
     private static let maximumPageSize = 1_000
 
     @Sendable private func getLatch(
@@ -153,7 +152,7 @@ extension LatchService {
                 caller.name.map { node.access.allows($0, .observe, on: other) } ?? true
             }
             return .with {
-                $0.latch = Latchd_V1_LatchEntry(name, state)
+                $0.latch = Latchd_V1_LatchEntry(view, state, atWallTime: node.settings.wallClock())
                 $0.index = local.index
                 if let age = local.ageMilliseconds { $0.ageMs = age }
             }
@@ -170,11 +169,11 @@ extension LatchService {
 }
 
 extension Latchd_V1_LatchEntry {
-    fileprivate init(_ name: PrimitiveName, _ state: Latchd_V1_LatchState) {
+    fileprivate init(_ view: LatchView, _ state: Latchd_V1_LatchState, atWallTime now: UInt64) {
         self.init()
-        namespace = name.namespace
-        self.name = name.name
-        self.state = state
+        (namespace, name, self.state) = (view.name.namespace, view.name.name, state)
+        guard let since: Stamp = view.heldSince else { return }
+        heldMs = since.age(at: Stamp(log: view.logTimeMilliseconds, wall: now))
     }
 }
 

@@ -23,12 +23,16 @@ struct Failure: Error, Equatable, Sendable {
         case rulesMoved = "rules-moved"
         case upgradeNeeded = "upgrade-needed"
         case slotsMismatch = "slots-mismatch"
+        case paused
     }
 
     let reason: Reason
     let message: String
+    /// Whether a repetition may succeed, although the reason is a final one.
+    let mayPass: Bool
 
-    init(_ reason: Reason, _ message: String) {
+    init(_ reason: Reason, _ message: String, mayPass: Bool = false) {
+        self.mayPass = mayPass
         self.reason = reason
         self.message = message
     }
@@ -153,11 +157,14 @@ struct Subject {
                 "the participants of latch \(latch) disagree: \(text); use its number, or change "
                     + "the number when all its participants have gone")
         case .wrongMode(let text): Failure(.invalid, "nothing was done in latch \(latch): \(text)")
+        case .paused:
+            Failure(.paused, "latch \(latch) is paused, so nobody can get it; nothing was done")
         case .onlyForKeys:
             Failure(
                 .invalid,
                 "the namespace \(PrimitiveName.keyNamespace) shows the locks of etcd's clients, so nobody can join, "
-                    + "drain or hand over its latches; use an etcd client, or another namespace")
+                    + "pause, drain or hand over its latches; use an etcd client, or another namespace"
+            )
         case .requestMismatch:
             Failure(.invalid, "the request id was used before for another request")
         case .limit(let text): Failure(.limit, "a limit of the cluster is reached: \(text)")
@@ -177,7 +184,8 @@ struct Subject {
         case .failed(let failure): Failure(failure)
         case .unknownSession, .renewed(false, _, _): unknownSession
         case .answer(.refused(let rejection), _): failure(rejection)
-        case .answer, .renewed, .lease, .latch, .view, .history, .latches, .primitives, .access:
+        case .answer, .renewed, .lease, .latch, .view, .history, .latches, .jobs, .primitives,
+            .access:
             Failure(.outcomeUnknown, "the cluster gave an answer that does not fit this call")
         }
     }

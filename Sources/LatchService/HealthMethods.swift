@@ -1,7 +1,7 @@
 import AtomixAPI
 import GRPCEdge
 import LatchNode
-import ServiceSupport
+import LatchServiceSupport
 import Sockets
 import SwiftProtobuf
 

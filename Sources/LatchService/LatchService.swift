@@ -28,17 +28,18 @@ package struct LatchService: Sendable {
     }
 
     /// Refuses calls for another cluster, whose session ids and tokens may be the same numbers.
-    /// - Parameter disk: The number of this node's disk.
-    package static func addressee(cluster: String, disk: UInt64) -> Addressee {
+    package var addressee: Addressee {
+        let disk: UInt64 = node.settings.introduction.disk
         let failure = Failure(
             .otherCluster,
             "this node belongs to cluster \(cluster), not to the one that the call is for; nothing was done"
         )
         return Addressee(
-            field: clusterField, name: cluster,
+            field: Self.clusterField, name: cluster,
             list: (field: "latchd-known-disks", entry: String(disk, radix: 16)),
+            token: (field: "latchd-identity", fits: { isOwn(identity: $0) }),
             refusal: GRPCStatus(.failedPrecondition, failure.message),
-            trailers: failure.trailers + [(clusterField, cluster)])
+            trailers: failure.trailers + [(Self.clusterField, cluster)])
     }
 
     /// The header field with the name of the cluster. A request names the cluster that it wants, a

@@ -1,5 +1,5 @@
 import GRPCEdge
-import ServiceSupport
+import LatchServiceSupport
 import SwiftProtobuf
 
 extension Call {
@@ -12,6 +12,7 @@ extension Call {
     /// Sends one message.
     func send(_ message: some SwiftProtobuf.Message) {
         do {
+            guard !speaksJSON else { return send(json: try message.jsonUTF8Bytes()) }
             send(try FramedMessage(message))
         } catch {
             finish(GRPCStatus(.internalError, "the message does not encode: \(error)"))
@@ -23,6 +24,10 @@ extension Call {
     func decode<Request: SwiftProtobuf.Message>(
         _ type: Request.Type, from bytes: UnsafeRawBufferPointer
     ) -> Request? {
+        guard !speaksJSON else {
+            do { return try Request(requestJSON: bytes) } catch { fail(error) }
+            return nil
+        }
         do {
             return try Request(decoding: bytes)
         } catch {
@@ -42,9 +47,12 @@ extension Call {
             case .noSuchParticipant, .noSuchLatch: .notFound
             case .denied: .permissionDenied
             case .unknownSession, .alreadyAcknowledged, .gap, .tokenMoved, .otherCluster,
-                .rulesMoved, .upgradeNeeded, .slotsMismatch:
+                .rulesMoved, .upgradeNeeded, .slotsMismatch, .paused:
                 .failedPrecondition
             }
-        finish(GRPCStatus(code, failure.message), trailers: failure.trailers)
+        let reason: Failure.Reason = failure.mayPass ? .noLeader : failure.reason
+        let hint: ConnectAPI.Trailers =
+            method.connect == nil ? [] : reason.retryHint(isRepeatable: isRepeatable)
+        finish(GRPCStatus(code, failure.message), trailers: failure.trailers + hint)
     }
 }

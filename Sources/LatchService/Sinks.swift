@@ -1,8 +1,8 @@
 import GRPCEdge
 import LatchMachine
 import LatchNode
+import LatchServiceSupport
 import NIOCore
-import ServiceSupport
 import SwiftProtobuf
 
 extension LatchNode {
@@ -28,7 +28,7 @@ extension Call {
         refuse: @escaping (Call, Failure) -> Void = { $0.fail($1) },
         answer: @escaping (NodeResult) throws(Failure) -> (any SwiftProtobuf.Message)?
     ) -> ResultSink {
-        let canAskElsewhere = method.path.hasPrefix("/latchd.")
+        let canAskElsewhere = method.connect != nil
         return ResultSink(on: loop, canAskElsewhere: canAskElsewhere, showing: name) { result in
             guard self.isOpen else { return }
             do throws(Failure) {

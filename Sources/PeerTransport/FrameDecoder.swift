@@ -1,4 +1,4 @@
-package import BinaryCoding
+package import LatchCoding
 import RaftCore
 
 extension PeerFrame {

@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 
 /// Computes the checksums of one direction of one connection.
 ///

@@ -1,4 +1,4 @@
-package import BinaryCoding
+package import LatchCoding
 package import NIOCore
 package import RaftCore
 

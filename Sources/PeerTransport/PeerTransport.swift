@@ -1,4 +1,4 @@
-import Meters
+import LatchMeters
 package import NIOCore
 package import RaftCore
 import Sockets

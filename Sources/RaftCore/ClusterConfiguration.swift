@@ -1,4 +1,4 @@
-package import BinaryCoding
+package import LatchCoding
 
 /// One server of a ``ClusterConfiguration``.
 package struct Member: Hashable, Sendable {

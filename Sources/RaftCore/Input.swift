@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 
 /// One event for a server. Nothing else changes it, so an array of inputs with their times is the
 /// whole story of a server.

@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 
 /// The state of the state machine after `lastIncludedIndex` (Figure 13), as bytes.
 package struct Snapshot: Hashable, Sendable {

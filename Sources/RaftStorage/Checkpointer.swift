@@ -1,4 +1,4 @@
-import CSQLite
+import CLatchSQLite
 
 /// Copies the write-ahead log into the database between batches, and limits the size of both (D19).
 ///

@@ -1,4 +1,4 @@
-import CSQLite
+import CLatchSQLite
 import Synchronization
 
 /// The only connection to the database file.

@@ -1,4 +1,4 @@
-import CSQLite
+import CLatchSQLite
 
 /// An error from SQLite. This file throws no other kind.
 struct SQLiteError: Error, Equatable {

@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 import RaftCore
 
 /// Contiguous entries in one row of the log. One group commit usually writes one row.

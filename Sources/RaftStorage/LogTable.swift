@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 import RaftCore
 
 /// Reads and verifies the rows of the log.

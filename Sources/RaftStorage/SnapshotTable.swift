@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 import RaftCore
 
 /// The one snapshot: a row that describes it, and rows with its bytes. Chunks with another index

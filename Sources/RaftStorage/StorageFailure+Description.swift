@@ -1,4 +1,4 @@
-import PlainText
+import LatchText
 
 extension StorageFailure: CustomStringConvertible {
     /// The message for the log and the operator, in one line: it says what is wrong, where, and

@@ -1,4 +1,4 @@
-import CSQLite
+import CLatchSQLite
 
 extension StorageFailure {
     /// The failure for an error that was thrown during work on the database at `path`.

@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 
 /// A table of the database. `Docs/Internals/Storage.md` explains the contents.
 ///

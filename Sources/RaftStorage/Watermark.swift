@@ -1,5 +1,5 @@
-import BinaryCoding
 import Foundation
+import LatchCoding
 
 /// The number of the newest acknowledged transaction, in a file beside the database.
 ///

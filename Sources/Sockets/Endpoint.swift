@@ -1,6 +1,6 @@
-package import NIOCore
 // Every target with addresses also reads or prints text.
-@_exported public import PlainText
+@_exported public import LatchText
+package import NIOCore
 
 /// The address of a node: a host name or an IP address, and a port.
 ///

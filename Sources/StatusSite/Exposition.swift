@@ -1,4 +1,4 @@
-import Meters
+import LatchMeters
 import Sockets
 
 /// Writes metrics in Prometheus' text format, version 0.0.4. Each metric has a HELP and a TYPE
@@ -22,6 +22,12 @@ struct Exposition {
     /// Adds a gauge with one sample for each set of labels.
     mutating func gauges(_ name: String, _ help: String, _ samples: [(Labels, Double)]) {
         add(name, "gauge", help, samples)
+    }
+
+    /// Adds a gauge whose labels come from ``written(_:)``, so that many gauges can share them.
+    mutating func gauges(_ name: String, _ help: String, written samples: [(String, UInt64)]) {
+        begin(name, "gauge", help)
+        for (labels, value) in samples { text += "\(name){\(labels)} \(value)\n" }
     }
 
     /// Adds a counter: a number that only grows. Its name ends with `_total`. Adds nothing if the
@@ -83,10 +89,15 @@ struct Exposition {
         _ name: String, _ labels: Labels, _ value: some Numeric, last: (String, String)? = nil
     ) {
         text += name
-        var pairs = labels.map { "\($0)=\"\(Self.escaped($1, quotes: true))\"" }
+        var pairs: [String] = labels.isEmpty ? [] : [Self.written(labels)]
         if let last { pairs.append("\(last.0)=\"\(last.1)\"") }
         if !pairs.isEmpty { text += "{" + pairs.joined(separator: ",") + "}" }
         text += " \(Self.number(value))\n"
+    }
+
+    /// The text between the braces.
+    static func written(_ labels: Labels) -> String {
+        labels.map { "\($0)=\"\(escaped($1, quotes: true))\"" }.joined(separator: ",")
     }
 
     /// Escapes the value of a label, or a help text if `quotes` is false.

@@ -1,14 +1,8 @@
-import Dispatch
 import LatchMachine
 import LatchNode
-import NIOCore
-import Synchronization
 
 /// Finds the lanes that the page asks for.
-///
-/// The node's loop only copies its state, which takes constant time. One other thread reads all
-/// latches of the copy, so any number of viewers takes at most one core.
-final class LaneSearch: Sendable {
+struct LaneSearch: Sendable {
     enum Question: Sendable {
         case latch(PrimitiveName)
         /// The latches whose `namespace/name` or a holder in whose ledger contains `words`.
@@ -18,37 +12,15 @@ final class LaneSearch: Sendable {
     static let lanesShown = 25
     /// The largest `skip`. It bounds the memory of a search.
     static let deepest = 10_000
-    /// The questions that may wait for the thread. More get no answer.
-    private static let mostWaiting = 64
 
-    private let node: LatchNode
-    private let terms: TermMeter
-    private let patience: TimeAmount
-    private let queue = DispatchQueue(label: "lanes", qos: .utility)
-    private let waiting = Atomic<Int>(0)
-
-    init(_ node: LatchNode, _ terms: TermMeter, patience: TimeAmount) {
-        self.node = node
-        self.terms = terms
-        self.patience = patience
-    }
+    let reader: StateReader
 
     /// Returns nil if the node did not answer in time.
     func answer(_ question: Question) async -> Lanes? {
-        let count = waiting.add(1, ordering: .relaxed).newValue
-        defer { waiting.subtract(1, ordering: .relaxed) }
-        guard count <= Self.mostWaiting else { return nil }
-        let read = await Reading.inTime(patience) { [node, terms] in
-            let state = try await node.localState()
-            return (state, try await terms.read(on: node.loop))
-        }
-        guard let (state, seen) = read else { return nil }
-        return await withCheckedContinuation { continuation in
-            queue.async {
-                var lanes = Self.lanes(question, state, seen.deletions.map(\.deleted))
-                lanes.incidents = seen.incidents.rows(for: question)
-                continuation.resume(returning: lanes)
-            }
+        await reader.read { state, seen in
+            var lanes = Self.lanes(question, state, seen.deletions.map(\.deleted))
+            lanes.incidents = seen.incidents.rows(for: question)
+            return lanes
         }
     }
 
@@ -61,7 +33,7 @@ final class LaneSearch: Sendable {
         var lanes = Lanes(state)
         switch question {
         case .latch(let name):
-            var lane = Lane(name, in: machine, after: deleted[name] ?? [], .whole)
+            var lane = Lane(name, in: state, after: deleted[name] ?? [], .whole)
             lane.deletedBy = machine.deleter(of: name)
             lanes.found = lane.trackCount > 0 ? 1 : 0
             lanes.lanes = [lane]
@@ -80,9 +52,17 @@ final class LaneSearch: Sendable {
             }
             lanes.found = newest.count
             lanes.lanes = newest.names().dropFirst(skip).map {
-                Lane($0, in: machine, after: deleted[$0] ?? [], .inList)
+                Lane($0, in: state, after: deleted[$0] ?? [], .inList)
             }
             if newest.limit < newest.count, newest.limit <= deepest { lanes.next = newest.limit }
+            for view: JobView in machine.jobs()
+            where view.latch.map(words.occur(in:)) ?? words.occur(inName: view.name) {
+                if !state.violations(of: view).isEmpty {
+                    lanes.violated.add(view, in: state)
+                } else if view.job.pause != nil {
+                    lanes.paused.add(view, in: state)
+                }
+            }
         }
         return lanes
     }

@@ -25,6 +25,9 @@ struct Lanes: Codable, Sendable {
     var raftTerms: [RaftTerm]
     /// The expiries, evictions and failed jobs of all latches that match, newest first.
     var incidents: [Incidents.Row] = []
+    /// The jobs that match, by name, whether their latches exist or not. None is in both lists.
+    var violated: JobList = JobList()
+    var paused: JobList = JobList()
 
     init(_ state: LocalState) {
         time = state.wallMilliseconds
@@ -96,11 +99,13 @@ struct Lane: Codable, Sendable {
     var deletions: [Deletion]
     /// The caller that last deleted this name, from the replicated state. Not set in a list.
     var deletedBy: String?
+    var job: JobPicture?
 
     /// - Parameter deleted: The earlier latches of this name, oldest first.
     init(
-        _ name: PrimitiveName, in machine: LatchMachine, after deleted: [DeletedLatch], _ size: Size
+        _ name: PrimitiveName, in state: LocalState, after deleted: [DeletedLatch], _ size: Size
     ) {
+        let machine: LatchMachine = state.machine
         let latch = machine.view(name)
         let lives = deleted.map(\.latch) + [latch].compactMap(\.self)
         namespace = name.namespace
@@ -129,6 +134,7 @@ struct Lane: Codable, Sendable {
                 holder: latch.flatMap { Holder(of: slot, $0, machine) })
         }
         if let latch { addModes(of: latch) }
+        job = machine.job(name).map { JobPicture($0, in: state) }
     }
 
     private static func terms(

@@ -20,6 +20,7 @@ struct LatchPage: Codable, Sendable {
         var slots: Int?
         var holders: [String]?
         var holderCount: Int?
+        var pause: PausePicture?
     }
 
     var latches: [Row] = []
@@ -56,6 +57,7 @@ struct LatchDetail: Codable, Sendable {
         var drains: [Request]?
         /// True if its group never had all its latches, else nil.
         var incomplete: Bool?
+        var abandoned: Bool?
     }
 
     struct Request: Codable, Sendable {
@@ -86,6 +88,9 @@ struct LatchDetail: Codable, Sendable {
     var value: String?
     /// The holders, and the first waiters.
     var participants: [String] = []
+    /// In a pause it can be 0 although there are participants.
+    var holderCount: Int = 0
+    var pause: PausePicture?
     /// These two are nil without slots or readers.
     var slots: Int?
     var holders: [Holder]?
@@ -160,7 +165,7 @@ extension LatchPage.Row {
         self.init(
             namespace: latch.name.namespace, name: latch.name.name, holder: head.holder,
             term: head.term, token: "\(head.fencingToken)", waiting: latch.waiters(limit: 20),
-            waitingCount: latch.waiterCount)
+            waitingCount: latch.waiterCount, pause: latch.pause.map(PausePicture.init))
         guard latch.slotCount > 1 || latch.isShared else { return }
         (slots, holderCount) = (latch.slotCount, latch.holderCount)
         holders = latch.holders.prefix(20).map(\.name)
@@ -173,6 +178,8 @@ extension LatchDetail {
             namespace: name.namespace, name: name.name, exists: view != nil, ageMs: age)
         guard let view else { return }
         value = view.state.value
+        holderCount = view.holderCount
+        pause = view.pause.map(PausePicture.init)
         participants = Array(
             view.state.participants.prefix(199 + max(view.slotCount, view.holderCount)))
         if view.slotCount > 1 || view.isShared {
@@ -201,6 +208,7 @@ extension LatchDetail.Term {
         drain = record.drain.map { $0.isForced ? "forced" : "in_time" }
         if record.drain?.isPreemption == true { preempted = true }
         if record.isIncomplete { incomplete = true }
+        if record.isAbandoned { abandoned = true }
         guard !record.drains.isEmpty else { return }
         drains = record.drains.map {
             LatchDetail.Request(

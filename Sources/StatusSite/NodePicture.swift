@@ -1,7 +1,7 @@
 import GRPCEdge
 import LatchMachine
+import LatchMeters
 import LatchNode
-import Meters
 import RaftCore
 import Sockets
 

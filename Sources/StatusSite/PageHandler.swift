@@ -8,9 +8,12 @@ struct PageRequest: Sendable {
     let path: String
     /// The parameters of the query. If a name is there twice, the first one counts.
     let query: [String: String]
+    /// See `Routes.isForeign`.
+    let isForeign: Bool
 
     /// - Parameter uri: The path with its query, from the request line.
-    init(uri: String) {
+    init(uri: String, isForeign: Bool) {
+        self.isForeign = isForeign
         // Browsers send a space as "+".
         let parts = URLComponents(string: uri.replacing("+", with: "%20"))
         // The absolute form, which proxies send, may have no path.
@@ -62,13 +65,15 @@ final class PageHandler: ChannelInboundHandler {
             return send(answer, to: head, keepsAlive: false, context)
         }
         guard isCurrent(context) else { return context.close(promise: nil) }
-        let (routes, request) = (routes, PageRequest(uri: head.uri))
-        if let refusal = routes.refusal(of: request, with: head, at: context.localAddress?.port)
-            ?? routes.refusal(of: request, by: tls?.caller ?? .unchecked)
+        let isForeign: Bool = routes.isForeign(head, at: context.localAddress?.port)
+        let (routes, request) = (routes, PageRequest(uri: head.uri, isForeign: isForeign))
+        let caller: Caller = tls?.caller ?? .unchecked
+        if let refusal = routes.refusal(ofForeign: request)
+            ?? routes.refusal(of: request, by: caller)
         {
             return send(refusal, to: head, keepsAlive: false, context)
         }
-        context.eventLoop.makeFutureWithTask { await routes.answer(request) }
+        context.eventLoop.makeFutureWithTask { await routes.answer(request, for: caller) }
             .assumeIsolated()
             .whenSuccess { self.send($0, to: head, keepsAlive: self.keepsAlive(head), context) }
     }
@@ -102,6 +107,7 @@ final class PageHandler: ChannelInboundHandler {
     ) {
         isAnswering = false
         var headers = answer.headers
+        headers.add(name: "date", value: HTTPDate.now)
         headers.add(name: "content-length", value: "\(answer.body.readableBytes)")
         let closes = !keepsAlive || isInputClosed || headers["connection"].contains("close")
         if closes || request.version == .http1_0 {

@@ -13,6 +13,8 @@ struct Routes: Sendable {
     let peers: Shared<[UInt16: NodePicture]>
     let latches: LatchPictures
     let search: LaneSearch
+    /// Has its own thread, so that no search delays an alert.
+    let scrapes: StateReader
     let viewers: Viewers
 
     /// The parts of the page's script. They come as one file, so a viewer needs few connections.
@@ -23,14 +25,14 @@ struct Routes: Sendable {
             PackageResources.tables_js, PackageResources.tip_js, PackageResources.page_js,
         ].joined())
 
-    func answer(_ request: PageRequest) async -> PageAnswer {
+    func answer(_ request: PageRequest, for caller: Caller) async -> PageAnswer {
         switch request.path {
         case "/": file(PackageResources.index_html, "text/html; charset=utf-8")
         case "/page.css": file(PackageResources.page_css, "text/css; charset=utf-8")
         case "/page.js": file(Self.script, "text/javascript; charset=utf-8")
         case "/livez": await livez()
         case "/readyz": await readyz(request)
-        case "/metrics": await metrics()
+        case "/metrics": await metrics(request, for: caller)
         case "/api/node": await json { await ownPicture().picture }
         case "/api/overview": await viewed { await overview() }
         case "/api/lanes": await viewed { await lanes(request) }
@@ -90,11 +92,24 @@ struct Routes: Sendable {
             health.passes ? .ok : .serviceUnavailable, health.text(verbose: isVerbose))
     }
 
-    private func metrics() async -> PageAnswer {
+    private func metrics(_ request: PageRequest, for caller: Caller) async -> PageAnswer {
+        // Nodes, and strangers in a trial, see the page without a right. So they see all names.
+        let reader: String? =
+            if case .known(let identity) = caller, case .node = identity.role {
+                nil
+            } else {
+                settings.servesStrangers ? nil : caller.name
+            }
+        async let jobs: String? = scrapes.read { state, _ in
+            let access: AccessRules = state.machine.access
+            return Metrics.jobs(state) { name in
+                !request.isForeign && reader.map { access.allows($0, .observe, on: name) } ?? true
+            }
+        }
         let reading = await readings.current()
         let text = Metrics.text(
             reading, health: health(reading), settings: settings, node: node.settings)
-        return answer(.ok, Exposition.contentType, ByteBuffer(string: text))
+        return answer(.ok, Exposition.contentType, ByteBuffer(string: await (jobs ?? "") + text))
     }
 
     // MARK: JSON

@@ -42,7 +42,8 @@ package final class StatusSite: Sendable {
                 return await PeerPages.read(others, Self.group, settings)
             },
             latches: LatchPictures(node: node, patience: patience),
-            search: LaneSearch(node, terms, patience: patience), viewers: viewers)
+            search: LaneSearch(reader: StateReader(node, terms, patience: patience)),
+            scrapes: StateReader(node, terms, patience: patience), viewers: viewers)
     }
 
     /// Starts to listen, and returns the address.

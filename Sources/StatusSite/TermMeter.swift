@@ -1,6 +1,6 @@
 package import LatchMachine
+import LatchMeters
 import LatchNode
-import Meters
 import NIOCore
 import Sockets
 

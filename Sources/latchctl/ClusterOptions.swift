@@ -1,8 +1,8 @@
 import ArgumentParser
 import CommandGuard
-import ConsoleOutput
 import Foundation
 import LatchClient
+import LatchConsole
 
 /// The options for the addresses of the cluster and for the time limit.
 struct ClusterOptions: ParsableArguments {

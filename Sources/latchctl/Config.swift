@@ -1,7 +1,7 @@
 import ArgumentParser
 import CommandGuard
-import ConsoleOutput
 import Foundation
+import LatchConsole
 
 /// `latchctl config`.
 struct Config: ParsableCommand {

@@ -1,6 +1,6 @@
 import ArgumentParser
-import ConsoleOutput
 import LatchClient
+import LatchConsole
 
 /// `latchctl delete`.
 struct Delete: AsyncParsableCommand {
@@ -12,7 +12,8 @@ struct Delete: AsyncParsableCommand {
             term counts from 1 again, but the tokens continue to grow.
 
             A holder learns of the deletion only with its next renewal. Until then another participant may hold \
-            the latch too. So latchctl deletes a held latch only with --force.
+            the latch too. So latchctl deletes a held latch only with --force. The same goes for a paused latch \
+            with waiters. An expectation and a pause outlast the deletion.
 
             Examples:
               latchctl delete old-report
@@ -68,9 +69,19 @@ struct Delete: AsyncParsableCommand {
                     throw Exit.failure
                 }
             }
+            let jobs: [LatchJob]? = try await unlessTooOld {
+                try await cluster.jobs(namespace: namespace, prefix: prefix ?? name ?? "")
+            }
             let deletions = try await delete(wish.chosen, in: cluster)
             let note = wish.chosen.map(\.revocationNote).first { !$0.isEmpty } ?? ""
-            change.telling.say(wish.result(deletions) + note, wish.json(deletions))
+            let kept: [LatchJob] = match(jobs ?? [], to: wish.chosen).compactMap { $0 }
+            let stays: [String] = [
+                ("expectation", "expect --drop", kept.count { $0.expectation != nil }),
+                ("pause", "resume", kept.count { $0.pause != nil }),
+            ].filter { $0.2 > 0 }.map { thing, verb, count in
+                "\n\(counted(count, "\(thing) stays", "\(thing)s stay")) until latchctl \(verb)."
+            }
+            change.telling.say(wish.result(deletions) + note + stays.joined(), wish.json(deletions))
             if deletions.allSatisfy({ $0 == .spared }) { throw Exit.failure }
         }
     }
@@ -110,7 +121,11 @@ struct DeletionWish {
     let isForced: Bool
 
     /// The latches to delete.
-    var chosen: [LatchInfo] { latches.filter { isForced || $0.holder == nil } }
+    var chosen: [LatchInfo] { latches.filter { isForced || $0.participants.isEmpty } }
+
+    private var hasOnlyWaiters: Bool {
+        latches.contains { $0.holder == nil && !$0.waiting.isEmpty }
+    }
 
     func step(isConfirmed: Bool, canAsk: Bool) -> DeleteStep {
         let place = "in namespace \(printable(namespace))"
@@ -122,6 +137,9 @@ struct DeletionWish {
             prefix.map { "\(count(latches)) \(place) that \(begin) with \(printable($0))" }
             ?? "latch \(printable(first.name)) \(place)"
         guard !chosen.isEmpty else {
+            if first.holder == nil {
+                return .refuse("\(title): \(use(of: first)), not deleted without --force.")
+            }
             return .refuse(
                 """
                 \(title): \(use(of: first)), not deleted.
@@ -143,11 +161,12 @@ struct DeletionWish {
     func result(_ deletions: [LatchDeletion]) -> String {
         let place = "in namespace \(printable(namespace))"
         let spared = latches.count - chosen.count + deletions.count { $0 == .spared }
+        let why: String = "since somebody holds" + (hasOnlyWaiters ? " or waits for" : "")
         let stay =
             switch spared {
             case 0: ""
-            case 1: "; 1 stays, since somebody holds it"
-            default: "; \(spared) stay, since somebody holds them"  // default: open set (numbers)
+            case 1: "; 1 stays, \(why) it"
+            default: "; \(spared) stay, \(why) them"  // default: open set (numbers)
             }
         guard prefix == nil, let latch = latches.first else {
             let deleted = deletions.count { $0 != .spared }
@@ -163,7 +182,7 @@ struct DeletionWish {
         let fates = zip(chosen, deletions)
         let deleted = fates.filter { $1 != .spared }.map(\.0)
         let spared = fates.filter { $1 == .spared }.map(\.0)
-        let held = isForced ? [] : latches.filter { $0.holder != nil }
+        let held = isForced ? [] : latches.filter { !$0.participants.isEmpty }
         return [
             "done": "deleted", "namespace": namespace, "names": deleted.map(\.name),
             "held": (held + spared).map(\.name),
@@ -176,14 +195,15 @@ struct DeletionWish {
     private var list: String {
         var lines = chosen.prefix(Self.shown).map { latch in
             "  \(printable(latch.name))"
-                + (latch.holder == nil ? "" : "  (\(use(of: latch)))")
+                + (latch.participants.isEmpty ? "" : "  (\(use(of: latch)))")
         }
         if chosen.count > Self.shown { lines.append("  … and \(chosen.count - Self.shown) more") }
-        let held = latches.filter { $0.holder != nil }
+        let held = latches.filter { !$0.participants.isEmpty }
         if let first = held.first, !isForced {
+            let state: String = hasOnlyWaiters ? "in use" : "held"
             let (verb, them) = held.count == 1 ? ("is", "that") : ("are", "those")
             lines.append(
-                "\(held.count) more \(verb) held, \(printable(first.name)) for example, and "
+                "\(held.count) more \(verb) \(state), \(printable(first.name)) for example, and "
                     + "\(held.count == 1 ? "stays" : "stay"); --force deletes \(them) too.")
         }
         return lines.joined(separator: "\n")
@@ -194,7 +214,10 @@ struct DeletionWish {
     }
 
     private func use(of latch: LatchInfo) -> String {
-        guard let holder = latch.holder else { return "nobody holds it" }
+        guard let holder = latch.holder else {
+            return latch.waiting.isEmpty
+                ? "nobody holds it" : "paused, \(latch.waiting.count) waiting"
+        }
         let (others, waiting) = (latch.holders.count - 1, latch.waiting.count)
         let more = others > 0 ? " and \(counted(others, "other", "others"))" : ""
         return "held by \(printable(holder))\(more)" + (waiting > 0 ? ", \(waiting) waiting" : "")

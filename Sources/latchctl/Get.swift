@@ -7,7 +7,7 @@ struct Get: AsyncParsableCommand {
         abstract: "Shows one latch: its holder, token, published text and waiting participants.",
         discussion: """
             The answer contains every change that was acknowledged before the question. A latch with several slots \
-            or with readers shows all its holders. Modes and running drains are shown too.
+            or with readers shows all its holders. Modes, running drains, a pause and an expectation are shown too.
 
             Examples:
               latchctl get nightly-report
@@ -23,18 +23,21 @@ struct Get: AsyncParsableCommand {
     func run() async throws {
         try await cluster.withCluster { cluster in
             let info = try await cluster.latch(latch.name, namespace: latch.namespace)
-            output.show(latchText(info), info.json)
+            let job: LatchJob? = try await unlessTooOld {
+                try await cluster.job(latch.name, namespace: latch.namespace)
+            }
+            output.show(latchText(info, job), info.json(with: job))
         }
     }
 }
 
 /// Returns one latch as text for the user.
-func latchText(_ latch: LatchInfo) -> String {
+func latchText(_ latch: LatchInfo, _ job: LatchJob? = nil) -> String {
     var lines = [
         "name       \(printable(latch.name))",
         "namespace  \(printable(latch.namespace))",
     ]
-    if latch.slots > 1 {
+    if latch.slots > 1, latch.holder != nil || !latch.isShared {
         if !latch.isShared {
             lines.append("slots      \(latch.holders.count) of \(latch.slots) held")
         }
@@ -67,6 +70,9 @@ func latchText(_ latch: LatchInfo) -> String {
             lines.append("\(title)  \(place + 1). \(participant)")
         }
     }
+    if let time: Duration = latch.heldFor { lines.append("held       \(readable(time))") }
     lines += latch.modeNotes.map { "note       \($0)" }
+    if let pause: LatchPause = latch.pause { lines.append("note       \(pause)") }
+    lines += job?.notes.map { "\($0.title.lowercased())   \($0.text)" } ?? []
     return lines.joined(separator: "\n")
 }

@@ -1,7 +1,7 @@
 import ArgumentParser
 import CommandGuard
-import ConsoleOutput
 import LatchClient
+import LatchConsole
 
 /// `latchctl hold`.
 struct Hold: AsyncParsableCommand {
@@ -17,8 +17,8 @@ struct Hold: AsyncParsableCommand {
             After a signal it answers 503, and leaves when the reported time is over, or at a second signal.
 
             At a drain, latchctl prints DRAINING: stop the work, and then end latchctl. With --http it answers 503, \
-            releases the latch within a TTL, and waits again unless it was evicted. A preemptor takes the latch only \
-            from a hold with --http, --priority or --preempt.
+            releases the latch within a TTL, and waits again unless it was evicted outside a pause. A preemptor takes \
+            the latch only from a hold with --http, --priority or --preempt.
 
             Examples:
               latchctl hold nightly-report
@@ -103,7 +103,10 @@ struct Hold: AsyncParsableCommand {
                 joining.cancel()
             }
         }
-        if hold == nil, let late = try? await joining.value { try await leave(late) }
+        if hold == nil, let late = try? await joining.value {
+            late.giveUp()
+            try await leave(late)
+        }
         return hold
     }
 
@@ -148,7 +151,9 @@ struct Hold: AsyncParsableCommand {
             try await keepPromises(of: site, hold, interrupts)
             try await leave(hold)
             guard let drain = end?.grant?.drain else { return false }
-            guard drain.kind == .eviction else { return true }
+            guard drain.kind == .eviction, await !cluster.isPaused(hold, also: modes.also) else {
+                return true
+            }
             say(
                 "LOST: \(LossReason.evicted)", ["event": "lost", "reason": "\(LossReason.evicted)"])
             throw Exit.lost
@@ -169,6 +174,11 @@ struct Hold: AsyncParsableCommand {
         }
         // The lease of a lost hold ends after its TTL at the latest.
         try? await hold.leave()
+        if site != nil, reason == .evicted, grant != nil,
+            await cluster.isPaused(hold, also: modes.also)
+        {
+            return true
+        }
         throw Exit.lost
     }
 
@@ -216,9 +226,13 @@ struct Hold: AsyncParsableCommand {
                 case .queued(let position):
                     let holder = await hold.holderName()
                     let name = modes.also.isEmpty ? nil : hold.awaitedLatch
+                    let pause: LatchPause? = hold.pause
                     say(
-                        waitingText(position: position, holder: holder, latch: name),
-                        ["event": "waiting", "position": position, "holder": holder, "name": name])
+                        waitingText(position: position, holder: holder, latch: name, pause: pause),
+                        [
+                            "event": "waiting", "position": position, "holder": holder,
+                            "name": name, "pause": pause?.json,
+                        ])
                 case .holding(let grant), .jeopardy(let grant):
                     if grant == latest { continue }
                     latest = grant
@@ -259,6 +273,7 @@ struct Hold: AsyncParsableCommand {
         show(drain)
         // No answer has promised more than the present deadline.
         guard (try? await Task.sleep(until: grant.deadline)) != nil, grant.isValid else { return }
+        hold.giveUp()
         try? await hold.leave()
     }
 

@@ -1,7 +1,7 @@
 import CommandGuard
-import ConsoleOutput
 import Foundation
 import LatchClient
+import LatchConsole
 import NIOCore
 import NIOHTTP1
 import NIOPosix
@@ -184,6 +184,7 @@ private final class OneRequest: ChannelInboundHandler {
         let headers: HTTPHeaders = [
             "content-type": "application/json", "content-length": "\(body.readableBytes)",
             "cache-control": "no-store", "allow": "GET, HEAD, OPTIONS", "connection": "close",
+            "date": HTTPDate.now,
         ]
         let head = HTTPResponseHead(version: .http1_1, status: status, headers: headers)
         context.write(wrapOutboundOut(.head(head)), promise: nil)

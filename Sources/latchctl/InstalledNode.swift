@@ -1,6 +1,6 @@
-import ConsoleOutput
 import Foundation
 import LatchClient
+import LatchConsole
 
 /// The node that the package has installed on this machine.
 struct InstalledNode: Equatable {

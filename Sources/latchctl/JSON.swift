@@ -1,8 +1,10 @@
-import ConsoleOutput
 import LatchClient
+import LatchConsole
 
 extension LatchInfo {
-    var json: JSONObject {
+    var json: JSONObject { json(with: nil) }
+
+    func json(with job: LatchJob?) -> JSONObject {
         [
             "namespace": namespace, "name": name, "term": term, "holder": holder,
             "participants": participants, "fencing_token": fencingToken.map { String($0) },
@@ -10,6 +12,7 @@ extension LatchInfo {
             "slots": slots > 1 ? slots : nil, "holders": slots > 1 ? holders.map(\.json) : nil,
             "shared": isShared ? true : nil, "modes": modesJSON, "drains": drainsJSON,
             "priority_pause_ms": priorityPause > .zero ? milliseconds(priorityPause) : nil,
+            "held_ms": heldFor.map(milliseconds), "pause": pause?.json, "job": job?.json,
         ]
     }
 }

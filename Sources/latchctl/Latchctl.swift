@@ -1,5 +1,5 @@
 import ArgumentParser
-import CProgram
+import CLatchProgram
 import LatchClient
 
 /// The command `latchctl` with all its verbs.
@@ -16,16 +16,17 @@ struct Latchctl: AsyncParsableCommand {
               latchctl why nightly-report
 
             Exit codes: 0 done, 1 the cluster refused or did not answer, or an answer was lost, 2 status: no leader \
-            or no quorum, doctor: a warning, 3 hold: the latch was lost, 4 no such latch or participant, 64 wrong \
-            usage, 78 config check: a file is wrong, 125 /proc is missing, 130 interrupted twice. latchctl run has \
-            its own codes: see latchctl help run.
+            or no quorum, doctor: a warning, check: a violation, 3 hold: the latch was lost, 4 no such latch, \
+            participant or expectation, 64 wrong usage, 78 config check: a file is wrong, 125 /proc is missing, 130 \
+            interrupted twice. latchctl run has its own codes: see latchctl help run.
 
             Only a terminal gets colours. NO_COLOR=1 turns them off.
             """,
         version: "latchctl \(latchctlVersion)",
         subcommands: [
             Run.self, Hold.self, Get.self, List.self, Watch.self, Queue.self, History.self,
-            Why.self, Evict.self, Handover.self, Delete.self, Status.self, Members.self,
+            Why.self, Evict.self, Handover.self, Delete.self, Expect.self, Check.self, Pause.self,
+            Resume.self, Status.self, Members.self,
             Upgrade.self, Backup.self, Doctor.self, Init.self, Config.self, Cert.self,
             Access.self,
         ])
@@ -88,7 +89,7 @@ let latchctlVersion: String = LATCHD_VERSION
 enum Exit {
     /// The cluster refused or did not answer, or the outcome is unknown.
     static let failure = ExitCode(1)
-    /// `status`: there is no leader or no quorum, or no node answered.
+    /// `status`: there is no leader or no quorum, or no node answered. `check`: a violation.
     static let unhealthy = ExitCode(2)
     /// `hold`: the latch was lost.
     static let lost = ExitCode(3)

@@ -1,9 +1,9 @@
 import ArgumentParser
 import CommandGuard
-import ConsoleOutput
 import Dispatch
-import Files
 import Foundation
+import LatchConsole
+import LatchFiles
 
 /// The start of the process: the command line, or one of the two modes that `latchctl run` needs.
 @main

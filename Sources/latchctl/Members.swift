@@ -1,6 +1,6 @@
 import ArgumentParser
-import ConsoleOutput
 import LatchClient
+import LatchConsole
 
 /// `latchctl members`.
 struct Members: AsyncParsableCommand {

@@ -1,6 +1,6 @@
 import CommandGuard
-import ConsoleOutput
 import LatchClient
+import LatchConsole
 
 extension LatchInfo.Mode {
     /// The mode for people. Empty if it is the ordinary one.

@@ -1,6 +1,6 @@
 import ArgumentParser
-import ConsoleOutput
 import LatchClient
+import LatchConsole
 
 /// The option for the output of a question.
 struct OutputOptions: ParsableArguments {
@@ -21,13 +21,12 @@ struct TellingOptions: ParsableArguments {
     @Flag(name: .shortAndLong, help: "Print nothing on standard output.")
     var quiet = false
 
-    /// Reports the change, as a sentence or as one line of JSON.
+    /// Reports the change, as a sentence or as one line of JSON. Nil prints nothing.
     func say(
-        _ line: @autoclosure () -> String, _ value: @autoclosure () -> JSONObject,
+        _ line: @autoclosure () -> String?, _ value: @autoclosure () -> JSONObject?,
         with output: (String) -> Void = Console.say
     ) {
-        guard !quiet else { return }
-        output(json ? value().text(pretty: false) : line())
+        if !quiet, let text: String = json ? value()?.text(pretty: false) : line() { output(text) }
     }
 }
 

@@ -1,6 +1,6 @@
-import Files
 import Foundation
 import LatchClient
+import LatchFiles
 
 /// Rules as text: one on each line. A word with special characters is a JSON string.
 enum RuleFile {

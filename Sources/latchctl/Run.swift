@@ -1,8 +1,8 @@
 import ArgumentParser
 import CommandGuard
-import ConsoleOutput
 import Foundation
 import LatchClient
+import LatchConsole
 
 /// `latchctl run`.
 struct Run: AsyncParsableCommand {
@@ -25,6 +25,9 @@ struct Run: AsyncParsableCommand {
             command then gets SIGTERM, and latchctl keeps the latch until the command has ended. If that takes longer \
             than the drain, the latch is lost. Give --no-preempt to a job that must finish.
 
+            With --max-time, latchctl ends a command that has run that long as after a loss, and then releases the \
+            latch. It exits with 118, also with --retry, and the history shows 118 whatever the command's own code is.
+
             With --slots, that many commands run at once, each in its own slot from 0 up. Each slot has its own tokens.
 
             With --min-interval, latchctl skips the command if a term of the latch began less than that long ago, even \
@@ -43,7 +46,7 @@ struct Run: AsyncParsableCommand {
             Examples:
               latchctl run --no-preempt nightly-report -- /usr/local/bin/report --all
               latchctl run --retry --ttl 5s worker -- ./worker --queue mail
-              latchctl run --no-preempt --if-free backup -- rsync -a /srv /backup
+              latchctl run --no-preempt --if-free --max-time 2h backup -- rsync -a /srv /backup
               latchctl run --no-preempt --if-free --min-interval 23h --conflict-exit-code 0 --quiet report -- ./report
               latchctl run --slots 3 shards -- sh -c './worker --shard "$LATCHD_SLOT"'
               latchctl run --retry --priority 10 --preempt worker -- ./worker
@@ -53,10 +56,10 @@ struct Run: AsyncParsableCommand {
               latchctl run --on-jeopardy 'pkill -USR1 -x worker' worker -- ./worker
 
             Exit codes: the code of the command, or 128 plus the number of the signal that ended the command or the \
-            wait; 119 the latch was released at a drain, 120 --min-interval: skipped, 121 the latch was lost, 122 the \
-            cluster did not answer or refused, 123 --if-free, --once: another participant holds the latch, 124 --wait \
-            is over, 125 latchctl or its guard failed, 126 the command cannot be executed, 127 the command was not \
-            found, 64 wrong usage.
+            wait; 118 --max-time is over, 119 the latch was released at a drain, 120 --min-interval: skipped, 121 the \
+            latch was lost, 122 the cluster did not answer or refused, 123 --if-free, --once: the latch is held or \
+            paused, 124 --wait is over, 125 latchctl or its guard failed, 126 the command cannot be executed, 127 the \
+            command was not found, 64 wrong usage.
             """)
 
     @OptionGroup var latch: LatchOptions
@@ -80,10 +83,17 @@ struct Run: AsyncParsableCommand {
 
     @Option(
         help: ArgumentHelp(
-            "The time from SIGTERM to SIGKILL after a loss. Default: a quarter of the TTL, at most 10s.",
+            "The time from SIGTERM to SIGKILL after a loss or --max-time. Default: a quarter of the TTL, at most 10s.",
             valueName: "duration"),
         transform: TimeSpan.parse)
     var killGrace: TimeSpan?
+
+    @Option(
+        help: ArgumentHelp(
+            "End the command this long after its start, and exit with 118. 1ms to 400d. Default: no limit.",
+            valueName: "duration"),
+        transform: TimeSpan.parse)
+    var maxTime: TimeSpan?
 
     @Option(
         help: ArgumentHelp(
@@ -94,7 +104,7 @@ struct Run: AsyncParsableCommand {
 
     @Flag(
         name: [.customLong("if-free"), .customLong("once")],
-        help: "Do not wait: exit with 123 if another participant holds the latch. Like --wait 0s.")
+        help: "Do not wait: exit with 123 if the latch is held or paused. Like --wait 0s.")
     var ifFree = false
 
     @Option(
@@ -134,6 +144,7 @@ struct Run: AsyncParsableCommand {
         var rules = RunRules(
             budget: budget, wait: isWaiting ? wait?.duration : nil,
             isOnlyIfFree: ifFree || !isWaiting, isRetried: retry)
+        rules.maxTime = maxTime?.duration
         rules.slots = holding.slots
         rules.mode = modes.mode
         rules.mode.endsWork = true
@@ -152,6 +163,10 @@ struct Run: AsyncParsableCommand {
         if let objection = budget.objection { throw ValidationError(objection + ".") }
         if let minInterval, minInterval.duration > LatchCluster.longestInterval {
             throw ValidationError("--min-interval may be at most 400d, not \(minInterval).")
+        }
+        let limits: ClosedRange<Duration> = .milliseconds(1)...LatchCluster.longestInterval
+        if let maxTime, !limits.contains(maxTime.duration) {
+            throw ValidationError("--max-time must be between 1ms and 400d, not \(maxTime).")
         }
         if let code = conflictExitCode, !(0...255).contains(code) {
             throw ValidationError("--conflict-exit-code must be between 0 and 255, not \(code).")

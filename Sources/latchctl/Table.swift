@@ -21,10 +21,11 @@ struct Table {
 
     /// Adds a row. Missing cells are empty, and extra cells are dropped.
     /// - Parameter tones: The colours of some cells, by column.
-    mutating func add(_ cells: [String], tones: [Int: Tone] = [:]) {
+    /// - Parameter message: The last cell, if it has its escapes already.
+    mutating func add(_ cells: [String], tones: [Int: Tone] = [:], message: String = "") {
         self.tones.append(tones)
         rows.append(
-            columns.indices.map { $0 < cells.count ? printable(cells[$0]) : "" })
+            columns.indices.map { $0 < cells.count ? printable(cells[$0]) : message })
     }
 
     /// Returns the title and the rows, without spaces at line ends and without a final line break.

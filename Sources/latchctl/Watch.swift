@@ -1,6 +1,6 @@
 import ArgumentParser
-import ConsoleOutput
 import LatchClient
+import LatchConsole
 
 /// `latchctl watch`.
 struct Watch: AsyncParsableCommand {
@@ -68,12 +68,14 @@ func watchJSON(_ latch: LatchInfo) -> JSONObject { ["event": "state", "latch": l
 /// Returns the state of a watched latch as one line.
 func watchText(_ latch: LatchInfo, _ paint: Paint = .none) -> String {
     let token = latch.fencingToken.map { "token \($0)" } ?? "token unknown"
-    guard latch.holder != nil else {
-        return "term \(latch.term)  " + paint("nobody holds it", .doubtful)
-    }
     let waiting = latch.waitingLabels
     let line = waiting.isEmpty ? "nobody waits" : "waiting: " + waiting.joined(separator: ", ")
-    let queue = ([line] + latch.modeNotes).joined(separator: "  ")
+    let pause: [String] = latch.pause.map { [$0.description] } ?? []
+    let queue = ([line] + latch.modeNotes + pause).joined(separator: "  ")
+    guard latch.holder != nil else {
+        return "term \(latch.term)  " + paint("nobody holds it", .doubtful)
+            + (pause.isEmpty && waiting.isEmpty ? "" : "  \(queue)")
+    }
     guard latch.slots == 1 else {
         let holders = latch.holders.enumerated().map { place, holder in
             let value = holder.value.isEmpty ? "" : ", published: \(printable(holder.value))"

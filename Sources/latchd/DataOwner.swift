@@ -1,5 +1,5 @@
-import Files
 import Foundation
+import LatchFiles
 import Sockets
 
 /// Leaves a data directory to the service's user, if root works in it. Create it before the work.

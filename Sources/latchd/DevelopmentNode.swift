@@ -1,5 +1,6 @@
 import ArgumentParser
 import Foundation
+import LatchFiles
 import LatchNode
 import Logging
 import Sockets
@@ -79,11 +80,7 @@ final class DevelopmentNode: Sendable {
             Thread.detachNewThread { [self] in
                 Terminal.say(printsJSON ? json : greeting)
                 guard endsWithInput else { return }
-                var byte: UInt8 = 0
-                while true {
-                    let count = read(0, &byte, 1)
-                    if count == 0 || count < 0 && errno != EINTR { break }
-                }
+                while (try? FileBytes.read("-", atMost: 4_096))?.count == 4_096 {}
                 kill(getpid(), SIGTERM)
             }
         }

@@ -1,6 +1,6 @@
 import ArgumentParser
-import Files
 import Foundation
+import LatchFiles
 import Logging
 import RaftCore
 import Sockets

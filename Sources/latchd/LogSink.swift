@@ -1,6 +1,6 @@
 import Dispatch
-import Files
 import Foundation
+import LatchFiles
 import Logging
 import Sockets
 import Synchronization

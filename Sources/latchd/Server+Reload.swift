@@ -1,5 +1,5 @@
-import Files
 import GRPCEdge
+import LatchFiles
 import LatchNode
 import Logging
 import NIOPosix
@@ -34,7 +34,7 @@ extension Server {
             LogSink.standardError.settings = next.tuning.log
             node.reload(running.nodeSettings(of: storage))
             DescriptorLimit.raise(toServe: next.tuning.limits.clientConnections, logger)
-            edge.reload(running.edgeSettings(of: node))
+            edge.reload(running.edgeSettings(of: node, storage.identity))
             logger.notice(
                 "\(ConfigurationChange(started: configuration, last: last, next: next))")
         }

@@ -93,11 +93,8 @@ struct Server: Service {
         node.termObserver = terms
         let etcd = EtcdService(node: node, life: storage.identity.life)
         let edge = GRPCServer(
-            methods: LatchService(
-                node: node, cluster: configuration.cluster, version: latchdVersion,
-                life: storage.identity.life
-            ).methods + etcd.methods,
-            settings: edgeSettings(of: node), group: edgeGroup,
+            methods: service(of: node, storage.identity).methods + etcd.methods,
+            settings: edgeSettings(of: node, storage.identity), group: edgeGroup,
             onEvent: { [logger] in Self.report($0, logger, to: node) })
         do {
             try await node.start()
@@ -324,7 +321,12 @@ struct Server: Service {
         return transport
     }
 
-    func edgeSettings(of node: LatchNode) -> EdgeSettings {
+    private func service(of node: LatchNode, _ identity: StorageIdentity) -> LatchService {
+        LatchService(
+            node: node, cluster: configuration.cluster, version: latchdVersion, life: identity.life)
+    }
+
+    func edgeSettings(of node: LatchNode, _ identity: StorageIdentity) -> EdgeSettings {
         var settings = EdgeSettings(endpoint: configuration.clientListen)
         let limits = configuration.tuning.limits
         settings.maximumConnections =
@@ -334,8 +336,7 @@ struct Server: Service {
         settings.gateway = EtcdService.gateway(of: node)
         settings.servesStrangers = configuration.isInsecure
         settings.admitsStrangers = { node.admitsStrangers }
-        settings.addressee = LatchService.addressee(
-            cluster: configuration.cluster, disk: node.settings.introduction.disk)
+        settings.addressee = service(of: node, identity).addressee
         return settings
     }
 

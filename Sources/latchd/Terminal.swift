@@ -1,6 +1,6 @@
 import ArgumentParser
-import Files
 import Foundation
+import LatchFiles
 import Sockets
 
 /// The output of latchd beside its log. No control character passes but line feeds.

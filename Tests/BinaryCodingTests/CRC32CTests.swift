@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 import Testing
 
 @Suite("CRC32C (RFC 3720)")

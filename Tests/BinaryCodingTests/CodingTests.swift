@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 import Testing
 
 /// A value with every kind of field.

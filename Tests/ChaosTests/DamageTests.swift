@@ -38,6 +38,10 @@ struct DamageTests {
         holding session=21 term=1 token=21 @21
         23 c5 n1 42ms..43ms acquire "d" lease=20 request=3 participant="w" hears => \
         holding session=22 term=1 token=22 @22
+        24 c5 n1 44ms..45ms pause "e" time=1s => done @23
+        25 c5 n1 46ms..47ms resume "e" => done @24
+        26 c5 n1 48ms..49ms acquire "e" lease=20 request=4 participant="x" => \
+        holding session=25 term=1 token=25 @25
         """
 
     private func history() throws -> [ClientOperation] { try HistoryText.parse(Self.good) }

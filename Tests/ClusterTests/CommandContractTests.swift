@@ -213,8 +213,14 @@ struct CommandContractTests {
                 try await guest.latch("guest")
                 // The answers of Acquire do not list the queue, so they cost less.
                 let crowd = try await LeaseCaller(connection, name)
-                for number in 2...1_024 as ClosedRange<UInt64> {
-                    try await crowd.acquire(number, "p\(number)")
+                try await withThrowingDiscardingTaskGroup { group in
+                    for first: UInt64 in 2...33 {
+                        group.addTask {
+                            for number in stride(from: first, through: 1_024, by: 32) {
+                                try await crowd.acquire(number, "p\(number)")
+                            }
+                        }
+                    }
                 }
 
                 func join(requestID: UInt64) async throws -> String? {

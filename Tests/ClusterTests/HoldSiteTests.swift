@@ -48,6 +48,7 @@ struct HoldSiteTests {
             return answer.contains(#""value":"at a""#) ? answer : nil
         }
         #expect(waiting.hasPrefix("HTTP/1.1 503 ") && !waiting.contains("remaining_ms"))
+        #expect(waiting.contains("\r\ndate: "))
         #expect(waiting.contains(#"{"holder":"a","holding":false,"#), "\(waiting)")
 
         let holding = try await ask(first)

@@ -157,9 +157,12 @@ struct IdentityTests {
             // The nodes name their members by address, so they do not vouch for these names.
             let aliases = cluster.endpoints.map { $0.replacing("127.0.0.1", with: "localhost") }
             for endpoints in [cluster.endpoints, aliases] {
-                let result = try await Tool(cluster, endpoints: endpoints)
-                    .run(["run", "job", "--wait", "1s", "--", "true"])
-                #expect(result.code == 0, "\(result.text)")
+                try await withShortTime(1_000) { time in
+                    let result = try await Tool(cluster, endpoints: endpoints)
+                        .run(["run", "job-\(time)", "--wait", "\(time)ms", "--", "true"])
+                    try inTime(result.code != 124, result.text)
+                    #expect(result.code == 0, "\(result.text)")
+                }
             }
         }
     }

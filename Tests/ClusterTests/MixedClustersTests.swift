@@ -10,7 +10,8 @@ struct MixedClustersTests {
     private static let commands = [
         "hold job", "run job -- true", "run job --retry -- true", "get job", "list", "watch job",
         "queue job", "history job", "why job", "evict job a --force", "handover job a",
-        "handover job a --token 7", "delete job --yes", "status", "doctor",
+        "handover job a --token 7", "delete job --yes", "status", "doctor", "check",
+        "expect job --held", "pause job --reason r", "resume job",
     ]
 
     @Test("every verb refuses, names both clusters, and creates a latch in neither")

@@ -301,4 +301,26 @@ struct ReleasedDataTests {
             #expect(grant.term == 4 && grant.fencingToken > 431)
         }
     }
+
+    @Test("expectations and pauses wait for the upgrade, and a lock of etcd's API gets no pause")
+    func jobs() async throws {
+        try await TestCluster.withCluster(of: 1) { cluster in
+            _ = try await start(cluster, from: "25dce99e/data-8", index: 202, digest: "c48a9dd7")
+            let tool = Tool(cluster)
+            for line in ["check", "expect job --held", "pause job --reason r", "resume job"] {
+                try await tool.expect(line, 1, says: "need cluster version 4")
+            }
+            for line in ["why job", "get job", "list"] {
+                try await tool.expect(line, says: "gamma")
+            }
+            try await tool.expect("upgrade --finish")
+            try await tool.expect("pause job --reason r", says: "still held by gamma")
+            try await tool.expect("pause mutex --reason r", 1, says: "cannot be paused")
+            try await tool.expect("pause mutex --reason r --namespace etcd.v3", 1, says: "etcd")
+            try await tool.expect("expect mutex --held", 1, says: "add --namespace etcd.v3")
+            try await tool.expect("expect mutex --held --namespace etcd.v3")
+            try await tool.expect("check", says: "ok etcd.v3 mutex held for")
+            try await tool.expect("pause mutex --reason r --namespace default")
+        }
+    }
 }

@@ -1,5 +1,5 @@
-import CertificateAuthority
 import Foundation
+import LatchCertificates
 import NIOCore
 import NIOPosix
 import Sockets

@@ -1,9 +1,9 @@
 import AtomixAPI
-import CertificateAuthority
 import ClusterHarness
-import Files
 import Foundation
+import LatchCertificates
 import LatchClient
+import LatchFiles
 import LocalMachine
 import Sockets
 import Testing

@@ -12,8 +12,10 @@ private struct Trial {
     /// All actions of the guard, with their times.
     var log: [(at: Int, action: GuardCore.Action)] = []
 
-    init(deadline: Int = 1_000) {
-        core = GuardCore(timing: Self.timing, deadline: Self.moment(deadline))
+    init(deadline: Int = 1_000, maxTime: Int? = nil) {
+        var timing = Self.timing
+        timing.maxTime = maxTime.map { .milliseconds($0) }
+        core = GuardCore(timing: timing, deadline: Self.moment(deadline))
     }
 
     static func moment(_ milliseconds: Int) -> BootTime {
@@ -46,6 +48,38 @@ private struct Trial {
 
 @Suite("The guard's decisions, in virtual time")
 struct GuardCoreTests {
+    @Test("--max-time counts from the start, and no drain prolongs it", arguments: 0...2)
+    func maxTime(steps: Int) {
+        var trial = Trial(deadline: 10_000, maxTime: 2_000)
+        trial.handle(.commandStarted, at: 100)
+        let inputs: [GuardCore.Input] = [
+            .order(.drain(Trial.moment(9_000))), .commandEnded(.exited(0)),
+        ]
+        for input in inputs.prefix(steps) { trial.handle(input, at: 200) }
+        trial.pass(from: 200, to: 3_000)
+        #expect(trial.times(of: .report(.ending(.overtime))) == [2_100])
+        #expect(trial.times(of: .signalAll(SIGTERM)).last == 2_100)
+        #expect(trial.times(of: .signalAll(SIGKILL)).first == 2_350)
+    }
+
+    @Test("--max-time is the reason only if it came first, and it delays no SIGKILL")
+    func firstReason() {
+        for (limit, reason) in [(600, GuardReason.overtime), (700, .deadline)] {
+            var trial = Trial(maxTime: limit)
+            trial.handle(.commandStarted, at: 0)
+            let actions = trial.handle(.tick, at: 900)
+            #expect(
+                actions.contains(.report(.ending(reason))) && actions.last == .signalAll(SIGKILL))
+        }
+        for earlier in [GuardCore.Input.order(.end), .commandEnded(.exited(0))] {
+            var trial = Trial(maxTime: 100)
+            trial.handle(.commandStarted, at: 0)
+            trial.handle(earlier, at: 99)
+            trial.pass(from: 99, to: 1_000)
+            #expect(trial.times(of: .report(.ending(.overtime))).isEmpty)
+        }
+    }
+
     @Test("a drain sends one SIGTERM, and does not kill a command that needs longer")
     func drain() {
         var trial = Trial(deadline: 10_000)

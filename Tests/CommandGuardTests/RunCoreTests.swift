@@ -34,6 +34,21 @@ struct RunCoreTests {
 
     private let notice = RunCore.Input.draining("b asks", until: moment(30_000))
 
+    @Test("after --max-time the result is 118, whatever else happens, and nothing is repeated")
+    func overtime() {
+        var rules = RunRules(budget: budget, isRetried: true)
+        rules.conflictCode = 0
+        for input in [.tick, notice, .lost("evicted"), .signal(SIGTERM)] {
+            var core = running(rules)
+            for step in [.report(.ending(.overtime)), input, .report(.exited(.exited(0)))] {
+                _ = core.handle(step, at: moment(20))
+            }
+            #expect(core.handle(.report(.gone), at: moment(30)) == [.finish(.overtime)])
+        }
+        #expect(rules.code(after: .overtime, isCutShort: true) == 118)
+        #expect(rules.pause(after: .overtime, waited: .zero) == nil)
+    }
+
     @Test("a drained command keeps the latch until it has ended; latchctl then exits with 119")
     func drained() {
         var core = running()

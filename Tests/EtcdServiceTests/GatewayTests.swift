@@ -8,7 +8,8 @@ import Testing
 @testable import GRPCEdge
 
 private let lock = #"{"name":"YQ==","lease":2}"#
-private let chunked = "POST /v3/lease/keepalive HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n"
+private let chunked =
+    "POST /v3/lease/keepalive HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n"
 
 extension String {
     /// The status of each answer in the text.
@@ -116,14 +117,45 @@ struct GatewayTests {
         let old = PlainConnection.post("lease/keepalive", #"{"ID":1}"#, "Connection: keep-alive")
         let answer = client.send(old.replacing("HTTP/1.1", with: "HTTP/1.0"))
         #expect(answer.contains("close\r\n\r\n{\"result\":") && !client.channel.isActive)
-        let java = try PlainConnection(stage)
-        let offer = PlainConnection.post("lock/lock", lock, "Connection: Upgrade", "Upgrade: h2c")
-        #expect(java.send(offer).statuses == [200] && !java.channel.isActive)
+        for fields in ["Connection: Upgrade\r\nUpgrade: websocket", "Upgrade: h2c"] {
+            let other = try PlainConnection(stage)
+            let offer = PlainConnection.post("lock/lock", lock, fields)
+            #expect(other.send(offer + offer).statuses == [200] && !other.channel.isActive)
+        }
+    }
+
+    @Test("Java's offer of HTTP/2 does not cost the connection", arguments: [1, 7, 150, 9_999])
+    func offers(size: Int) {
+        let offer: String = "Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c"
+        let requests: [String] = [
+            PlainConnection.post("lock/lock", lock, offer),
+            "GET /version HTTP/1.1\r\n\(offer)\r\n\r\n",
+            chunked.replacing("Host: a", with: "Host: a\r\n" + offer), "2\r\n{}\r\n0\r\n\r\n",
+            PlainConnection.post("lock/lock", lock),
+        ]
+        var (rest, answers): (ArraySlice<UInt8>, String) = (Array(requests.joined().utf8)[...], "")
+        while !rest.isEmpty {
+            answers += client.send(bytes: rest.prefix(size))
+            rest = rest.dropFirst(size)
+        }
+        #expect(answers.statuses == [200, 200, 200, 200] && client.channel.isActive)
+    }
+
+    @Test("a connection may wait for its first request, and then has the whole time to greet")
+    func unused() {
+        for _ in 0..<500 { client.connection.sweep() }
+        client.send("P")
+        for _ in 0..<10 { client.connection.sweep() }
+        #expect(
+            client.send(String(PlainConnection.post("lock/lock", lock).dropFirst())).statuses == [
+                200
+            ])
     }
 
     @Test("a client that expects 100 is invited, unless its request is refused anyway")
     func invitation() {
-        let head = "POST /v3/lock/lock HTTP/1.1\r\nExpect: 100-Continue\r\nContent-Length: "
+        let head =
+            "POST /v3/lock/lock HTTP/1.1\r\nHost: a\r\nExpect: 100-Continue\r\nContent-Length: "
         #expect(client.send(head + "\(lock.utf8.count)\r\n\r\n").statuses == [100])
         #expect(client.send(lock).statuses == [200])
         let refusal = client.send(head + "3000000\r\n\r\n")
@@ -151,9 +183,9 @@ struct GatewayTests {
     @Test(
         "a request that is slow, or no HTTP, gets an answer and loses its connection",
         arguments: [
-            ("POST /v3/kv/range HTTP/1.1\r\nA: ", 408),
-            ("POST /v3/kv/range HTTP/1.1\r\nContent-Length: 99\r\n\r\n{", 504),
-            ("POST /v3/watch HTTP/1.1\r\nContent-Length: 99\r\n\r\n", 504),
+            ("POST /v3/kv/range HTTP/1.1\r\nHost: a\r\nA: ", 408),
+            ("POST /v3/kv/range HTTP/1.1\r\nHost: a\r\nContent-Length: 99\r\n\r\n{", 504),
+            ("POST /v3/watch HTTP/1.1\r\nHost: a\r\nContent-Length: 99\r\n\r\n", 504),
             (chunked + "ff\r\n{", 504), (chunked + "x\r\n", 400), ("POST\r\n\r\n", 400),
             ("POST / HTTP/1.1\r\nA: " + String(repeating: "a", count: 17_000), 431),
         ] as [(String, Int)])
@@ -184,11 +216,11 @@ struct GatewayTests {
             ("Host: a:1\r\nOrigin: http://a:1", 403), ("Sec-Fetch-Site: same-site", 403),
             ("Host: a.example:1", 403), ("Host: a.example:1\r\nVia: 1.1 proxy", 200),
             ("Host: localhost:1\r\nOrigin: http://localhost:1", 200), ("Host: node1:1", 200),
-            ("Sec-Fetch-Mode: cors", 200),
+            ("Sec-Fetch-Mode: cors", 200), ("Host: a\r\nHost: a.example:1", 400),
         ] as [(String, Int)])
     func webPages(fields: String, status: Int) throws {
         #expect(client.send(PlainConnection.post("lock/lock", lock, fields)).statuses == [status])
-        #expect(try queue().isEmpty == (status == 403))
+        #expect(try queue().isEmpty == (status != 200))
     }
 
     @Test("a drain closes an idle connection, and ends a waiter with 503")

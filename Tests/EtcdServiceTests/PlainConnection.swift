@@ -12,14 +12,16 @@ final class PlainConnection {
     let channel: EmbeddedChannel
     private let stage: EtcdStage
 
-    init(_ stage: EtcdStage, _ change: (inout EdgeSettings) -> Void = { _ in }) throws {
+    init(_ stage: EtcdStage, more: [Method] = [], _ change: (inout EdgeSettings) -> Void = { _ in })
+        throws
+    {
         self.stage = stage
         var settings = EdgeSettings()
         settings.gateway = EtcdService.gateway(of: stage.node)
         settings.sweepsByTimer = false
         change(&settings)
         let shared = EdgeShared(
-            methods: stage.methods, settings: settings, events: EventGate { _ in })
+            methods: more + stage.methods, settings: settings, events: EventGate { _ in })
         shard = ConnectionShard(loop: stage.loop, shared: shared)
         connection = Connection(
             shared: shared, shard: shard, client: try shared.admitConnection(from: nil))
@@ -29,10 +31,12 @@ final class PlainConnection {
 
     deinit { close() }
 
-    /// Returns a request of HTTP/1.1. `path` is below /v3/.
+    /// Returns a request of HTTP/1.1. `path` is below /v3/, unless it begins with a slash.
     static func post(_ path: String, _ body: String = "", _ fields: String...) -> String {
-        "POST /v3/\(path) HTTP/1.1\r\n" + fields.map { $0 + "\r\n" }.joined()
-            + "Content-Length: \(body.utf8.count)\r\n\r\n\(body)"
+        var lines: [String] = ["POST \(path.hasPrefix("/") ? "" : "/v3/")\(path) HTTP/1.1"]
+        if !fields.contains(where: { $0.hasPrefix("Host:") }) { lines.append("Host: a") }
+        lines += fields + ["Content-Length: \(body.utf8.count)", "", body]
+        return lines.joined(separator: "\r\n")
     }
 
     /// Sends bytes, lets the node work, and returns all that the client had not read yet.

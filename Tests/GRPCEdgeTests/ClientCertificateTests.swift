@@ -1,5 +1,5 @@
-import CertificateAuthority
 import Dispatch
+import LatchCertificates
 import LocalMachine
 import NIOCore
 import NIOPosix
@@ -38,6 +38,23 @@ extension GRPCEdgeTests {
                     if case .strangerServed("/t.T/Echo", _, _) = event { true } else { false }
                 }
                 #expect(isReported)
+            }
+        }
+
+        @Test(
+            "an unused connection of a stranger, or in a crowd, ends after 10 s (N10)",
+            arguments: 0..<3)
+        func unused(kind: Int) async throws {
+            try await withServer {
+                if kind == 0 { $0.credentials = node }
+                if kind == 1 { ($0.maximumConnections, $0.maximumConnectionsPerAddress) = (1, 9) }
+                if kind == 2 { $0.maximumConnectionsPerAddress = 1 }
+            } _: { test in
+                let peer = try RawPeer(port: test.port, greets: false)
+                try eventually("it is known") { try test.members() == 1 }
+                try test.sweep(11)
+                try peer.waitForClose()
+                #expect(test.service.events.isEmpty)
             }
         }
 

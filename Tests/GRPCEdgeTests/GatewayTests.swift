@@ -1,4 +1,5 @@
 import GRPCEdge
+import Sockets
 import Testing
 
 /// Each method has its own path below /json, and its messages are the JSON itself.
@@ -11,7 +12,7 @@ private func withGateway(_ settings: inout EdgeSettings) {
 }
 
 private func post(_ method: String, length: Int) -> [UInt8] {
-    Array("POST /json/\(method) HTTP/1.1\r\nContent-Length: \(length)\r\n\r\n".utf8)
+    Array("POST /json/\(method) HTTP/1.1\r\nHost: a\r\nContent-Length: \(length)\r\n\r\n".utf8)
 }
 
 extension GRPCEdgeTests {
@@ -53,6 +54,28 @@ extension GRPCEdgeTests {
                 try eventually("it is cancelled") { test.service.cancelled == 1 }
                 #expect(test.service.opened == 1)
             }
+        }
+
+        @Test("An early refusal in HTTP/2 waits for the body, but only some seconds")
+        func earlyRefusal() async throws {
+            try await withClient(withGateway) { test, client throws in
+                let fields: [(String, String)] = [
+                    (":method", "POST"), (":path", "/json/Echo"), ("origin", "null"),
+                ]
+                let (late, endless) = (client.openRaw(fields), client.openRaw(fields))
+                try client.expectEcho()
+                try test.sweep(5)
+                try client.expectEcho()
+                for id in [late, endless] { #expect(client.answers[id]?.fields[":status"] == nil) }
+                #expect(try client.complete(late, with: [123, 125]).fields[":status"] == "403")
+                try test.sweep()
+                #expect(try client.finish(endless).fields[":status"] == "403")
+            }
+        }
+
+        @Test("The Date field has HTTP's form")
+        func date() {
+            #expect(HTTPDate.text(at: 1_709_428_505) == "Sun, 03 Mar 2024 01:15:05 GMT")
         }
 
         @Test("A stream's messages wait in the socket while its service holds it")

@@ -1,4 +1,4 @@
-import CNGHTTP2
+import CLatchNGHTTP2
 import Testing
 
 /// A small gRPC client on one thread that follows the rules. It uses the client session of nghttp2.

@@ -185,19 +185,27 @@ extension GRPCEdgeTests {
             }
         }
 
-        @Test("A connection that says nothing, or drips, is closed at the handshake deadline (N10)")
+        @Test(
+            "A connection that drips ends at the handshake deadline, and an unused one later (N10)")
         func slowLoris() async throws {
             try await withServer { test in
                 let mute = try RawPeer(port: test.port, greets: false)
                 let dripping = try RawPeer(port: test.port, greets: false)
                 try eventually("both are known") { try test.members() == 2 }
-                for byte in RawPeer.preface.prefix(11) {
+                // The server's SETTINGS frame shows that the handshake has begun.
+                dripping.send(Array(RawPeer.preface.prefix(4)))
+                try dripping.run("the settings") { !dripping.received.isEmpty }
+                for byte in RawPeer.preface.dropFirst(4).prefix(11) {
                     #expect(test.server.openConnections == 2)
                     dripping.send([byte])
                     try test.sweep()
                 }
-                try mute.waitForClose()
                 try dripping.waitForClose()
+                try test.sweep(589)
+                try eventually("only the unused one is left") { try test.members() == 1 }
+                try test.sweep()
+                try mute.waitForClose()
+                #expect(test.service.hostileReasons == ["no HTTP/2 preface in time"])
                 try test.expectServes()
             }
         }

@@ -1,4 +1,4 @@
-import CZlib
+import CLatchZlib
 import NIOCore
 import SeededRandom
 import Testing

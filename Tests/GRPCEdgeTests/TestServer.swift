@@ -1,3 +1,4 @@
+import Dispatch
 import NIOCore
 import NIOPosix
 import Synchronization
@@ -23,13 +24,26 @@ final class TestService: Sendable {
 
     private let state = Mutex(State())
 
-    var cancelled: Int { state.withLock { $0.cancelled } }
-    var opened: Int { state.withLock { $0.opened } }
-    var halfClosed: Int { state.withLock { $0.halfClosed } }
+    /// A client can see an answer or a close before the server's loop has noted it. So a test
+    /// waits for the current turn of each loop, and for the tasks that this turn has queued.
+    private var settled: State {
+        let done = DispatchGroup()
+        for loop in MultiThreadedEventLoopGroup.singleton.makeIterator() {
+            done.enter()
+            loop.execute { loop.execute { done.leave() } }
+        }
+        done.wait()
+        return state.withLock { $0 }
+    }
+
+    var cancelled: Int { settled.cancelled }
+    var opened: Int { settled.opened }
+    var halfClosed: Int { settled.halfClosed }
     /// The sizes of the messages that bidirectional calls received.
-    var received: [Int] { state.withLock { $0.received } }
+    var received: [Int] { settled.received }
+    /// A loop reads this one, so it must not wait.
     var writable: Int { state.withLock { $0.writable } }
-    var events: [EdgeEvent] { state.withLock { $0.events } }
+    var events: [EdgeEvent] { settled.events }
 
     func note(_ event: EdgeEvent) {
         state.withLock { $0.events.append(event) }

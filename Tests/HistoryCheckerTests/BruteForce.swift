@@ -36,7 +36,7 @@ struct BruteForce {
         case .evict(_, _, _, let token): tokens = token.map { [$0] } ?? []
         case .openSession, .keepAlive, .closeSession, .deleteLatch, .join, .leave, .read, .frame,
             .grantLease, .renewLease, .revokeLease, .acquire, .release, .handOverUnderLease,
-            .publishUnderLease, .keyed, .drain:
+            .publishUnderLease, .keyed, .drain, .pause, .resume:
             break
         }
         if case .state(let view) = operation.outcome, let token = view.token {
@@ -88,7 +88,7 @@ struct BruteForce {
         let isOver = operation.call.session.map { latch.ended.contains($0) } ?? false
         switch operation.call {
         case .grantLease, .renewLease, .revokeLease, .acquire, .release, .handOverUnderLease,
-            .publishUnderLease, .keyed, .drain:
+            .publishUnderLease, .keyed, .drain, .pause, .resume:
             preconditionFailure("the brute force knows no leases")
         case .frame:
             return [next]
@@ -138,7 +138,7 @@ struct BruteForce {
             request
         case .evict, .openSession, .keepAlive, .closeSession, .deleteLatch, .read, .frame,
             .grantLease, .renewLease, .revokeLease, .acquire, .release, .handOverUnderLease,
-            .publishUnderLease, .keyed, .drain:
+            .publishUnderLease, .keyed, .drain, .pause, .resume:
             0
         }
     }
@@ -158,7 +158,7 @@ struct BruteForce {
                 token: token.map { 2 * $0 })
         case .join, .leave, .openSession, .keepAlive, .closeSession, .deleteLatch, .read, .frame,
             .grantLease, .renewLease, .revokeLease, .acquire, .release, .handOverUnderLease,
-            .publishUnderLease, .keyed, .drain:
+            .publishUnderLease, .keyed, .drain, .pause, .resume:
             call
         }
     }

@@ -53,7 +53,7 @@ struct SimpleLatch {
             remove(place)
         case .openSession, .keepAlive, .closeSession, .deleteLatch, .read, .frame, .grantLease,
             .renewLease, .revokeLease, .acquire, .release, .handOverUnderLease, .publishUnderLease,
-            .keyed, .drain:
+            .keyed, .drain, .pause, .resume:
             break
         }
         return []

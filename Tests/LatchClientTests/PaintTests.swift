@@ -1,4 +1,4 @@
-import ConsoleOutput
+import LatchConsole
 import Testing
 
 @testable import LatchClient

@@ -1,5 +1,5 @@
 import ArgumentParser
-import ConsoleOutput
+import LatchConsole
 import Testing
 
 @testable import LatchClient
@@ -271,6 +271,14 @@ struct ArgumentTests {
         #expect(ClusterOptions.endpointTexts("\"a:1 b:2;c:3\"\r\n") == ["a:1", "b:2", "c:3"])
         #expect(
             ClusterOptions.endpointTexts(nil, environment: ["LATCHCTL_ENDPOINTS": ""]).count == 3)
+    }
+
+    @Test("a silent endpoint gets only half of a short wait")
+    func patience() async throws {
+        let options = try ClusterOptions.parse(["--endpoints", "127.0.0.1:1"])
+        let cluster = try options.makeCluster(wait: .seconds(1))
+        #expect(cluster.calls.settings.patience == .milliseconds(500))
+        await cluster.shutdown()
     }
 
     @Test("a name is taken as it is; the namespace is an option")

@@ -42,6 +42,8 @@ final class ScriptedLeases: Sendable {
         var refusedReleases = 0
         var releases: [(requestID: UInt64, at: ContinuousClock.Instant)] = []
         var exitStatuses: [UInt32?] = []
+        /// The requests whose Release has claimed a success while no lease was revoked.
+        var successes: Set<UInt64> = []
         var revoked: [UInt64] = []
         var watchesOfLease: [UInt64: [Call]] = [:]
         var renewals: [Latchd_V1_LeaseRenewal] = []
@@ -247,6 +249,9 @@ final class ScriptedLeases: Sendable {
             } else {
                 state.releases.append((request.requestID, .now))
                 state.exitStatuses.append(request.hasExitStatus ? request.exitStatus : nil)
+                if !request.abandoned, state.revoked.isEmpty {
+                    state.successes.insert(request.requestID)
+                }
             }
             return state.isReleaseRefused
         }

@@ -126,6 +126,24 @@ struct SlotTests {
         }
     }
 
+    @Test("a lost grant claims no success, and a shutdown reports one before it revokes")
+    func successes() async throws {
+        try await ScriptedLeases.with(settings: .patient { $0.shutdownTime = .seconds(10) }) {
+            leases, _, client in
+            try await client.withLatch("a", ttl: long) { grant in
+                leases.lose(1, token: grant.fencingToken, .handedOver)
+                try await leases.tellWatches()
+                await grant.draining()
+            }
+            leases.change { $0.isReleaseRefused = true }
+            try await client.withLatch("a", ttl: long) { _ in }
+            leases.change { $0.isReleaseRefused = false }
+            await client.shutdown()
+            #expect(Set(leases.seen.released) == [1, 2] && leases.seen.successes == [2])
+            #expect(leases.seen.revoked == [1])
+        }
+    }
+
     @Test("work that throws has the exit status 1, but only with a priority or preemption")
     func failedWork() async throws {
         struct Crash: Error {}

@@ -47,6 +47,26 @@ struct DrillTests {
         #expect(wanted.filter { !reached.contains($0) } == [])
     }
 
+    @Test("the drills with jobs agree with the model, and mix pauses with each mode (I57, I58)")
+    func jobs() {
+        var reached: Set<Mark> = []
+        for seed in 0..<effort(short: 24, long: 400) as Range<UInt64> {
+            let mixes: [[[Theme]?]] = [
+                [nil], [nil, [.readers]], [Theme.allCases], [[.priorities, .drains]],
+            ]
+            for themes in mixes[Int(seed % 4)] {
+                var drill = MachineDrill(
+                    seed: 2_000 + seed, themes: themes, revisedFrom: 0, hasJobs: true)
+                do {
+                    try drill.run(entries: 300) { reached.formUnion($2.model.marks) }
+                } catch {
+                    Issue.record("seed \(seed): \(error)")
+                }
+            }
+        }
+        #expect(Mark.ofJobs.filter { !reached.contains($0) } == [])
+    }
+
     @Test(
         "drills that once differed from the model",
         arguments: [287, 324, 950, 1943, 3282] as [UInt64])

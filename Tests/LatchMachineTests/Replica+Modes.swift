@@ -1,5 +1,8 @@
 import LatchMachine
 
+/// `Testing` has an `Expectation` too.
+typealias JobLimits = Expectation
+
 extension Mode {
     static let reader = Mode(isShared: true, hearsDrain: true)
     static let hearing = Mode(hearsDrain: true)

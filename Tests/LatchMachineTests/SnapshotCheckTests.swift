@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 import Testing
 
 @testable import LatchMachine

@@ -57,6 +57,7 @@ enum Transcript {
         case .rulesMoved: "rules moved"
         case .onlyForKeys: "only for keys"
         case .slotsMismatch(let text): "slots (\(text))"
+        case .paused: "paused"
         case .wrongMode(let text): "mode (\(text))"
         }
     }

@@ -1,5 +1,5 @@
-import BinaryCoding
 import CMalloc
+import LatchCoding
 import LatchMachine
 import RaftCore
 import SeededRandom

@@ -1,6 +1,6 @@
 import LatchMachine
+import LatchMeters
 import Logging
-import Meters
 import NIOCore
 import NIOEmbedded
 import RaftCore

@@ -1,7 +1,7 @@
 import CommandGuard
-import ConsoleOutput
 import Foundation
 import LatchAPI
+import LatchConsole
 import SwiftProtobuf
 import Testing
 
@@ -68,7 +68,7 @@ struct LedgerTests {
     )
     func others() {
         let first = [term(1, "a", .joined, at: 1_000_000)]
-        #expect(whyText("x", history(first), latch(["a"]), now: now).contains("first to join"))
+        #expect(whyText("x", history(first), latch(["a"]), now: now).contains("first in line"))
         let evicted = [
             term(1, "a", .joined, at: 999_000, ended: (.evicted, 1_000_000)),
             term(2, "b", .evicted, at: 1_000_000, overlap: 2_500),

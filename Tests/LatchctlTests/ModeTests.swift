@@ -1,8 +1,8 @@
 import ArgumentParser
 import CommandGuard
-import ConsoleOutput
 import Foundation
 import LatchAPI
+import LatchConsole
 import SwiftProtobuf
 import Testing
 

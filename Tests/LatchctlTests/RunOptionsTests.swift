@@ -80,6 +80,8 @@ struct RunOptionsTests {
             ["job", "--slots", "0", "--", "true"],
             ["job", "--slots", "1001", "--", "true"], ["job", "-E", "256", "--", "true"],
             ["job", "--min-interval", "401d", "--", "true"],
+            ["job", "--max-time", "0s", "--", "true"], ["job", "--max-time=-1s", "--", "true"],
+            ["job", "--max-time", "401d", "--", "true"],
         ]
         for arguments in wrong {
             #expect(throws: (any Error).self, "\(arguments)") { try Run.parse(arguments) }

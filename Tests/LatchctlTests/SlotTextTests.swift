@@ -1,6 +1,6 @@
-import ConsoleOutput
 import Foundation
 import LatchAPI
+import LatchConsole
 import SwiftProtobuf
 import Testing
 

@@ -1,5 +1,5 @@
-import CertificateAuthority
 import Foundation
+import LatchCertificates
 import Sockets
 import Testing
 

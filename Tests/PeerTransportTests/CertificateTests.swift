@@ -1,5 +1,5 @@
-import CertificateAuthority
 import Foundation
+import LatchCertificates
 import LocalMachine
 import NIOCore
 import RaftCore

@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 import NIOCore
 import PeerTransport
 import RaftCore

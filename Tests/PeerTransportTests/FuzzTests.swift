@@ -1,5 +1,5 @@
-import BinaryCoding
 import Foundation
+import LatchCoding
 import LocalMachine
 import NIOCore
 import PeerTransport

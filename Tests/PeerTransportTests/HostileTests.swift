@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 import LocalMachine
 import NIOCore
 import PeerTransport

@@ -1,4 +1,4 @@
-import CertificateAuthority
+import LatchCertificates
 import LocalMachine
 import NIOCore
 import NIOPosix

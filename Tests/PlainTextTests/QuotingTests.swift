@@ -1,5 +1,5 @@
 import Foundation
-import PlainText
+import LatchText
 import SeededRandom
 import Testing
 

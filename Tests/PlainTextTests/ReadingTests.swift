@@ -1,4 +1,4 @@
-import PlainText
+import LatchText
 import Testing
 
 @Suite("Values and files are read as people write them")

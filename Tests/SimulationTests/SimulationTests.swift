@@ -20,7 +20,7 @@ enum Wish {
 
 @Suite("Simulation", .serialized)
 struct SimulationTests {
-    @Test("no seed breaks an invariant, and every cluster recovers (I1–I10, I12–I56)")
+    @Test("no seed breaks an invariant, and every cluster recovers (I1–I10, I12–I58)")
     func seeds() async throws {
         TrapReport.install()
         if let seed = Wish.seed { return try Simulation(seed: seed, mode: .printed).run() }
@@ -47,11 +47,27 @@ struct SimulationTests {
         var found = 0
         for seed: UInt64 in 1...10_000 where found < count {
             let simulation = Simulation(seed: seed)
-            guard simulation.options.members.olderLevel == 3 else { continue }
+            guard simulation.options.members.olderLevel == 3,
+                !simulation.options.clients.themes.isEmpty
+            else { continue }
             found += 1
             try simulation.run()
         }
         #expect(found == count)
+    }
+
+    @Test(
+        "a cluster grants nothing in a pause, and has no jobs before version 4 (I37, I57, I58)",
+        arguments: [3, 4] as [UInt8])
+    func jobs(level: UInt8) throws {
+        var options = SwarmOptions()
+        (options.clients.count, options.clients.leases, options.clients.hasJobs) = (1, 2, true)
+        (options.clients.latchNames, options.clients.sessionTimeoutMilliseconds) = (1, 200...400)
+        (options.members.knownLevel, options.faultMilliseconds) = (level, level == 4 ? 2_000 : 300)
+        let simulation = Simulation(
+            seed: 2, options: options, generator: SeededGenerator(seed: 2), mode: .hashOnly)
+        try simulation.run()
+        #expect(simulation.marks.count(level == 4 ? .toldGrantAfterPause : .jobBeforeUpgrade) > 0)
     }
 
     @Test(

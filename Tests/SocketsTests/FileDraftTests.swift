@@ -1,5 +1,5 @@
-import Files
 import Foundation
+import LatchFiles
 import Sockets
 import Testing
 

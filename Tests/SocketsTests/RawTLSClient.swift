@@ -1,4 +1,4 @@
-import COpenSSL
+import CLatchOpenSSL
 import NIOCore
 import NIOEmbedded
 

@@ -1,6 +1,6 @@
-import COpenSSL
-import CertificateAuthority
+import CLatchOpenSSL
 import Foundation
+import LatchCertificates
 import NIOCore
 import NIOEmbedded
 import Sockets

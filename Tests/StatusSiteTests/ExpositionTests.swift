@@ -1,4 +1,4 @@
-import Meters
+import LatchMeters
 import Sockets
 import Testing
 

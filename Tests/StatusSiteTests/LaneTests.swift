@@ -6,17 +6,17 @@ import Testing
 @testable import StatusSite
 
 extension RealNode {
-    fileprivate func lanes(_ query: String) async throws -> Lanes {
+    func lanes(_ query: String) async throws -> Lanes {
         try await json("/api/lanes?\(query)")
     }
 
-    fileprivate func lease(_ timeout: UInt64, of caller: String) async throws -> LeaseID {
+    func lease(_ timeout: UInt64, of caller: String) async throws -> LeaseID {
         let granted = await apply(.by(caller, .grantLease(timeoutMilliseconds: timeout)))
         guard case .answer(.leaseGranted(let lease), _) = granted else { throw TookTooLong() }
         return lease
     }
 
-    fileprivate func acquire(
+    func acquire(
         _ name: String, _ lease: LeaseID, _ number: UInt64, as participant: String, slots: Int = 1
     ) async {
         let request = Acquisition(
@@ -25,7 +25,7 @@ extension RealNode {
         _ = await apply(.acquire(request))
     }
 
-    fileprivate static func atNewestLevel() async throws -> RealNode {
+    static func atNewestLevel() async throws -> RealNode {
         let node = try await start(1, isAtNewestLevel: true)[0]
         try await node.becomes(200)
         _ = await node.apply(.delete([]))

@@ -1,6 +1,6 @@
-import CertificateAuthority
 import Foundation
 import GRPCEdge
+import LatchCertificates
 import LatchMachine
 import LatchNode
 import LocalMachine
@@ -127,12 +127,13 @@ final class RealNode: Sendable {
     ///
     /// - Parameter credentials: Nil: without TLS.
     func get(
-        _ path: String, as credentials: LiveCredentials? = nil
+        _ path: String, as credentials: LiveCredentials? = nil, host: String = "x"
     ) async throws -> (status: Int, head: String, body: String) {
         let channel = try await connect(as: credentials)
         return try await channel.executeThenClose { inbound, outbound in
             try await outbound.write(
-                ByteBuffer(string: "GET \(path) HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n"))
+                ByteBuffer(
+                    string: "GET \(path) HTTP/1.1\r\nhost: \(host)\r\nconnection: close\r\n\r\n"))
             var bytes: [UInt8] = []
             for try await part in inbound { bytes += part.readableBytesView }
             let text = String(decoding: bytes, as: UTF8.self)
@@ -179,11 +180,12 @@ final class RealNode: Sendable {
 
     /// Asks for a page until `find` returns something. The minute is a guard against a hang.
     func poll<Value>(
-        _ path: String, _ find: (_ status: Int, _ body: String) throws -> Value?
+        _ path: String, as credentials: LiveCredentials? = nil, host: String = "x",
+        _ find: (_ status: Int, _ body: String) throws -> Value?
     ) async throws -> Value {
         let end = ContinuousClock.now + .seconds(60)
         while true {
-            let answer = try await get(path)
+            let answer = try await get(path, as: credentials, host: host)
             if let found = try find(answer.status, answer.body) { return found }
             guard ContinuousClock.now < end else { throw TookTooLong() }
             try await Task.sleep(for: .milliseconds(50))

@@ -27,6 +27,7 @@ struct RequestFormTests {
             (request("OPTIONS / HTTP/1.0"), [200]),
             (request("GET http://node:7501/readyz HTTP/1.1", close), [200]),
             (request("GET http://node:7501 HTTP/1.1", close), [200]),
+            (request("GET /api/node HTTP/1.1", close), [200]),
             (request(get, cookie, close), [200]),
             (request(get, cookie + cookie, close), [400]),
             (request("POST /readyz HTTP/1.1", "Content-Length: 0"), [405]),
@@ -34,6 +35,7 @@ struct RequestFormTests {
         for (request, expected) in cases {
             #expect(statuses(try await node.exchange(request)) == expected, "\(request.prefix(80))")
         }
+        #expect(try await node.exchange(last).contains("\r\ndate: "))
         let halfClosed = try await node.exchange(request(get) + request(get), closesOutput: true)
         #expect(statuses(halfClosed) == [200, 200])
         let upgrade = request(get, "Connection: Upgrade", "Upgrade: h2c")

@@ -31,7 +31,7 @@ struct FaultTests {
 
     @Test("each row has a text, and its tests exist")
     func tests() {
-        #expect(rows.count == 212)
+        #expect(rows.count == 213)
         #expect(Set(rows.map { $0[0] }).count == rows.count, "an id stands there twice")
         let files = SourceTree.swiftFiles.filter { $0.path.hasPrefix("Tests/") }
         var count = 0

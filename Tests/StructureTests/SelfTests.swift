@@ -22,7 +22,7 @@ struct SelfTests {
     @Test(
         "allowed imports, and imports in comments and strings, are not found",
         arguments: [
-            "package import BinaryCoding", "// import Foundation", "let a = \"import Foundation\"",
+            "package import LatchCoding", "// import Foundation", "let a = \"import Foundation\"",
         ])
     func allowedImports(text: String) throws {
         let rule = try #require(TargetRules.rule(for: "RaftCore"))

@@ -51,7 +51,7 @@ enum SourceTree {
     private static let otherDocuments = [
         "README.md", "CHANGELOG.md", "CONTRIBUTING.md", "Clients/README.md", "Clients/go/README.md",
         "Clients/python/README.md", "Examples/README.md", "Examples/cron/README.md",
-        "Examples/fencing/README.md",
+        "Examples/fencing/README.md", "Clients/java/README.md",
     ]
 
     /// All text files of the project.

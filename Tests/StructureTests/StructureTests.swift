@@ -19,6 +19,13 @@ struct StructureTests {
         #expect(TargetRules.rule(for: folder) != nil)
     }
 
+    @Test("the targets of Sources leave ordinary names to applications")
+    func names() {
+        let names = SourceTree.sourceFolders + TargetRules.all.flatMap(\.targets)
+        #expect(names.filter { !TargetRules.isOwnName($0) } == [])
+        #expect(["Files", "CSQLite", "Stage"].filter(TargetRules.isOwnName) == [])
+    }
+
     @Test("every target of the fuzzers has its sources")
     func fuzzers() throws {
         let folder = SourceTree.root.appendingPathComponent("Tests/Tools/Fuzz").path
@@ -73,7 +80,9 @@ struct StructureTests {
     func manifest() throws {
         let manifest = Manifest(try #require(SourceTree.file("Package.swift")).text)
         // A system library has no dependencies.
-        let libraries = ["CNGHTTP2", "COpenSSL", "CProcess", "CSQLite", "CZlib"]
+        let libraries = [
+            "CLatchNGHTTP2", "CLatchOpenSSL", "CLatchProcess", "CLatchSQLite", "CLatchZlib",
+        ]
         for rule in TargetRules.all where !libraries.contains(rule.name) {
             let declared = try #require(
                 manifest.dependencies[rule.name], "\(rule.name) is not declared")

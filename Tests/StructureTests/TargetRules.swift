@@ -18,35 +18,35 @@ struct TargetRule: Sendable {
 
 enum TargetRules {
     static let all = [
-        TargetRule(name: "BinaryCoding", targets: [], isPure: true),
-        TargetRule(name: "PlainText", targets: [], isPure: true),
-        TargetRule(name: "RaftCore", targets: ["BinaryCoding"], isPure: true),
+        TargetRule(name: "LatchCoding", targets: [], isPure: true),
+        TargetRule(name: "LatchText", targets: [], isPure: true),
+        TargetRule(name: "RaftCore", targets: ["LatchCoding"], isPure: true),
         TargetRule(
-            name: "LatchMachine", targets: ["BinaryCoding"],
+            name: "LatchMachine", targets: ["LatchCoding", "LatchText"],
             products: ["DequeModule", "HashTreeCollections"], isPure: true),
-        TargetRule(name: "CSQLite", targets: []),
+        TargetRule(name: "CLatchSQLite", targets: []),
         TargetRule(
-            name: "RaftStorage", targets: ["BinaryCoding", "RaftCore", "CSQLite", "PlainText"]),
-        TargetRule(name: "COpenSSL", targets: []),
+            name: "RaftStorage", targets: ["LatchCoding", "RaftCore", "CLatchSQLite", "LatchText"]),
+        TargetRule(name: "CLatchOpenSSL", targets: []),
         TargetRule(
-            name: "Sockets", targets: ["Files", "COpenSSL", "PlainText"],
+            name: "Sockets", targets: ["LatchFiles", "CLatchOpenSSL", "LatchText"],
             products: ["NIOCore", "NIOPosix"]),
-        TargetRule(name: "Files", targets: ["PlainText"]),
-        TargetRule(name: "Meters", targets: [], products: ["NIOCore"]),
-        TargetRule(name: "CertificateAuthority", targets: ["COpenSSL", "Sockets"]),
-        TargetRule(name: "ConsoleOutput", targets: ["Files", "PlainText"]),
+        TargetRule(name: "LatchFiles", targets: ["LatchText"]),
+        TargetRule(name: "LatchMeters", targets: [], products: ["NIOCore"]),
+        TargetRule(name: "LatchCertificates", targets: ["CLatchOpenSSL", "Sockets"]),
+        TargetRule(name: "LatchConsole", targets: ["LatchFiles", "LatchText"]),
         TargetRule(
-            name: "PeerTransport", targets: ["Meters", "BinaryCoding", "RaftCore", "Sockets"],
+            name: "PeerTransport", targets: ["LatchMeters", "LatchCoding", "RaftCore", "Sockets"],
             products: ["NIOCore", "NIOPosix"]),
-        TargetRule(name: "CNGHTTP2", targets: []),
-        TargetRule(name: "CZlib", targets: []),
+        TargetRule(name: "CLatchNGHTTP2", targets: []),
+        TargetRule(name: "CLatchZlib", targets: []),
         TargetRule(
-            name: "GRPCEdge", targets: ["Meters", "CNGHTTP2", "CZlib", "Sockets"],
+            name: "GRPCEdge", targets: ["LatchMeters", "CLatchNGHTTP2", "CLatchZlib", "Sockets"],
             products: ["NIOCore", "NIOPosix", "NIOHTTP1"]),
         TargetRule(
             name: "LatchNode",
             targets: [
-                "Meters", "BinaryCoding", "RaftCore", "LatchMachine", "RaftStorage",
+                "LatchMeters", "LatchCoding", "RaftCore", "LatchMachine", "RaftStorage",
                 "PeerTransport",
                 "Sockets",
             ],
@@ -54,48 +54,56 @@ enum TargetRules {
         TargetRule(name: "LatchAPI", targets: [], products: ["SwiftProtobuf"]),
         TargetRule(name: "AtomixAPI", targets: [], products: ["SwiftProtobuf"]),
         TargetRule(
-            name: "ServiceSupport", targets: ["LatchNode", "LatchMachine", "GRPCEdge"],
+            name: "LatchServiceSupport", targets: ["LatchNode", "LatchMachine", "GRPCEdge"],
             products: ["NIOCore", "SwiftProtobuf"]),
         TargetRule(
             name: "LatchService",
             targets: [
                 "AtomixAPI", "LatchAPI", "LatchNode", "LatchMachine", "RaftCore", "GRPCEdge",
-                "ServiceSupport", "Sockets",
+                "LatchServiceSupport", "Sockets",
             ],
             products: ["NIOCore", "SwiftProtobuf"]),
         TargetRule(
             name: "EtcdService",
             targets: [
-                "LatchNode", "LatchMachine", "RaftCore", "GRPCEdge", "ServiceSupport", "Sockets",
+                "LatchNode", "LatchMachine", "RaftCore", "GRPCEdge", "LatchServiceSupport",
+                "Sockets",
             ],
             products: ["NIOCore", "SwiftProtobuf"]),
         TargetRule(
             name: "StatusSite",
-            targets: ["Meters", "LatchNode", "GRPCEdge", "LatchMachine", "RaftCore", "Sockets"],
+            targets: [
+                "LatchMeters", "LatchNode", "GRPCEdge", "LatchMachine", "RaftCore", "Sockets",
+            ],
             products: ["NIOCore", "NIOPosix", "NIOHTTP1"]),
         TargetRule(
             name: "LatchClient", targets: ["LatchAPI", "Sockets"],
             products: [
                 "GRPCCore", "GRPCProtobuf", "SwiftProtobuf", "NIOCore", "NIOPosix", "NIOHTTP2",
-                "ServiceLifecycle", "Logging", "HeapModule",
+                "ServiceLifecycle", "Logging", "HeapModule", "CoreMetrics",
             ]),
-        TargetRule(name: "CProgram", targets: []),
-        TargetRule(name: "CProcess", targets: []),
         TargetRule(
-            name: "CommandGuard", targets: ["ConsoleOutput", "Files", "LatchClient", "CProcess"]),
+            name: "LatchTesting", targets: ["LatchClient", "LatchText"],
+            products: ["NIOCore", "NIOPosix"]),
+        TargetRule(name: "CLatchProgram", targets: []),
+        TargetRule(name: "CLatchProcess", targets: []),
+        TargetRule(
+            name: "CommandGuard",
+            targets: ["LatchConsole", "LatchFiles", "LatchClient", "CLatchProcess"]),
         TargetRule(
             name: "latchctl",
             targets: [
-                "ConsoleOutput", "Files", "CertificateAuthority", "LatchClient", "CommandGuard",
-                "CProgram",
+                "LatchConsole", "LatchFiles", "LatchCertificates", "LatchClient", "CommandGuard",
+                "CLatchProgram",
             ],
             products: ["ArgumentParser", "NIOCore", "NIOPosix", "NIOHTTP1"]),
         TargetRule(
             name: "latchd",
             targets: [
-                "Files", "RaftCore", "RaftStorage", "PeerTransport", "LatchMachine", "LatchNode",
+                "LatchFiles", "RaftCore", "RaftStorage", "PeerTransport", "LatchMachine",
+                "LatchNode",
                 "LatchService", "EtcdService",
-                "GRPCEdge", "StatusSite", "Sockets", "CProgram",
+                "GRPCEdge", "StatusSite", "Sockets", "CLatchProgram",
             ],
             products: [
                 "ArgumentParser", "Logging", "NIOCore", "NIOPosix", "Yams", "ServiceLifecycle",
@@ -104,6 +112,18 @@ enum TargetRules {
     ]
 
     static func rule(for target: String) -> TargetRule? { all.first { $0.name == target } }
+
+    /// Whether a name is unlikely to clash. SwiftPM refuses an application that has a target with
+    /// the name of one behind any of our products, even the server. It ignores those of our tests.
+    static func isOwnName(_ target: String) -> Bool {
+        // This list must not grow. `Sockets` is the released module of the public `Endpoint`.
+        let kept: Set<String> = [
+            "AtomixAPI", "CommandGuard", "EtcdService", "GRPCEdge", "PeerTransport", "RaftCore",
+            "RaftStorage", "StatusSite", "Sockets",
+        ]
+        return kept.contains(target)
+            || ["Latch", "latch", "CLatch"].contains(where: target.hasPrefix)
+    }
 
     static let systemModules: Set<String> = [
         "Foundation", "FoundationEssentials", "Dispatch", "Synchronization", "Glibc", "Musl",

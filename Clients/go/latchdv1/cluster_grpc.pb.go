@@ -37,6 +37,15 @@ type ClusterClient interface {
 	// leave a cluster that cannot stand one more loss. New members come by themselves, with latchd --join. It also
 	// raises the level of the cluster, which ends an upgrade.
 	ChangeMembers(ctx context.Context, in *ChangeMembersRequest, opts ...grpc.CallOption) (*ChangeMembersResponse, error)
+	// Sets, replaces or drops the expectation of a latch. It never changes a grant. A cluster takes 10,000.
+	Expect(ctx context.Context, in *ExpectRequest, opts ...grpc.CallOption) (*JobChange, error)
+	// Stops new grants of a latch. Its holders go on, and its waiters keep their places. A try is BUSY, nobody preempts,
+	// and a hand-over fails with `paused`. A further call replaces the reason and the end. A cluster takes 10,000.
+	Pause(ctx context.Context, in *PauseRequest, opts ...grpc.CallOption) (*JobChange, error)
+	// Ends a pause. Succeeds if there is none.
+	Resume(ctx context.Context, in *ResumeRequest, opts ...grpc.CallOption) (*JobChange, error)
+	// Lists the latches with an expectation or a pause, as ListLatches does. The answering node judges them.
+	ListJobs(ctx context.Context, in *ListLatchesRequest, opts ...grpc.CallOption) (*ListJobsResponse, error)
 }
 
 type clusterClient struct {
@@ -133,6 +142,42 @@ func (c *clusterClient) ChangeMembers(ctx context.Context, in *ChangeMembersRequ
 	return out, nil
 }
 
+func (c *clusterClient) Expect(ctx context.Context, in *ExpectRequest, opts ...grpc.CallOption) (*JobChange, error) {
+	out := new(JobChange)
+	err := c.cc.Invoke(ctx, "/latchd.v1.Cluster/Expect", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) Pause(ctx context.Context, in *PauseRequest, opts ...grpc.CallOption) (*JobChange, error) {
+	out := new(JobChange)
+	err := c.cc.Invoke(ctx, "/latchd.v1.Cluster/Pause", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) Resume(ctx context.Context, in *ResumeRequest, opts ...grpc.CallOption) (*JobChange, error) {
+	out := new(JobChange)
+	err := c.cc.Invoke(ctx, "/latchd.v1.Cluster/Resume", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) ListJobs(ctx context.Context, in *ListLatchesRequest, opts ...grpc.CallOption) (*ListJobsResponse, error) {
+	out := new(ListJobsResponse)
+	err := c.cc.Invoke(ctx, "/latchd.v1.Cluster/ListJobs", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServer is the server API for Cluster service.
 // All implementations must embed UnimplementedClusterServer
 // for forward compatibility
@@ -157,6 +202,15 @@ type ClusterServer interface {
 	// leave a cluster that cannot stand one more loss. New members come by themselves, with latchd --join. It also
 	// raises the level of the cluster, which ends an upgrade.
 	ChangeMembers(context.Context, *ChangeMembersRequest) (*ChangeMembersResponse, error)
+	// Sets, replaces or drops the expectation of a latch. It never changes a grant. A cluster takes 10,000.
+	Expect(context.Context, *ExpectRequest) (*JobChange, error)
+	// Stops new grants of a latch. Its holders go on, and its waiters keep their places. A try is BUSY, nobody preempts,
+	// and a hand-over fails with `paused`. A further call replaces the reason and the end. A cluster takes 10,000.
+	Pause(context.Context, *PauseRequest) (*JobChange, error)
+	// Ends a pause. Succeeds if there is none.
+	Resume(context.Context, *ResumeRequest) (*JobChange, error)
+	// Lists the latches with an expectation or a pause, as ListLatches does. The answering node judges them.
+	ListJobs(context.Context, *ListLatchesRequest) (*ListJobsResponse, error)
 	mustEmbedUnimplementedClusterServer()
 }
 
@@ -184,6 +238,18 @@ func (UnimplementedClusterServer) ChangeAccess(context.Context, *ChangeAccessReq
 }
 func (UnimplementedClusterServer) ChangeMembers(context.Context, *ChangeMembersRequest) (*ChangeMembersResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method ChangeMembers not implemented")
+}
+func (UnimplementedClusterServer) Expect(context.Context, *ExpectRequest) (*JobChange, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Expect not implemented")
+}
+func (UnimplementedClusterServer) Pause(context.Context, *PauseRequest) (*JobChange, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Pause not implemented")
+}
+func (UnimplementedClusterServer) Resume(context.Context, *ResumeRequest) (*JobChange, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Resume not implemented")
+}
+func (UnimplementedClusterServer) ListJobs(context.Context, *ListLatchesRequest) (*ListJobsResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method ListJobs not implemented")
 }
 func (UnimplementedClusterServer) mustEmbedUnimplementedClusterServer() {}
 
@@ -327,6 +393,78 @@ func _Cluster_ChangeMembers_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_Expect_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExpectRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).Expect(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/latchd.v1.Cluster/Expect",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).Expect(ctx, req.(*ExpectRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_Pause_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PauseRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).Pause(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/latchd.v1.Cluster/Pause",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).Pause(ctx, req.(*PauseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_Resume_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResumeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).Resume(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/latchd.v1.Cluster/Resume",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).Resume(ctx, req.(*ResumeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_ListJobs_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListLatchesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).ListJobs(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/latchd.v1.Cluster/ListJobs",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).ListJobs(ctx, req.(*ListLatchesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 var _Cluster_serviceDesc = grpc.ServiceDesc{
 	ServiceName: "latchd.v1.Cluster",
 	HandlerType: (*ClusterServer)(nil),
@@ -354,6 +492,22 @@ var _Cluster_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ChangeMembers",
 			Handler:    _Cluster_ChangeMembers_Handler,
+		},
+		{
+			MethodName: "Expect",
+			Handler:    _Cluster_Expect_Handler,
+		},
+		{
+			MethodName: "Pause",
+			Handler:    _Cluster_Pause_Handler,
+		},
+		{
+			MethodName: "Resume",
+			Handler:    _Cluster_Resume_Handler,
+		},
+		{
+			MethodName: "ListJobs",
+			Handler:    _Cluster_ListJobs_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

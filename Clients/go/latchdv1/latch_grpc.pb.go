@@ -33,6 +33,19 @@ type LatchServiceClient interface {
 	// Gives a latch back, or leaves its queue. Succeeds if there is nothing to release. An Acquire with this request_id
 	// has no effect afterwards, even if it arrives later. Any request_id of a group releases all its latches.
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*ReleaseResponse, error)
+	// Returns the identity of this node's cluster, and compares it with that of another endpoint. It fails with
+	// `other-cluster` if they differ, and with `no-leader` if the node is not ready.
+	Identify(ctx context.Context, in *IdentifyRequest, opts ...grpc.CallOption) (*IdentifyResponse, error)
+	// Renews a lease, and judges the grants that the request names. It fails with `unknown-session` if the lease is over.
+	Renew(ctx context.Context, in *RenewRequest, opts ...grpc.CallOption) (*RenewResponse, error)
+	// AcquireInMode with one answer: the first that is not QUEUED, or else QUEUED after `poll_ms`. The participant keeps
+	// its place, so repeat the call, on any node, or call Release. A wait that has ended between two calls gives OUT.
+	PollAcquire(ctx context.Context, in *PollAcquireRequest, opts ...grpc.CallOption) (*AcquireResponse, error)
+	// Waits until a lease has lost a grant, or its drains have changed. Renew then tells which. It fails with
+	// `unknown-session` when the lease ends. It renews nothing.
+	PollLease(ctx context.Context, in *PollLeaseRequest, opts ...grpc.CallOption) (*PollLeaseResponse, error)
+	// Waits until the state of a latch differs from the one that the caller knows. History has the terms in between.
+	PollLatch(ctx context.Context, in *PollLatchRequest, opts ...grpc.CallOption) (*PollLatchResponse, error)
 	// Opens a session on one latch, and creates the latch if it does not exist. The session holds nothing yet.
 	OpenSession(ctx context.Context, in *OpenSessionRequest, opts ...grpc.CallOption) (*OpenSessionResponse, error)
 	// Renews leases and sessions. A client needs only one stream for all of them: it sends a request for each beat, and
@@ -198,6 +211,51 @@ func (x *latchServiceAcquireInModeClient) Recv() (*AcquireResponse, error) {
 func (c *latchServiceClient) Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*ReleaseResponse, error) {
 	out := new(ReleaseResponse)
 	err := c.cc.Invoke(ctx, "/latchd.v1.LatchService/Release", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *latchServiceClient) Identify(ctx context.Context, in *IdentifyRequest, opts ...grpc.CallOption) (*IdentifyResponse, error) {
+	out := new(IdentifyResponse)
+	err := c.cc.Invoke(ctx, "/latchd.v1.LatchService/Identify", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *latchServiceClient) Renew(ctx context.Context, in *RenewRequest, opts ...grpc.CallOption) (*RenewResponse, error) {
+	out := new(RenewResponse)
+	err := c.cc.Invoke(ctx, "/latchd.v1.LatchService/Renew", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *latchServiceClient) PollAcquire(ctx context.Context, in *PollAcquireRequest, opts ...grpc.CallOption) (*AcquireResponse, error) {
+	out := new(AcquireResponse)
+	err := c.cc.Invoke(ctx, "/latchd.v1.LatchService/PollAcquire", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *latchServiceClient) PollLease(ctx context.Context, in *PollLeaseRequest, opts ...grpc.CallOption) (*PollLeaseResponse, error) {
+	out := new(PollLeaseResponse)
+	err := c.cc.Invoke(ctx, "/latchd.v1.LatchService/PollLease", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *latchServiceClient) PollLatch(ctx context.Context, in *PollLatchRequest, opts ...grpc.CallOption) (*PollLatchResponse, error) {
+	out := new(PollLatchResponse)
+	err := c.cc.Invoke(ctx, "/latchd.v1.LatchService/PollLatch", in, out, opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -409,6 +467,19 @@ type LatchServiceServer interface {
 	// Gives a latch back, or leaves its queue. Succeeds if there is nothing to release. An Acquire with this request_id
 	// has no effect afterwards, even if it arrives later. Any request_id of a group releases all its latches.
 	Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error)
+	// Returns the identity of this node's cluster, and compares it with that of another endpoint. It fails with
+	// `other-cluster` if they differ, and with `no-leader` if the node is not ready.
+	Identify(context.Context, *IdentifyRequest) (*IdentifyResponse, error)
+	// Renews a lease, and judges the grants that the request names. It fails with `unknown-session` if the lease is over.
+	Renew(context.Context, *RenewRequest) (*RenewResponse, error)
+	// AcquireInMode with one answer: the first that is not QUEUED, or else QUEUED after `poll_ms`. The participant keeps
+	// its place, so repeat the call, on any node, or call Release. A wait that has ended between two calls gives OUT.
+	PollAcquire(context.Context, *PollAcquireRequest) (*AcquireResponse, error)
+	// Waits until a lease has lost a grant, or its drains have changed. Renew then tells which. It fails with
+	// `unknown-session` when the lease ends. It renews nothing.
+	PollLease(context.Context, *PollLeaseRequest) (*PollLeaseResponse, error)
+	// Waits until the state of a latch differs from the one that the caller knows. History has the terms in between.
+	PollLatch(context.Context, *PollLatchRequest) (*PollLatchResponse, error)
 	// Opens a session on one latch, and creates the latch if it does not exist. The session holds nothing yet.
 	OpenSession(context.Context, *OpenSessionRequest) (*OpenSessionResponse, error)
 	// Renews leases and sessions. A client needs only one stream for all of them: it sends a request for each beat, and
@@ -471,6 +542,21 @@ func (UnimplementedLatchServiceServer) AcquireInMode(*AcquireRequest, LatchServi
 }
 func (UnimplementedLatchServiceServer) Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method Release not implemented")
+}
+func (UnimplementedLatchServiceServer) Identify(context.Context, *IdentifyRequest) (*IdentifyResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Identify not implemented")
+}
+func (UnimplementedLatchServiceServer) Renew(context.Context, *RenewRequest) (*RenewResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method Renew not implemented")
+}
+func (UnimplementedLatchServiceServer) PollAcquire(context.Context, *PollAcquireRequest) (*AcquireResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method PollAcquire not implemented")
+}
+func (UnimplementedLatchServiceServer) PollLease(context.Context, *PollLeaseRequest) (*PollLeaseResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method PollLease not implemented")
+}
+func (UnimplementedLatchServiceServer) PollLatch(context.Context, *PollLatchRequest) (*PollLatchResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method PollLatch not implemented")
 }
 func (UnimplementedLatchServiceServer) OpenSession(context.Context, *OpenSessionRequest) (*OpenSessionResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method OpenSession not implemented")
@@ -637,6 +723,96 @@ func _LatchService_Release_Handler(srv interface{}, ctx context.Context, dec fun
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(LatchServiceServer).Release(ctx, req.(*ReleaseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _LatchService_Identify_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(IdentifyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LatchServiceServer).Identify(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/latchd.v1.LatchService/Identify",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LatchServiceServer).Identify(ctx, req.(*IdentifyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _LatchService_Renew_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RenewRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LatchServiceServer).Renew(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/latchd.v1.LatchService/Renew",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LatchServiceServer).Renew(ctx, req.(*RenewRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _LatchService_PollAcquire_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PollAcquireRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LatchServiceServer).PollAcquire(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/latchd.v1.LatchService/PollAcquire",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LatchServiceServer).PollAcquire(ctx, req.(*PollAcquireRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _LatchService_PollLease_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PollLeaseRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LatchServiceServer).PollLease(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/latchd.v1.LatchService/PollLease",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LatchServiceServer).PollLease(ctx, req.(*PollLeaseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _LatchService_PollLatch_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PollLatchRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LatchServiceServer).PollLatch(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/latchd.v1.LatchService/PollLatch",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LatchServiceServer).PollLatch(ctx, req.(*PollLatchRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -904,6 +1080,26 @@ var _LatchService_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Release",
 			Handler:    _LatchService_Release_Handler,
+		},
+		{
+			MethodName: "Identify",
+			Handler:    _LatchService_Identify_Handler,
+		},
+		{
+			MethodName: "Renew",
+			Handler:    _LatchService_Renew_Handler,
+		},
+		{
+			MethodName: "PollAcquire",
+			Handler:    _LatchService_PollAcquire_Handler,
+		},
+		{
+			MethodName: "PollLease",
+			Handler:    _LatchService_PollLease_Handler,
+		},
+		{
+			MethodName: "PollLatch",
+			Handler:    _LatchService_PollLatch_Handler,
 		},
 		{
 			MethodName: "OpenSession",

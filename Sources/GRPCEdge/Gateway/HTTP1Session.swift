@@ -27,6 +27,7 @@ final class HTTP1Session: HTTPSession, ChannelInboundHandler {
     }
 
     private let connection: Connection
+    private let decoder: RequestDecoder
     /// The parts of later requests. The socket is not read while any wait.
     private var waiting = CircularBuffer<Input>()
     private var call: Call?
@@ -44,9 +45,7 @@ final class HTTP1Session: HTTPSession, ChannelInboundHandler {
     init(connection: Connection, on channel: any Channel) throws {
         self.connection = connection
         let bytes: Int = connection.settings.maximumHeaderListBytes
-        var limits = NIOHTTPDecoderLimitConfiguration()
-        (limits.maxHeaderFieldSize, limits.maxHeaderListSize) = (bytes, bytes)
-        let decoder = HTTPRequestDecoder(limitConfiguration: limits)
+        decoder = RequestDecoder(headBytes: bytes)
         let pipeline = channel.pipeline.syncOperations
         try pipeline.addHandler(ByteToMessageHandler(decoder, maximumBufferSize: 4 * bytes))
         try pipeline.addHandler(self)
@@ -84,7 +83,9 @@ final class HTTP1Session: HTTPSession, ChannelInboundHandler {
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        take(.part(unwrapInboundIn(data)))
+        let part: HTTPServerRequestPart = unwrapInboundIn(data)
+        decoder.note(part)
+        take(.part(part))
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
@@ -99,6 +100,7 @@ final class HTTP1Session: HTTPSession, ChannelInboundHandler {
     }
 
     func terminate() {
+        guard call == nil else { return submitShutdownNotice() }
         let text = "the request's header fields did not arrive in time"
         take(.fault(.requestTimeout, GRPCStatus(.deadlineExceeded, text)))
     }
@@ -115,8 +117,10 @@ final class HTTP1Session: HTTPSession, ChannelInboundHandler {
             case .part(.head(let head)):
                 connection.liveness.headEnded()
                 (isInRequest, idleIntervals) = (true, 0)
-                // The decoder reads nothing after an offer to upgrade, such as Java's of HTTP/2.
-                if !head.isKeepAlive || head.headers.contains(name: "upgrade") { isLast = true }
+                // The decoder reads nothing after any other offer to upgrade.
+                let isStuck: Bool =
+                    head.headers.contains(name: "upgrade") && !RequestDecoder.isOffer(head)
+                if !head.isKeepAlive || isStuck { isLast = true }
                 connection.openGatewayCall(head, 0)
             case .part(.body(let bytes)):
                 bytes.withUnsafeReadableBytes { call?.receive($0, isFinal: false) }
@@ -146,7 +150,7 @@ final class HTTP1Session: HTTPSession, ChannelInboundHandler {
         }
         isInviting = false
         if answer == .submitted {
-            output.writeString(head(of: translation))
+            writeHead(of: translation, to: &output)
             answer = .begun
         }
         guard answer == .begun else { return output.readableBytes - before }
@@ -170,17 +174,25 @@ final class HTTP1Session: HTTPSession, ChannelInboundHandler {
         return output.readableBytes - before
     }
 
-    private func head(of translation: Translation) -> String {
-        let status: HTTPResponseStatus = translation.status ?? .ok
-        var text: String = "HTTP/1.1 \(status.code) \(status.reasonPhrase)\r\n"
-        for (name, value) in translation.headers { text += "\(name): \(value)\r\n" }
+    private func writeHead(of translation: Translation, to output: inout ByteBuffer) {
+        if let status = translation.status, status != .ok {
+            output.writeString("HTTP/1.1 \(status.code) \(status.reasonPhrase)\r\n")
+        } else {
+            output.writeStaticString("HTTP/1.1 200 OK\r\n")
+        }
+        translation.forEachField { name, value in
+            output.writeString(name)
+            output.writeStaticString(": ")
+            output.writeString(value)
+            output.writeStaticString("\r\n")
+        }
         if translation.isChunked {
-            text += "transfer-encoding: chunked\r\n"
+            output.writeStaticString("transfer-encoding: chunked\r\n")
         } else if translation.isStreaming || isInRequest {
             // The end of the connection ends a stream of HTTP/1.0, or a body that nobody wants.
             isLast = true
         }
-        return text + "connection: \(isLast ? "close" : "keep-alive")\r\n\r\n"
+        output.writeString(isLast ? "connection: close\r\n\r\n" : "connection: keep-alive\r\n\r\n")
     }
 
     // MARK: - The session
@@ -213,7 +225,9 @@ final class HTTP1Session: HTTPSession, ChannelInboundHandler {
     func ping() {
         connection.liveness.ponged()
         if call == nil { idleIntervals += 1 }
-        if idleIntervals * connection.settings.pingIntervalSeconds > 600 { isDone = true }
+        if idleIntervals * connection.settings.pingIntervalSeconds > Liveness.idleSeconds {
+            isDone = true
+        }
     }
 
     func submitShutdownNotice() { isLast = true }

@@ -9,7 +9,9 @@ extension HTTPRequestHead {
     package func foreignName(at port: Int?) -> String? {
         // No browser speaks HTTP/1.0, and no script can set Via.
         guard version != .http1_0, !headers.contains(name: "via"),
-            let host = headers.first(name: "host"), !host.hasPrefix("[")
+            let host = headers.first(name: "host"), !host.hasPrefix("["),
+            // The most common names need no parsing.
+            !host.hasPrefix("127.0.0.1:"), !host.hasPrefix("localhost:")
         else { return nil }
         let parts = host.lowercased().split(separator: ":", omittingEmptySubsequences: false)
         let name = String(parts[0])

@@ -826,29 +826,45 @@ package nonisolated struct Latchd_V1_BackupSummary: Sendable {
 }
 
 /// One latch.
-package nonisolated struct Latchd_V1_LatchEntry: Sendable {
+package nonisolated struct Latchd_V1_LatchEntry: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  package var namespace: String = String()
+  package var namespace: String {
+    get {_storage._namespace}
+    set {_uniqueStorage()._namespace = newValue}
+  }
 
-  package var name: String = String()
+  package var name: String {
+    get {_storage._name}
+    set {_uniqueStorage()._name = newValue}
+  }
 
   package var state: Latchd_V1_LatchState {
-    get {_state ?? Latchd_V1_LatchState()}
-    set {_state = newValue}
+    get {_storage._state ?? Latchd_V1_LatchState()}
+    set {_uniqueStorage()._state = newValue}
   }
   /// Returns true if `state` has been explicitly set.
-  package var hasState: Bool {self._state != nil}
+  package var hasState: Bool {_storage._state != nil}
   /// Clears the value of `state`. Subsequent reads from it will return its default value.
-  package mutating func clearState() {self._state = nil}
+  package mutating func clearState() {_uniqueStorage()._state = nil}
+
+  /// The real time since the oldest open term began, in milliseconds. Absent without a holder, and from older nodes.
+  package var heldMs: UInt64 {
+    get {_storage._heldMs ?? 0}
+    set {_uniqueStorage()._heldMs = newValue}
+  }
+  /// Returns true if `heldMs` has been explicitly set.
+  package var hasHeldMs: Bool {_storage._heldMs != nil}
+  /// Clears the value of `heldMs`. Subsequent reads from it will return its default value.
+  package mutating func clearHeldMs() {_uniqueStorage()._heldMs = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _state: Latchd_V1_LatchState? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 /// Somebody's right to some latches. Rules add up, and without a rule only the client `admin` may do anything.
@@ -963,6 +979,239 @@ package nonisolated struct Latchd_V1_ChangeAccessResponse: Sendable {
   // methods supported on all messages.
 
   package var index: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// The limits within which a latch is healthy, in milliseconds of real time: at most 400 days. 0: no such limit.
+package nonisolated struct Latchd_V1_Expectation: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The longest time without a success. A holder succeeds if it releases the latch unasked, and reports no failure.
+  /// The end of its lease is no success. Before the first success, the time counts from the first Expect.
+  package var successEveryMs: UInt64 = 0
+
+  /// The longest time for which one holder has the latch.
+  package var maxHeldMs: UInt64 = 0
+
+  /// The longest time without a holder.
+  package var maxVacantMs: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Latchd_V1_ExpectRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var latch: Latchd_V1_LatchName {
+    get {_latch ?? Latchd_V1_LatchName()}
+    set {_latch = newValue}
+  }
+  /// Returns true if `latch` has been explicitly set.
+  package var hasLatch: Bool {self._latch != nil}
+  /// Clears the value of `latch`. Subsequent reads from it will return its default value.
+  package mutating func clearLatch() {self._latch = nil}
+
+  /// It needs at least one limit. Absent: the expectation is dropped.
+  package var expectation: Latchd_V1_Expectation {
+    get {_expectation ?? Latchd_V1_Expectation()}
+    set {_expectation = newValue}
+  }
+  /// Returns true if `expectation` has been explicitly set.
+  package var hasExpectation: Bool {self._expectation != nil}
+  /// Clears the value of `expectation`. Subsequent reads from it will return its default value.
+  package mutating func clearExpectation() {self._expectation = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _latch: Latchd_V1_LatchName? = nil
+  fileprivate var _expectation: Latchd_V1_Expectation? = nil
+}
+
+package nonisolated struct Latchd_V1_PauseRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var latch: Latchd_V1_LatchName {
+    get {_latch ?? Latchd_V1_LatchName()}
+    set {_latch = newValue}
+  }
+  /// Returns true if `latch` has been explicitly set.
+  package var hasLatch: Bool {self._latch != nil}
+  /// Clears the value of `latch`. Subsequent reads from it will return its default value.
+  package mutating func clearLatch() {self._latch = nil}
+
+  /// At most 1024 bytes of UTF-8.
+  package var reason: String = String()
+
+  /// The log time after which the pause ends by itself, in milliseconds: at most 400 days. 0: it lasts until Resume.
+  package var forMs: UInt64 = 0
+
+  /// The operator, such as "ada@host". The name in a certificate replaces it. At most 1024 bytes of UTF-8.
+  package var by: String = String()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _latch: Latchd_V1_LatchName? = nil
+}
+
+package nonisolated struct Latchd_V1_ResumeRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var latch: Latchd_V1_LatchName {
+    get {_latch ?? Latchd_V1_LatchName()}
+    set {_latch = newValue}
+  }
+  /// Returns true if `latch` has been explicitly set.
+  package var hasLatch: Bool {self._latch != nil}
+  /// Clears the value of `latch`. Subsequent reads from it will return its default value.
+  package mutating func clearLatch() {self._latch = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _latch: Latchd_V1_LatchName? = nil
+}
+
+package nonisolated struct Latchd_V1_JobChange: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var index: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Latchd_V1_ListJobsResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var jobs: [Latchd_V1_Job] = []
+
+  /// Empty on the last page.
+  package var nextPageToken: String = String()
+
+  /// The wall clock by which the node has judged, in milliseconds since 1970.
+  package var nowMs: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// A latch with an expectation or a pause. Its moments come from the leader's wall clock, in milliseconds since 1970.
+package nonisolated struct Latchd_V1_Job: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var latch: Latchd_V1_LatchName {
+    get {_latch ?? Latchd_V1_LatchName()}
+    set {_latch = newValue}
+  }
+  /// Returns true if `latch` has been explicitly set.
+  package var hasLatch: Bool {self._latch != nil}
+  /// Clears the value of `latch`. Subsequent reads from it will return its default value.
+  package mutating func clearLatch() {self._latch = nil}
+
+  package var expectation: Latchd_V1_Expectation {
+    get {_expectation ?? Latchd_V1_Expectation()}
+    set {_expectation = newValue}
+  }
+  /// Returns true if `expectation` has been explicitly set.
+  package var hasExpectation: Bool {self._expectation != nil}
+  /// Clears the value of `expectation`. Subsequent reads from it will return its default value.
+  package mutating func clearExpectation() {self._expectation = nil}
+
+  package var pause: Latchd_V1_PauseState {
+    get {_pause ?? Latchd_V1_PauseState()}
+    set {_pause = newValue}
+  }
+  /// Returns true if `pause` has been explicitly set.
+  package var hasPause: Bool {self._pause != nil}
+  /// Clears the value of `pause`. Subsequent reads from it will return its default value.
+  package mutating func clearPause() {self._pause = nil}
+
+  package var holders: UInt32 = 0
+
+  package var waiters: UInt32 = 0
+
+  /// The beginning of the oldest open term.
+  package var heldSinceMs: UInt64 {
+    get {_heldSinceMs ?? 0}
+    set {_heldSinceMs = newValue}
+  }
+  /// Returns true if `heldSinceMs` has been explicitly set.
+  package var hasHeldSinceMs: Bool {self._heldSinceMs != nil}
+  /// Clears the value of `heldSinceMs`. Subsequent reads from it will return its default value.
+  package mutating func clearHeldSinceMs() {self._heldSinceMs = nil}
+
+  package var lastSuccessMs: UInt64 {
+    get {_lastSuccessMs ?? 0}
+    set {_lastSuccessMs = newValue}
+  }
+  /// Returns true if `lastSuccessMs` has been explicitly set.
+  package var hasLastSuccessMs: Bool {self._lastSuccessMs != nil}
+  /// Clears the value of `lastSuccessMs`. Subsequent reads from it will return its default value.
+  package mutating func clearLastSuccessMs() {self._lastSuccessMs = nil}
+
+  /// This status belongs to the last term that ended. A success gives 0. A failure gives the status that its holder
+  /// reported. The field is absent if a failed holder reported none, or 0.
+  package var lastExitStatus: UInt32 {
+    get {_lastExitStatus ?? 0}
+    set {_lastExitStatus = newValue}
+  }
+  /// Returns true if `lastExitStatus` has been explicitly set.
+  package var hasLastExitStatus: Bool {self._lastExitStatus != nil}
+  /// Clears the value of `lastExitStatus`. Subsequent reads from it will return its default value.
+  package mutating func clearLastExitStatus() {self._lastExitStatus = nil}
+
+  /// Empty if all is well.
+  package var violations: [Latchd_V1_Violation] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _latch: Latchd_V1_LatchName? = nil
+  fileprivate var _expectation: Latchd_V1_Expectation? = nil
+  fileprivate var _pause: Latchd_V1_PauseState? = nil
+  fileprivate var _heldSinceMs: UInt64? = nil
+  fileprivate var _lastSuccessMs: UInt64? = nil
+  fileprivate var _lastExitStatus: UInt32? = nil
+}
+
+package nonisolated struct Latchd_V1_Violation: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// `late`, `hung`, `vacant`, or `paused` for a pause without an end that is older than a day. Later versions may add
+  /// words.
+  package var kind: String = String()
+
+  /// The facts, for people.
+  package var text: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -1947,43 +2196,90 @@ nonisolated extension Latchd_V1_BackupSummary: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Latchd_V1_LatchEntry: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".LatchEntry"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}namespace\0\u{1}name\0\u{1}state\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}namespace\0\u{1}name\0\u{1}state\0\u{3}held_ms\0")
+
+  fileprivate class _StorageClass {
+    var _namespace: String = String()
+    var _name: String = String()
+    var _state: Latchd_V1_LatchState? = nil
+    var _heldMs: UInt64? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _namespace = source._namespace
+      _name = source._name
+      _state = source._state
+      _heldMs = source._heldMs
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularStringField(value: &self.namespace) }()
-      case 2: try { try decoder.decodeSingularStringField(value: &self.name) }()
-      case 3: try { try decoder.decodeSingularMessageField(value: &self._state) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularStringField(value: &_storage._namespace) }()
+        case 2: try { try decoder.decodeSingularStringField(value: &_storage._name) }()
+        case 3: try { try decoder.decodeSingularMessageField(value: &_storage._state) }()
+        case 4: try { try decoder.decodeSingularUInt64Field(value: &_storage._heldMs) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    if !self.namespace.isEmpty {
-      try visitor.visitSingularStringField(value: self.namespace, fieldNumber: 1)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if !_storage._namespace.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._namespace, fieldNumber: 1)
+      }
+      if !_storage._name.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._name, fieldNumber: 2)
+      }
+      try { if let v = _storage._state {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+      } }()
+      try { if let v = _storage._heldMs {
+        try visitor.visitSingularUInt64Field(value: v, fieldNumber: 4)
+      } }()
     }
-    if !self.name.isEmpty {
-      try visitor.visitSingularStringField(value: self.name, fieldNumber: 2)
-    }
-    try { if let v = self._state {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Latchd_V1_LatchEntry, rhs: Latchd_V1_LatchEntry) -> Bool {
-    if lhs.namespace != rhs.namespace {return false}
-    if lhs.name != rhs.name {return false}
-    if lhs._state != rhs._state {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._namespace != rhs_storage._namespace {return false}
+        if _storage._name != rhs_storage._name {return false}
+        if _storage._state != rhs_storage._state {return false}
+        if _storage._heldMs != rhs_storage._heldMs {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2233,6 +2529,347 @@ nonisolated extension Latchd_V1_ChangeAccessResponse: SwiftProtobuf.Message, Swi
 
   package static func ==(lhs: Latchd_V1_ChangeAccessResponse, rhs: Latchd_V1_ChangeAccessResponse) -> Bool {
     if lhs.index != rhs.index {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_Expectation: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".Expectation"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}success_every_ms\0\u{3}max_held_ms\0\u{3}max_vacant_ms\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.successEveryMs) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.maxHeldMs) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.maxVacantMs) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.successEveryMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.successEveryMs, fieldNumber: 1)
+    }
+    if self.maxHeldMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.maxHeldMs, fieldNumber: 2)
+    }
+    if self.maxVacantMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.maxVacantMs, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_Expectation, rhs: Latchd_V1_Expectation) -> Bool {
+    if lhs.successEveryMs != rhs.successEveryMs {return false}
+    if lhs.maxHeldMs != rhs.maxHeldMs {return false}
+    if lhs.maxVacantMs != rhs.maxVacantMs {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_ExpectRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ExpectRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}latch\0\u{1}expectation\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._latch) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._expectation) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._latch {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    try { if let v = self._expectation {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_ExpectRequest, rhs: Latchd_V1_ExpectRequest) -> Bool {
+    if lhs._latch != rhs._latch {return false}
+    if lhs._expectation != rhs._expectation {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_PauseRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".PauseRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}latch\0\u{1}reason\0\u{3}for_ms\0\u{1}by\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._latch) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.reason) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.forMs) }()
+      case 4: try { try decoder.decodeSingularStringField(value: &self.by) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._latch {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    if !self.reason.isEmpty {
+      try visitor.visitSingularStringField(value: self.reason, fieldNumber: 2)
+    }
+    if self.forMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.forMs, fieldNumber: 3)
+    }
+    if !self.by.isEmpty {
+      try visitor.visitSingularStringField(value: self.by, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_PauseRequest, rhs: Latchd_V1_PauseRequest) -> Bool {
+    if lhs._latch != rhs._latch {return false}
+    if lhs.reason != rhs.reason {return false}
+    if lhs.forMs != rhs.forMs {return false}
+    if lhs.by != rhs.by {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_ResumeRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ResumeRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}latch\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._latch) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._latch {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_ResumeRequest, rhs: Latchd_V1_ResumeRequest) -> Bool {
+    if lhs._latch != rhs._latch {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_JobChange: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".JobChange"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}index\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.index) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.index != 0 {
+      try visitor.visitSingularUInt64Field(value: self.index, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_JobChange, rhs: Latchd_V1_JobChange) -> Bool {
+    if lhs.index != rhs.index {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_ListJobsResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ListJobsResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}jobs\0\u{3}next_page_token\0\u{3}now_ms\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeRepeatedMessageField(value: &self.jobs) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.nextPageToken) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.nowMs) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.jobs.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.jobs, fieldNumber: 1)
+    }
+    if !self.nextPageToken.isEmpty {
+      try visitor.visitSingularStringField(value: self.nextPageToken, fieldNumber: 2)
+    }
+    if self.nowMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.nowMs, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_ListJobsResponse, rhs: Latchd_V1_ListJobsResponse) -> Bool {
+    if lhs.jobs != rhs.jobs {return false}
+    if lhs.nextPageToken != rhs.nextPageToken {return false}
+    if lhs.nowMs != rhs.nowMs {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_Job: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".Job"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}latch\0\u{1}expectation\0\u{1}pause\0\u{1}holders\0\u{1}waiters\0\u{3}held_since_ms\0\u{3}last_success_ms\0\u{3}last_exit_status\0\u{1}violations\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._latch) }()
+      case 2: try { try decoder.decodeSingularMessageField(value: &self._expectation) }()
+      case 3: try { try decoder.decodeSingularMessageField(value: &self._pause) }()
+      case 4: try { try decoder.decodeSingularUInt32Field(value: &self.holders) }()
+      case 5: try { try decoder.decodeSingularUInt32Field(value: &self.waiters) }()
+      case 6: try { try decoder.decodeSingularUInt64Field(value: &self._heldSinceMs) }()
+      case 7: try { try decoder.decodeSingularUInt64Field(value: &self._lastSuccessMs) }()
+      case 8: try { try decoder.decodeSingularUInt32Field(value: &self._lastExitStatus) }()
+      case 9: try { try decoder.decodeRepeatedMessageField(value: &self.violations) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._latch {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    try { if let v = self._expectation {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+    } }()
+    try { if let v = self._pause {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+    } }()
+    if self.holders != 0 {
+      try visitor.visitSingularUInt32Field(value: self.holders, fieldNumber: 4)
+    }
+    if self.waiters != 0 {
+      try visitor.visitSingularUInt32Field(value: self.waiters, fieldNumber: 5)
+    }
+    try { if let v = self._heldSinceMs {
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 6)
+    } }()
+    try { if let v = self._lastSuccessMs {
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 7)
+    } }()
+    try { if let v = self._lastExitStatus {
+      try visitor.visitSingularUInt32Field(value: v, fieldNumber: 8)
+    } }()
+    if !self.violations.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.violations, fieldNumber: 9)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_Job, rhs: Latchd_V1_Job) -> Bool {
+    if lhs._latch != rhs._latch {return false}
+    if lhs._expectation != rhs._expectation {return false}
+    if lhs._pause != rhs._pause {return false}
+    if lhs.holders != rhs.holders {return false}
+    if lhs.waiters != rhs.waiters {return false}
+    if lhs._heldSinceMs != rhs._heldSinceMs {return false}
+    if lhs._lastSuccessMs != rhs._lastSuccessMs {return false}
+    if lhs._lastExitStatus != rhs._lastExitStatus {return false}
+    if lhs.violations != rhs.violations {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_Violation: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".Violation"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}kind\0\u{1}text\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.kind) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.text) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.kind.isEmpty {
+      try visitor.visitSingularStringField(value: self.kind, fieldNumber: 1)
+    }
+    if !self.text.isEmpty {
+      try visitor.visitSingularStringField(value: self.text, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_Violation, rhs: Latchd_V1_Violation) -> Bool {
+    if lhs.kind != rhs.kind {return false}
+    if lhs.text != rhs.text {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

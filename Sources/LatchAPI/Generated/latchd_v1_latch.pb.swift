@@ -178,6 +178,52 @@ package nonisolated enum Latchd_V1_AcquireState: SwiftProtobuf.Enum, Swift.CaseI
 
 }
 
+package nonisolated enum Latchd_V1_GrantState: SwiftProtobuf.Enum, Swift.CaseIterable {
+  package typealias RawValue = Int
+  case unspecified // = 0
+  case valid // = 1
+
+  /// The grant is valid, and its holder is asked to finish the work and to call Release.
+  case draining // = 2
+
+  /// Stop the work at once, and then call Release: the participant may still block the latch, or wait for it again.
+  case gone // = 3
+  case UNRECOGNIZED(Int)
+
+  package init() {
+    self = .unspecified
+  }
+
+  package init?(rawValue: Int) {
+    switch rawValue {
+    case 0: self = .unspecified
+    case 1: self = .valid
+    case 2: self = .draining
+    case 3: self = .gone
+    default: self = .UNRECOGNIZED(rawValue)
+    }
+  }
+
+  package var rawValue: Int {
+    switch self {
+    case .unspecified: return 0
+    case .valid: return 1
+    case .draining: return 2
+    case .gone: return 3
+    case .UNRECOGNIZED(let i): return i
+    }
+  }
+
+  // The compiler won't synthesize support with the UNRECOGNIZED case.
+  package static let allCases: [Latchd_V1_GrantState] = [
+    .unspecified,
+    .valid,
+    .draining,
+    .gone,
+  ]
+
+}
+
 package nonisolated enum Latchd_V1_JoinState: SwiftProtobuf.Enum, Swift.CaseIterable {
   package typealias RawValue = Int
   case unspecified // = 0
@@ -826,6 +872,10 @@ package nonisolated struct Latchd_V1_AcquireResponse: Sendable {
   /// describe. 0 is `latch`, and 1 is the first of `also`.
   package var waitsFor: UInt32 = 0
 
+  /// For QUEUED, and for BUSY after a try: the pause of the latch, if it has one. `holder` may be empty then. It is a
+  /// list because a plain field would make SwiftProtobuf allocate each response.
+  package var pauses: [Latchd_V1_PauseState] = []
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -868,6 +918,10 @@ package nonisolated struct Latchd_V1_ReleaseRequest: Sendable {
   /// Clears the value of `exitStatus`. Subsequent reads from it will return its default value.
   package mutating func clearExitStatus() {self._exitStatus = nil}
 
+  /// Whether the work failed, was cut short or never began. The term is then no success for an expectation, whatever
+  /// its exit status. It is ignored before cluster version 4.
+  package var abandoned: Bool = false
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -885,6 +939,310 @@ package nonisolated struct Latchd_V1_ReleaseResponse: Sendable {
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+}
+
+/// The detail of an error in the Connect protocol. It repeats the trailing metadata.
+package nonisolated struct Latchd_V1_Failure: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// As `latchd-reason`.
+  package var reason: String = String()
+
+  /// As `latchd-retry-after-ms`: repeat the same request after this time, at the next node. Absent: do not repeat it.
+  package var retryAfterMs: UInt32 {
+    get {_retryAfterMs ?? 0}
+    set {_retryAfterMs = newValue}
+  }
+  /// Returns true if `retryAfterMs` has been explicitly set.
+  package var hasRetryAfterMs: Bool {self._retryAfterMs != nil}
+  /// Clears the value of `retryAfterMs`. Subsequent reads from it will return its default value.
+  package mutating func clearRetryAfterMs() {self._retryAfterMs = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _retryAfterMs: UInt32? = nil
+}
+
+package nonisolated struct Latchd_V1_IdentifyRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The identity that another endpoint has told. Empty: nothing is compared.
+  package var identity: String = String()
+
+  /// The time from the sending of the Identify that returned `identity` until the timeout of this call, in milliseconds.
+  /// With it, the node also notices a cluster that runs on copies of its data directories for longer than that.
+  package var withinMs: UInt64 {
+    get {_withinMs ?? 0}
+    set {_withinMs = newValue}
+  }
+  /// Returns true if `withinMs` has been explicitly set.
+  package var hasWithinMs: Bool {self._withinMs != nil}
+  /// Clears the value of `withinMs`. Subsequent reads from it will return its default value.
+  package mutating func clearWithinMs() {self._withinMs = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _withinMs: UInt64? = nil
+}
+
+package nonisolated struct Latchd_V1_IdentifyResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// Send it as the metadata `latchd-identity` with every call under a lease. A node of another cluster then refuses
+  /// the call with `other-cluster`. The nodes of one cluster tell different texts, so never compare them yourself.
+  package var identity: String = String()
+
+  /// The name of the cluster.
+  package var cluster: String = String()
+
+  /// The members' addresses for clients, as "host:port". A client behind a balancer may not reach them.
+  package var endpoints: [String] = []
+
+  /// Whether this node is the Raft leader, which answers a little faster.
+  package var leader: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Latchd_V1_RenewRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var leaseID: UInt64 = 0
+
+  /// At most 1000. For more, send more requests.
+  package var grants: [Latchd_V1_GrantClaim] = []
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+/// A grant that the caller has got. A group is one grant, with the number and the token of its first latch.
+package nonisolated struct Latchd_V1_GrantClaim: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var requestID: UInt64 = 0
+
+  package var fencingToken: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Latchd_V1_RenewResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// See SessionLife. It counts for the lease, and for those grants of the request that are not GONE. It says nothing
+  /// about other grants that exist already.
+  package var validForMs: UInt64 = 0
+
+  /// One for each grant of the request, in the same order.
+  package var grants: [Latchd_V1_GrantVerdict] = []
+
+  /// Replaces the caller's identity, so that the lease outlasts the replacement of all members.
+  package var identity: String = String()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Latchd_V1_GrantVerdict: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var requestID: UInt64 = 0
+
+  package var state: Latchd_V1_GrantState = .unspecified
+
+  /// For GONE: `evicted`, `handed-over`, `deleted`, `denied`, `preempted`, or `ended` if the cause is not known.
+  package var reason: String = String()
+
+  /// For DRAINING: the request. A group hears the one that ends first.
+  package var drain: Latchd_V1_DrainState {
+    get {_drain ?? Latchd_V1_DrainState()}
+    set {_drain = newValue}
+  }
+  /// Returns true if `drain` has been explicitly set.
+  package var hasDrain: Bool {self._drain != nil}
+  /// Clears the value of `drain`. Subsequent reads from it will return its default value.
+  package mutating func clearDrain() {self._drain = nil}
+
+  /// For GONE and DRAINING: the least pause before an election queues again, in milliseconds.
+  package var rejoinAfterMs: UInt32 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _drain: Latchd_V1_DrainState? = nil
+}
+
+package nonisolated struct Latchd_V1_PollAcquireRequest: @unchecked Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var acquire: Latchd_V1_AcquireRequest {
+    get {_storage._acquire ?? Latchd_V1_AcquireRequest()}
+    set {_uniqueStorage()._acquire = newValue}
+  }
+  /// Returns true if `acquire` has been explicitly set.
+  package var hasAcquire: Bool {_storage._acquire != nil}
+  /// Clears the value of `acquire`. Subsequent reads from it will return its default value.
+  package mutating func clearAcquire() {_uniqueStorage()._acquire = nil}
+
+  /// The longest time for which the node holds the answer back, in milliseconds. Absent: 5 s. The node shortens it to
+  /// 60 s, and to nine tenths of the call's timeout.
+  package var pollMs: UInt64 {
+    get {_storage._pollMs ?? 0}
+    set {_uniqueStorage()._pollMs = newValue}
+  }
+  /// Returns true if `pollMs` has been explicitly set.
+  package var hasPollMs: Bool {_storage._pollMs != nil}
+  /// Clears the value of `pollMs`. Subsequent reads from it will return its default value.
+  package mutating func clearPollMs() {_uniqueStorage()._pollMs = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _storage = _StorageClass.defaultInstance
+}
+
+package nonisolated struct Latchd_V1_PollLeaseRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var leaseID: UInt64 = 0
+
+  /// `version` of the last response, from any node. Empty stands for a lease without losses and drains.
+  package var version: String = String()
+
+  /// See PollAcquireRequest.
+  package var pollMs: UInt64 {
+    get {_pollMs ?? 0}
+    set {_pollMs = newValue}
+  }
+  /// Returns true if `pollMs` has been explicitly set.
+  package var hasPollMs: Bool {self._pollMs != nil}
+  /// Clears the value of `pollMs`. Subsequent reads from it will return its default value.
+  package mutating func clearPollMs() {self._pollMs = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _pollMs: UInt64? = nil
+}
+
+package nonisolated struct Latchd_V1_PollLeaseResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// False if only `poll_ms` has passed.
+  package var changed: Bool = false
+
+  package var version: String = String()
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Latchd_V1_PollLatchRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  package var latch: Latchd_V1_LatchName {
+    get {_latch ?? Latchd_V1_LatchName()}
+    set {_latch = newValue}
+  }
+  /// Returns true if `latch` has been explicitly set.
+  package var hasLatch: Bool {self._latch != nil}
+  /// Clears the value of `latch`. Subsequent reads from it will return its default value.
+  package mutating func clearLatch() {self._latch = nil}
+
+  /// `version` of the last response, from any node. Empty: the node answers at once.
+  package var version: String = String()
+
+  /// See PollAcquireRequest.
+  package var pollMs: UInt64 {
+    get {_pollMs ?? 0}
+    set {_pollMs = newValue}
+  }
+  /// Returns true if `pollMs` has been explicitly set.
+  package var hasPollMs: Bool {self._pollMs != nil}
+  /// Clears the value of `pollMs`. Subsequent reads from it will return its default value.
+  package mutating func clearPollMs() {self._pollMs = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _latch: Latchd_V1_LatchName? = nil
+  fileprivate var _pollMs: UInt64? = nil
+}
+
+package nonisolated struct Latchd_V1_PollLatchResponse: @unchecked Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// False if only `poll_ms` has passed.
+  package var changed: Bool {
+    get {_storage._changed}
+    set {_uniqueStorage()._changed = newValue}
+  }
+
+  package var version: String {
+    get {_storage._version}
+    set {_uniqueStorage()._version = newValue}
+  }
+
+  /// Absent if the latch does not exist. It has every change that was acknowledged before the call.
+  package var state: Latchd_V1_LatchState {
+    get {_storage._state ?? Latchd_V1_LatchState()}
+    set {_uniqueStorage()._state = newValue}
+  }
+  /// Returns true if `state` has been explicitly set.
+  package var hasState: Bool {_storage._state != nil}
+  /// Clears the value of `state`. Subsequent reads from it will return its default value.
+  package mutating func clearState() {_uniqueStorage()._state = nil}
+
+  package var index: UInt64 {
+    get {_storage._index}
+    set {_uniqueStorage()._index = newValue}
+  }
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 package nonisolated struct Latchd_V1_OpenSessionRequest: Sendable {
@@ -1109,28 +1467,31 @@ package nonisolated struct Latchd_V1_LeaveRequest: Sendable {
   fileprivate var _session: Latchd_V1_Session? = nil
 }
 
-package nonisolated struct Latchd_V1_LeaveResponse: Sendable {
+package nonisolated struct Latchd_V1_LeaveResponse: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   /// The state after the call.
   package var state: Latchd_V1_LatchState {
-    get {_state ?? Latchd_V1_LatchState()}
-    set {_state = newValue}
+    get {_storage._state ?? Latchd_V1_LatchState()}
+    set {_uniqueStorage()._state = newValue}
   }
   /// Returns true if `state` has been explicitly set.
-  package var hasState: Bool {self._state != nil}
+  package var hasState: Bool {_storage._state != nil}
   /// Clears the value of `state`. Subsequent reads from it will return its default value.
-  package mutating func clearState() {self._state = nil}
+  package mutating func clearState() {_uniqueStorage()._state = nil}
 
-  package var index: UInt64 = 0
+  package var index: UInt64 {
+    get {_storage._index}
+    set {_uniqueStorage()._index = newValue}
+  }
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _state: Latchd_V1_LatchState? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 package nonisolated struct Latchd_V1_HandOverRequest: Sendable {
@@ -1180,27 +1541,30 @@ package nonisolated struct Latchd_V1_HandOverRequest: Sendable {
   fileprivate var _session: Latchd_V1_Session? = nil
 }
 
-package nonisolated struct Latchd_V1_HandOverResponse: Sendable {
+package nonisolated struct Latchd_V1_HandOverResponse: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   package var state: Latchd_V1_LatchState {
-    get {_state ?? Latchd_V1_LatchState()}
-    set {_state = newValue}
+    get {_storage._state ?? Latchd_V1_LatchState()}
+    set {_uniqueStorage()._state = newValue}
   }
   /// Returns true if `state` has been explicitly set.
-  package var hasState: Bool {self._state != nil}
+  package var hasState: Bool {_storage._state != nil}
   /// Clears the value of `state`. Subsequent reads from it will return its default value.
-  package mutating func clearState() {self._state = nil}
+  package mutating func clearState() {_uniqueStorage()._state = nil}
 
-  package var index: UInt64 = 0
+  package var index: UInt64 {
+    get {_storage._index}
+    set {_uniqueStorage()._index = newValue}
+  }
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _state: Latchd_V1_LatchState? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 package nonisolated struct Latchd_V1_PublishRequest: Sendable {
@@ -1281,7 +1645,8 @@ package nonisolated struct Latchd_V1_EvictRequest: Sendable {
   /// Evicts only the participant of this session. 0: the first participant of that name.
   package var sessionID: UInt64 = 0
 
-  /// Evicts only while this is the current token. With several slots, a holder must have it. 0: any token.
+  /// Evicts only while this is the current token. With several slots, a holder must have it. 0: any token. A paused
+  /// latch with only waiters takes its last token, or 1 if it has none.
   package var fencingToken: UInt64 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1291,27 +1656,30 @@ package nonisolated struct Latchd_V1_EvictRequest: Sendable {
   fileprivate var _latch: Latchd_V1_LatchName? = nil
 }
 
-package nonisolated struct Latchd_V1_EvictResponse: Sendable {
+package nonisolated struct Latchd_V1_EvictResponse: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   package var state: Latchd_V1_LatchState {
-    get {_state ?? Latchd_V1_LatchState()}
-    set {_state = newValue}
+    get {_storage._state ?? Latchd_V1_LatchState()}
+    set {_uniqueStorage()._state = newValue}
   }
   /// Returns true if `state` has been explicitly set.
-  package var hasState: Bool {self._state != nil}
+  package var hasState: Bool {_storage._state != nil}
   /// Clears the value of `state`. Subsequent reads from it will return its default value.
-  package mutating func clearState() {self._state = nil}
+  package mutating func clearState() {_uniqueStorage()._state = nil}
 
-  package var index: UInt64 = 0
+  package var index: UInt64 {
+    get {_storage._index}
+    set {_uniqueStorage()._index = newValue}
+  }
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _state: Latchd_V1_LatchState? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 package nonisolated struct Latchd_V1_DrainRequest: Sendable {
@@ -1350,28 +1718,31 @@ package nonisolated struct Latchd_V1_DrainRequest: Sendable {
   fileprivate var _latch: Latchd_V1_LatchName? = nil
 }
 
-package nonisolated struct Latchd_V1_DrainResponse: Sendable {
+package nonisolated struct Latchd_V1_DrainResponse: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   /// The state after the call. `modes` says whether the holder hears the request.
   package var state: Latchd_V1_LatchState {
-    get {_state ?? Latchd_V1_LatchState()}
-    set {_state = newValue}
+    get {_storage._state ?? Latchd_V1_LatchState()}
+    set {_uniqueStorage()._state = newValue}
   }
   /// Returns true if `state` has been explicitly set.
-  package var hasState: Bool {self._state != nil}
+  package var hasState: Bool {_storage._state != nil}
   /// Clears the value of `state`. Subsequent reads from it will return its default value.
-  package mutating func clearState() {self._state = nil}
+  package mutating func clearState() {_uniqueStorage()._state = nil}
 
-  package var index: UInt64 = 0
+  package var index: UInt64 {
+    get {_storage._index}
+    set {_uniqueStorage()._index = newValue}
+  }
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _state: Latchd_V1_LatchState? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 package nonisolated struct Latchd_V1_DeleteRequest: Sendable {
@@ -1436,39 +1807,51 @@ package nonisolated struct Latchd_V1_ObserveRequest: Sendable {
   fileprivate var _latch: Latchd_V1_LatchName? = nil
 }
 
-package nonisolated struct Latchd_V1_ObserveResponse: Sendable {
+package nonisolated struct Latchd_V1_ObserveResponse: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   /// Absent if the latch does not exist.
   package var state: Latchd_V1_LatchState {
-    get {_state ?? Latchd_V1_LatchState()}
-    set {_state = newValue}
+    get {_storage._state ?? Latchd_V1_LatchState()}
+    set {_uniqueStorage()._state = newValue}
   }
   /// Returns true if `state` has been explicitly set.
-  package var hasState: Bool {self._state != nil}
+  package var hasState: Bool {_storage._state != nil}
   /// Clears the value of `state`. Subsequent reads from it will return its default value.
-  package mutating func clearState() {self._state = nil}
+  package mutating func clearState() {_uniqueStorage()._state = nil}
 
   /// The log index of this state. It never goes back.
-  package var index: UInt64 = 0
+  package var index: UInt64 {
+    get {_storage._index}
+    set {_uniqueStorage()._index = newValue}
+  }
 
   /// The terms that began or ended since the last response, oldest first. An open term comes again when it has ended.
-  package var terms: [Latchd_V1_Term] = []
+  package var terms: [Latchd_V1_Term] {
+    get {_storage._terms}
+    set {_uniqueStorage()._terms = newValue}
+  }
 
   /// Whether terms between `after_token` and the first of `terms` may be missing, because the servers no longer keep
   /// them.
-  package var reset: Bool = false
+  package var reset: Bool {
+    get {_storage._reset}
+    set {_uniqueStorage()._reset = newValue}
+  }
 
   /// Whether this is only a sign of life, without a change.
-  package var heartbeat: Bool = false
+  package var heartbeat: Bool {
+    get {_storage._heartbeat}
+    set {_uniqueStorage()._heartbeat = newValue}
+  }
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _state: Latchd_V1_LatchState? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 package nonisolated struct Latchd_V1_HistoryRequest: Sendable {
@@ -1644,6 +2027,12 @@ package nonisolated struct Latchd_V1_Term: @unchecked Sendable {
     set {_uniqueStorage()._incomplete = newValue}
   }
 
+  /// Whether its Release was `abandoned` or followed a loss, or its lease was revoked. Needs cluster version 4.
+  package var abandoned: Bool {
+    get {_storage._abandoned}
+    set {_uniqueStorage()._abandoned = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -1753,7 +2142,8 @@ package nonisolated struct Latchd_V1_LatchState: Sendable {
   /// starts at 0, or at the highest term of the latches that went away by themselves.
   package var term: UInt64 = 0
 
-  /// The participant that holds the latch. Absent if the latch has no participants.
+  /// The participant that holds the latch. Absent if the latch has no participants, or if all wait for the end of a
+  /// pause.
   package var holder: String {
     get {_holder ?? String()}
     set {_holder = newValue}
@@ -1763,7 +2153,7 @@ package nonisolated struct Latchd_V1_LatchState: Sendable {
   /// Clears the value of `holder`. Subsequent reads from it will return its default value.
   package mutating func clearHolder() {self._holder = nil}
 
-  /// The participants in the order of the queue. The holder is the first.
+  /// The participants in the order of the queue. A holder is the first.
   package var participants: [String] = []
 
   /// The token of the last grant. It only ever grows, also after an expiry, a restart or a deletion. The high 16 bits
@@ -1796,11 +2186,53 @@ package nonisolated struct Latchd_V1_LatchState: Sendable {
   /// not paused. In cluster version 3 the priorities pause too.
   package var priorityPauseMs: UInt64 = 0
 
+  /// Present while an operator has paused the latch.
+  package var pause: Latchd_V1_PauseState {
+    get {_pause ?? Latchd_V1_PauseState()}
+    set {_pause = newValue}
+  }
+  /// Returns true if `pause` has been explicitly set.
+  package var hasPause: Bool {self._pause != nil}
+  /// Clears the value of `pause`. Subsequent reads from it will return its default value.
+  package mutating func clearPause() {self._pause = nil}
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
   fileprivate var _holder: String? = nil
+  fileprivate var _pause: Latchd_V1_PauseState? = nil
+}
+
+/// A pause of a latch: see Cluster.Pause.
+package nonisolated struct Latchd_V1_PauseState: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// The operator, as rules name it. Without certificates, the name that it gave itself.
+  package var by: String = String()
+
+  package var reason: String = String()
+
+  /// The leader's wall clock at the beginning, in milliseconds since 1970.
+  package var sinceMs: UInt64 = 0
+
+  /// The same for the planned end. Time without a leader postpones the real one. Absent: it lasts until Resume.
+  package var untilMs: UInt64 {
+    get {_untilMs ?? 0}
+    set {_untilMs = newValue}
+  }
+  /// Returns true if `untilMs` has been explicitly set.
+  package var hasUntilMs: Bool {self._untilMs != nil}
+  /// Clears the value of `untilMs`. Subsequent reads from it will return its default value.
+  package mutating func clearUntilMs() {self._untilMs = nil}
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+
+  fileprivate var _untilMs: UInt64? = nil
 }
 
 /// What a participant has asked for. See AcquireRequest.
@@ -1885,6 +2317,10 @@ nonisolated extension Latchd_V1_DrainKind: SwiftProtobuf._ProtoNameProviding {
 
 nonisolated extension Latchd_V1_AcquireState: SwiftProtobuf._ProtoNameProviding {
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0ACQUIRE_STATE_UNSPECIFIED\0\u{1}ACQUIRE_STATE_QUEUED\0\u{1}ACQUIRE_STATE_HOLDING\0\u{1}ACQUIRE_STATE_BUSY\0\u{1}ACQUIRE_STATE_OUT\0\u{1}ACQUIRE_STATE_SKIPPED\0")
+}
+
+nonisolated extension Latchd_V1_GrantState: SwiftProtobuf._ProtoNameProviding {
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{2}\0GRANT_STATE_UNSPECIFIED\0\u{1}GRANT_STATE_VALID\0\u{1}GRANT_STATE_DRAINING\0\u{1}GRANT_STATE_GONE\0")
 }
 
 nonisolated extension Latchd_V1_JoinState: SwiftProtobuf._ProtoNameProviding {
@@ -2501,7 +2937,7 @@ nonisolated extension Latchd_V1_AcquireRequest: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Latchd_V1_AcquireResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".AcquireResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{3}fencing_token\0\u{1}term\0\u{3}session_id\0\u{1}position\0\u{1}holder\0\u{1}index\0\u{1}cause\0\u{1}heartbeat\0\u{1}slot\0\u{3}since_last_term_ms\0\u{1}grants\0\u{3}waits_for\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{3}fencing_token\0\u{1}term\0\u{3}session_id\0\u{1}position\0\u{1}holder\0\u{1}index\0\u{1}cause\0\u{1}heartbeat\0\u{1}slot\0\u{3}since_last_term_ms\0\u{1}grants\0\u{3}waits_for\0\u{1}pauses\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2522,6 +2958,7 @@ nonisolated extension Latchd_V1_AcquireResponse: SwiftProtobuf.Message, SwiftPro
       case 11: try { try decoder.decodeSingularUInt64Field(value: &self.sinceLastTermMs) }()
       case 12: try { try decoder.decodeRepeatedMessageField(value: &self.grants) }()
       case 13: try { try decoder.decodeSingularUInt32Field(value: &self.waitsFor) }()
+      case 14: try { try decoder.decodeRepeatedMessageField(value: &self.pauses) }()
       default: break
       }
     }
@@ -2567,6 +3004,9 @@ nonisolated extension Latchd_V1_AcquireResponse: SwiftProtobuf.Message, SwiftPro
     if self.waitsFor != 0 {
       try visitor.visitSingularUInt32Field(value: self.waitsFor, fieldNumber: 13)
     }
+    if !self.pauses.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.pauses, fieldNumber: 14)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2584,6 +3024,7 @@ nonisolated extension Latchd_V1_AcquireResponse: SwiftProtobuf.Message, SwiftPro
     if lhs.sinceLastTermMs != rhs.sinceLastTermMs {return false}
     if lhs.grants != rhs.grants {return false}
     if lhs.waitsFor != rhs.waitsFor {return false}
+    if lhs.pauses != rhs.pauses {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2631,7 +3072,7 @@ nonisolated extension Latchd_V1_GroupGrant: SwiftProtobuf.Message, SwiftProtobuf
 
 nonisolated extension Latchd_V1_ReleaseRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".ReleaseRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{3}request_id\0\u{3}exit_status\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{3}request_id\0\u{3}exit_status\0\u{1}abandoned\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2642,6 +3083,7 @@ nonisolated extension Latchd_V1_ReleaseRequest: SwiftProtobuf.Message, SwiftProt
       case 1: try { try decoder.decodeSingularUInt64Field(value: &self.leaseID) }()
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.requestID) }()
       case 3: try { try decoder.decodeSingularUInt32Field(value: &self._exitStatus) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.abandoned) }()
       default: break
       }
     }
@@ -2661,6 +3103,9 @@ nonisolated extension Latchd_V1_ReleaseRequest: SwiftProtobuf.Message, SwiftProt
     try { if let v = self._exitStatus {
       try visitor.visitSingularUInt32Field(value: v, fieldNumber: 3)
     } }()
+    if self.abandoned != false {
+      try visitor.visitSingularBoolField(value: self.abandoned, fieldNumber: 4)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2668,6 +3113,7 @@ nonisolated extension Latchd_V1_ReleaseRequest: SwiftProtobuf.Message, SwiftProt
     if lhs.leaseID != rhs.leaseID {return false}
     if lhs.requestID != rhs.requestID {return false}
     if lhs._exitStatus != rhs._exitStatus {return false}
+    if lhs.abandoned != rhs.abandoned {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2698,6 +3144,584 @@ nonisolated extension Latchd_V1_ReleaseResponse: SwiftProtobuf.Message, SwiftPro
 
   package static func ==(lhs: Latchd_V1_ReleaseResponse, rhs: Latchd_V1_ReleaseResponse) -> Bool {
     if lhs.index != rhs.index {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_Failure: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".Failure"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}reason\0\u{3}retry_after_ms\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.reason) }()
+      case 2: try { try decoder.decodeSingularUInt32Field(value: &self._retryAfterMs) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.reason.isEmpty {
+      try visitor.visitSingularStringField(value: self.reason, fieldNumber: 1)
+    }
+    try { if let v = self._retryAfterMs {
+      try visitor.visitSingularUInt32Field(value: v, fieldNumber: 2)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_Failure, rhs: Latchd_V1_Failure) -> Bool {
+    if lhs.reason != rhs.reason {return false}
+    if lhs._retryAfterMs != rhs._retryAfterMs {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_IdentifyRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".IdentifyRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}identity\0\u{3}within_ms\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.identity) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self._withinMs) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.identity.isEmpty {
+      try visitor.visitSingularStringField(value: self.identity, fieldNumber: 1)
+    }
+    try { if let v = self._withinMs {
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 2)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_IdentifyRequest, rhs: Latchd_V1_IdentifyRequest) -> Bool {
+    if lhs.identity != rhs.identity {return false}
+    if lhs._withinMs != rhs._withinMs {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_IdentifyResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".IdentifyResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}identity\0\u{1}cluster\0\u{1}endpoints\0\u{1}leader\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.identity) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.cluster) }()
+      case 3: try { try decoder.decodeRepeatedStringField(value: &self.endpoints) }()
+      case 4: try { try decoder.decodeSingularBoolField(value: &self.leader) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if !self.identity.isEmpty {
+      try visitor.visitSingularStringField(value: self.identity, fieldNumber: 1)
+    }
+    if !self.cluster.isEmpty {
+      try visitor.visitSingularStringField(value: self.cluster, fieldNumber: 2)
+    }
+    if !self.endpoints.isEmpty {
+      try visitor.visitRepeatedStringField(value: self.endpoints, fieldNumber: 3)
+    }
+    if self.leader != false {
+      try visitor.visitSingularBoolField(value: self.leader, fieldNumber: 4)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_IdentifyResponse, rhs: Latchd_V1_IdentifyResponse) -> Bool {
+    if lhs.identity != rhs.identity {return false}
+    if lhs.cluster != rhs.cluster {return false}
+    if lhs.endpoints != rhs.endpoints {return false}
+    if lhs.leader != rhs.leader {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_RenewRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".RenewRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{1}grants\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.leaseID) }()
+      case 2: try { try decoder.decodeRepeatedMessageField(value: &self.grants) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.leaseID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.leaseID, fieldNumber: 1)
+    }
+    if !self.grants.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.grants, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_RenewRequest, rhs: Latchd_V1_RenewRequest) -> Bool {
+    if lhs.leaseID != rhs.leaseID {return false}
+    if lhs.grants != rhs.grants {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_GrantClaim: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".GrantClaim"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}request_id\0\u{3}fencing_token\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.requestID) }()
+      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.fencingToken) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.requestID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.requestID, fieldNumber: 1)
+    }
+    if self.fencingToken != 0 {
+      try visitor.visitSingularUInt64Field(value: self.fencingToken, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_GrantClaim, rhs: Latchd_V1_GrantClaim) -> Bool {
+    if lhs.requestID != rhs.requestID {return false}
+    if lhs.fencingToken != rhs.fencingToken {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_RenewResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".RenewResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}valid_for_ms\0\u{1}grants\0\u{1}identity\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.validForMs) }()
+      case 2: try { try decoder.decodeRepeatedMessageField(value: &self.grants) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.identity) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.validForMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.validForMs, fieldNumber: 1)
+    }
+    if !self.grants.isEmpty {
+      try visitor.visitRepeatedMessageField(value: self.grants, fieldNumber: 2)
+    }
+    if !self.identity.isEmpty {
+      try visitor.visitSingularStringField(value: self.identity, fieldNumber: 3)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_RenewResponse, rhs: Latchd_V1_RenewResponse) -> Bool {
+    if lhs.validForMs != rhs.validForMs {return false}
+    if lhs.grants != rhs.grants {return false}
+    if lhs.identity != rhs.identity {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_GrantVerdict: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".GrantVerdict"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}request_id\0\u{1}state\0\u{1}reason\0\u{1}drain\0\u{3}rejoin_after_ms\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.requestID) }()
+      case 2: try { try decoder.decodeSingularEnumField(value: &self.state) }()
+      case 3: try { try decoder.decodeSingularStringField(value: &self.reason) }()
+      case 4: try { try decoder.decodeSingularMessageField(value: &self._drain) }()
+      case 5: try { try decoder.decodeSingularUInt32Field(value: &self.rejoinAfterMs) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if self.requestID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.requestID, fieldNumber: 1)
+    }
+    if self.state != .unspecified {
+      try visitor.visitSingularEnumField(value: self.state, fieldNumber: 2)
+    }
+    if !self.reason.isEmpty {
+      try visitor.visitSingularStringField(value: self.reason, fieldNumber: 3)
+    }
+    try { if let v = self._drain {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 4)
+    } }()
+    if self.rejoinAfterMs != 0 {
+      try visitor.visitSingularUInt32Field(value: self.rejoinAfterMs, fieldNumber: 5)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_GrantVerdict, rhs: Latchd_V1_GrantVerdict) -> Bool {
+    if lhs.requestID != rhs.requestID {return false}
+    if lhs.state != rhs.state {return false}
+    if lhs.reason != rhs.reason {return false}
+    if lhs._drain != rhs._drain {return false}
+    if lhs.rejoinAfterMs != rhs.rejoinAfterMs {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_PollAcquireRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".PollAcquireRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}acquire\0\u{3}poll_ms\0")
+
+  fileprivate class _StorageClass {
+    var _acquire: Latchd_V1_AcquireRequest? = nil
+    var _pollMs: UInt64? = nil
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _acquire = source._acquire
+      _pollMs = source._pollMs
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._acquire) }()
+        case 2: try { try decoder.decodeSingularUInt64Field(value: &_storage._pollMs) }()
+        default: break
+        }
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      try { if let v = _storage._acquire {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+      } }()
+      try { if let v = _storage._pollMs {
+        try visitor.visitSingularUInt64Field(value: v, fieldNumber: 2)
+      } }()
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_PollAcquireRequest, rhs: Latchd_V1_PollAcquireRequest) -> Bool {
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._acquire != rhs_storage._acquire {return false}
+        if _storage._pollMs != rhs_storage._pollMs {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_PollLeaseRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".PollLeaseRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}lease_id\0\u{1}version\0\u{3}poll_ms\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.leaseID) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.version) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self._pollMs) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if self.leaseID != 0 {
+      try visitor.visitSingularUInt64Field(value: self.leaseID, fieldNumber: 1)
+    }
+    if !self.version.isEmpty {
+      try visitor.visitSingularStringField(value: self.version, fieldNumber: 2)
+    }
+    try { if let v = self._pollMs {
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 3)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_PollLeaseRequest, rhs: Latchd_V1_PollLeaseRequest) -> Bool {
+    if lhs.leaseID != rhs.leaseID {return false}
+    if lhs.version != rhs.version {return false}
+    if lhs._pollMs != rhs._pollMs {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_PollLeaseResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".PollLeaseResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}changed\0\u{1}version\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularBoolField(value: &self.changed) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.version) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.changed != false {
+      try visitor.visitSingularBoolField(value: self.changed, fieldNumber: 1)
+    }
+    if !self.version.isEmpty {
+      try visitor.visitSingularStringField(value: self.version, fieldNumber: 2)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_PollLeaseResponse, rhs: Latchd_V1_PollLeaseResponse) -> Bool {
+    if lhs.changed != rhs.changed {return false}
+    if lhs.version != rhs.version {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_PollLatchRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".PollLatchRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}latch\0\u{1}version\0\u{3}poll_ms\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularMessageField(value: &self._latch) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.version) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self._pollMs) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    try { if let v = self._latch {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+    } }()
+    if !self.version.isEmpty {
+      try visitor.visitSingularStringField(value: self.version, fieldNumber: 2)
+    }
+    try { if let v = self._pollMs {
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 3)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_PollLatchRequest, rhs: Latchd_V1_PollLatchRequest) -> Bool {
+    if lhs._latch != rhs._latch {return false}
+    if lhs.version != rhs.version {return false}
+    if lhs._pollMs != rhs._pollMs {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_PollLatchResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".PollLatchResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}changed\0\u{1}version\0\u{1}state\0\u{1}index\0")
+
+  fileprivate class _StorageClass {
+    var _changed: Bool = false
+    var _version: String = String()
+    var _state: Latchd_V1_LatchState? = nil
+    var _index: UInt64 = 0
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _changed = source._changed
+      _version = source._version
+      _state = source._state
+      _index = source._index
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularBoolField(value: &_storage._changed) }()
+        case 2: try { try decoder.decodeSingularStringField(value: &_storage._version) }()
+        case 3: try { try decoder.decodeSingularMessageField(value: &_storage._state) }()
+        case 4: try { try decoder.decodeSingularUInt64Field(value: &_storage._index) }()
+        default: break
+        }
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      if _storage._changed != false {
+        try visitor.visitSingularBoolField(value: _storage._changed, fieldNumber: 1)
+      }
+      if !_storage._version.isEmpty {
+        try visitor.visitSingularStringField(value: _storage._version, fieldNumber: 2)
+      }
+      try { if let v = _storage._state {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+      } }()
+      if _storage._index != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._index, fieldNumber: 4)
+      }
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_PollLatchResponse, rhs: Latchd_V1_PollLatchResponse) -> Bool {
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._changed != rhs_storage._changed {return false}
+        if _storage._version != rhs_storage._version {return false}
+        if _storage._state != rhs_storage._state {return false}
+        if _storage._index != rhs_storage._index {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3086,36 +4110,74 @@ nonisolated extension Latchd_V1_LeaveResponse: SwiftProtobuf.Message, SwiftProto
   package static let protoMessageName: String = _protobuf_package + ".LeaveResponse"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}index\0")
 
+  fileprivate class _StorageClass {
+    var _state: Latchd_V1_LatchState? = nil
+    var _index: UInt64 = 0
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _state = source._state
+      _index = source._index
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._state) }()
-      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.index) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._state) }()
+        case 2: try { try decoder.decodeSingularUInt64Field(value: &_storage._index) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._state {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    if self.index != 0 {
-      try visitor.visitSingularUInt64Field(value: self.index, fieldNumber: 2)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      try { if let v = _storage._state {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+      } }()
+      if _storage._index != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._index, fieldNumber: 2)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Latchd_V1_LeaveResponse, rhs: Latchd_V1_LeaveResponse) -> Bool {
-    if lhs._state != rhs._state {return false}
-    if lhs.index != rhs.index {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._state != rhs_storage._state {return false}
+        if _storage._index != rhs_storage._index {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3189,36 +4251,74 @@ nonisolated extension Latchd_V1_HandOverResponse: SwiftProtobuf.Message, SwiftPr
   package static let protoMessageName: String = _protobuf_package + ".HandOverResponse"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}index\0")
 
+  fileprivate class _StorageClass {
+    var _state: Latchd_V1_LatchState? = nil
+    var _index: UInt64 = 0
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _state = source._state
+      _index = source._index
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._state) }()
-      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.index) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._state) }()
+        case 2: try { try decoder.decodeSingularUInt64Field(value: &_storage._index) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._state {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    if self.index != 0 {
-      try visitor.visitSingularUInt64Field(value: self.index, fieldNumber: 2)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      try { if let v = _storage._state {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+      } }()
+      if _storage._index != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._index, fieldNumber: 2)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Latchd_V1_HandOverResponse, rhs: Latchd_V1_HandOverResponse) -> Bool {
-    if lhs._state != rhs._state {return false}
-    if lhs.index != rhs.index {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._state != rhs_storage._state {return false}
+        if _storage._index != rhs_storage._index {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3371,36 +4471,74 @@ nonisolated extension Latchd_V1_EvictResponse: SwiftProtobuf.Message, SwiftProto
   package static let protoMessageName: String = _protobuf_package + ".EvictResponse"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}index\0")
 
+  fileprivate class _StorageClass {
+    var _state: Latchd_V1_LatchState? = nil
+    var _index: UInt64 = 0
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _state = source._state
+      _index = source._index
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._state) }()
-      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.index) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._state) }()
+        case 2: try { try decoder.decodeSingularUInt64Field(value: &_storage._index) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._state {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    if self.index != 0 {
-      try visitor.visitSingularUInt64Field(value: self.index, fieldNumber: 2)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      try { if let v = _storage._state {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+      } }()
+      if _storage._index != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._index, fieldNumber: 2)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Latchd_V1_EvictResponse, rhs: Latchd_V1_EvictResponse) -> Bool {
-    if lhs._state != rhs._state {return false}
-    if lhs.index != rhs.index {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._state != rhs_storage._state {return false}
+        if _storage._index != rhs_storage._index {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3469,36 +4607,74 @@ nonisolated extension Latchd_V1_DrainResponse: SwiftProtobuf.Message, SwiftProto
   package static let protoMessageName: String = _protobuf_package + ".DrainResponse"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}index\0")
 
+  fileprivate class _StorageClass {
+    var _state: Latchd_V1_LatchState? = nil
+    var _index: UInt64 = 0
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _state = source._state
+      _index = source._index
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._state) }()
-      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.index) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._state) }()
+        case 2: try { try decoder.decodeSingularUInt64Field(value: &_storage._index) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._state {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    if self.index != 0 {
-      try visitor.visitSingularUInt64Field(value: self.index, fieldNumber: 2)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      try { if let v = _storage._state {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+      } }()
+      if _storage._index != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._index, fieldNumber: 2)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Latchd_V1_DrainResponse, rhs: Latchd_V1_DrainResponse) -> Bool {
-    if lhs._state != rhs._state {return false}
-    if lhs.index != rhs.index {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._state != rhs_storage._state {return false}
+        if _storage._index != rhs_storage._index {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3622,51 +4798,95 @@ nonisolated extension Latchd_V1_ObserveResponse: SwiftProtobuf.Message, SwiftPro
   package static let protoMessageName: String = _protobuf_package + ".ObserveResponse"
   package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}state\0\u{1}index\0\u{1}terms\0\u{1}reset\0\u{1}heartbeat\0")
 
+  fileprivate class _StorageClass {
+    var _state: Latchd_V1_LatchState? = nil
+    var _index: UInt64 = 0
+    var _terms: [Latchd_V1_Term] = []
+    var _reset: Bool = false
+    var _heartbeat: Bool = false
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _state = source._state
+      _index = source._index
+      _terms = source._terms
+      _reset = source._reset
+      _heartbeat = source._heartbeat
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
+
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._state) }()
-      case 2: try { try decoder.decodeSingularUInt64Field(value: &self.index) }()
-      case 3: try { try decoder.decodeRepeatedMessageField(value: &self.terms) }()
-      case 4: try { try decoder.decodeSingularBoolField(value: &self.reset) }()
-      case 5: try { try decoder.decodeSingularBoolField(value: &self.heartbeat) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._state) }()
+        case 2: try { try decoder.decodeSingularUInt64Field(value: &_storage._index) }()
+        case 3: try { try decoder.decodeRepeatedMessageField(value: &_storage._terms) }()
+        case 4: try { try decoder.decodeSingularBoolField(value: &_storage._reset) }()
+        case 5: try { try decoder.decodeSingularBoolField(value: &_storage._heartbeat) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._state {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    if self.index != 0 {
-      try visitor.visitSingularUInt64Field(value: self.index, fieldNumber: 2)
-    }
-    if !self.terms.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.terms, fieldNumber: 3)
-    }
-    if self.reset != false {
-      try visitor.visitSingularBoolField(value: self.reset, fieldNumber: 4)
-    }
-    if self.heartbeat != false {
-      try visitor.visitSingularBoolField(value: self.heartbeat, fieldNumber: 5)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      try { if let v = _storage._state {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+      } }()
+      if _storage._index != 0 {
+        try visitor.visitSingularUInt64Field(value: _storage._index, fieldNumber: 2)
+      }
+      if !_storage._terms.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._terms, fieldNumber: 3)
+      }
+      if _storage._reset != false {
+        try visitor.visitSingularBoolField(value: _storage._reset, fieldNumber: 4)
+      }
+      if _storage._heartbeat != false {
+        try visitor.visitSingularBoolField(value: _storage._heartbeat, fieldNumber: 5)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Latchd_V1_ObserveResponse, rhs: Latchd_V1_ObserveResponse) -> Bool {
-    if lhs._state != rhs._state {return false}
-    if lhs.index != rhs.index {return false}
-    if lhs.terms != rhs.terms {return false}
-    if lhs.reset != rhs.reset {return false}
-    if lhs.heartbeat != rhs.heartbeat {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._state != rhs_storage._state {return false}
+        if _storage._index != rhs_storage._index {return false}
+        if _storage._terms != rhs_storage._terms {return false}
+        if _storage._reset != rhs_storage._reset {return false}
+        if _storage._heartbeat != rhs_storage._heartbeat {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -3763,7 +4983,7 @@ nonisolated extension Latchd_V1_HistoryResponse: SwiftProtobuf.Message, SwiftPro
 
 nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Term"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}term\0\u{3}fencing_token\0\u{1}holder\0\u{3}session_id\0\u{1}began\0\u{1}ended\0\u{3}gap_ms\0\u{3}overlap_bound_ms\0\u{1}chain\0\u{3}ended_by\0\u{1}slot\0\u{3}exit_status\0\u{1}shared\0\u{3}drain_end\0\u{1}preempted\0\u{1}drains\0\u{1}incomplete\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}term\0\u{3}fencing_token\0\u{1}holder\0\u{3}session_id\0\u{1}began\0\u{1}ended\0\u{3}gap_ms\0\u{3}overlap_bound_ms\0\u{1}chain\0\u{3}ended_by\0\u{1}slot\0\u{3}exit_status\0\u{1}shared\0\u{3}drain_end\0\u{1}preempted\0\u{1}drains\0\u{1}incomplete\0\u{1}abandoned\0")
 
   fileprivate class _StorageClass {
     var _term: UInt64 = 0
@@ -3783,6 +5003,7 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
     var _preempted: Bool = false
     var _drains: [Latchd_V1_DrainRecord] = []
     var _incomplete: Bool = false
+    var _abandoned: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -3810,6 +5031,7 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
       _preempted = source._preempted
       _drains = source._drains
       _incomplete = source._incomplete
+      _abandoned = source._abandoned
     }
   }
 
@@ -3845,6 +5067,7 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
         case 15: try { try decoder.decodeSingularBoolField(value: &_storage._preempted) }()
         case 16: try { try decoder.decodeRepeatedMessageField(value: &_storage._drains) }()
         case 17: try { try decoder.decodeSingularBoolField(value: &_storage._incomplete) }()
+        case 18: try { try decoder.decodeSingularBoolField(value: &_storage._abandoned) }()
         default: break
         }
       }
@@ -3908,6 +5131,9 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
       if _storage._incomplete != false {
         try visitor.visitSingularBoolField(value: _storage._incomplete, fieldNumber: 17)
       }
+      if _storage._abandoned != false {
+        try visitor.visitSingularBoolField(value: _storage._abandoned, fieldNumber: 18)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
@@ -3934,6 +5160,7 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
         if _storage._preempted != rhs_storage._preempted {return false}
         if _storage._drains != rhs_storage._drains {return false}
         if _storage._incomplete != rhs_storage._incomplete {return false}
+        if _storage._abandoned != rhs_storage._abandoned {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -4134,7 +5361,7 @@ nonisolated extension Latchd_V1_CheckTokenResponse: SwiftProtobuf.Message, Swift
 
 nonisolated extension Latchd_V1_LatchState: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".LatchState"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}term\0\u{1}holder\0\u{1}participants\0\u{3}fencing_token\0\u{1}value\0\u{3}session_ids\0\u{1}slots\0\u{1}holders\0\u{1}shared\0\u{1}modes\0\u{1}drains\0\u{3}priority_pause_ms\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}term\0\u{1}holder\0\u{1}participants\0\u{3}fencing_token\0\u{1}value\0\u{3}session_ids\0\u{1}slots\0\u{1}holders\0\u{1}shared\0\u{1}modes\0\u{1}drains\0\u{3}priority_pause_ms\0\u{1}pause\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -4154,6 +5381,7 @@ nonisolated extension Latchd_V1_LatchState: SwiftProtobuf.Message, SwiftProtobuf
       case 10: try { try decoder.decodeRepeatedMessageField(value: &self.modes) }()
       case 11: try { try decoder.decodeRepeatedMessageField(value: &self.drains) }()
       case 12: try { try decoder.decodeSingularUInt64Field(value: &self.priorityPauseMs) }()
+      case 13: try { try decoder.decodeSingularMessageField(value: &self._pause) }()
       default: break
       }
     }
@@ -4200,6 +5428,9 @@ nonisolated extension Latchd_V1_LatchState: SwiftProtobuf.Message, SwiftProtobuf
     if self.priorityPauseMs != 0 {
       try visitor.visitSingularUInt64Field(value: self.priorityPauseMs, fieldNumber: 12)
     }
+    try { if let v = self._pause {
+      try visitor.visitSingularMessageField(value: v, fieldNumber: 13)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -4216,6 +5447,56 @@ nonisolated extension Latchd_V1_LatchState: SwiftProtobuf.Message, SwiftProtobuf
     if lhs.modes != rhs.modes {return false}
     if lhs.drains != rhs.drains {return false}
     if lhs.priorityPauseMs != rhs.priorityPauseMs {return false}
+    if lhs._pause != rhs._pause {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_PauseState: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".PauseState"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}by\0\u{1}reason\0\u{3}since_ms\0\u{3}until_ms\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularStringField(value: &self.by) }()
+      case 2: try { try decoder.decodeSingularStringField(value: &self.reason) }()
+      case 3: try { try decoder.decodeSingularUInt64Field(value: &self.sinceMs) }()
+      case 4: try { try decoder.decodeSingularUInt64Field(value: &self._untilMs) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
+    if !self.by.isEmpty {
+      try visitor.visitSingularStringField(value: self.by, fieldNumber: 1)
+    }
+    if !self.reason.isEmpty {
+      try visitor.visitSingularStringField(value: self.reason, fieldNumber: 2)
+    }
+    if self.sinceMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.sinceMs, fieldNumber: 3)
+    }
+    try { if let v = self._untilMs {
+      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 4)
+    } }()
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_PauseState, rhs: Latchd_V1_PauseState) -> Bool {
+    if lhs.by != rhs.by {return false}
+    if lhs.reason != rhs.reason {return false}
+    if lhs.sinceMs != rhs.sinceMs {return false}
+    if lhs._untilMs != rhs._untilMs {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

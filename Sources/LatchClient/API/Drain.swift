@@ -72,7 +72,7 @@ public struct Drain: Sendable, Hashable {
     /// Returns a holder's time in milliseconds.
     /// - Throws: ``LatchError`` (`invalidArgument`).
     @discardableResult
-    static func checked(_ time: Duration) throws -> UInt64 {
+    package static func checked(_ time: Duration) throws -> UInt64 {
         guard times.contains(time) else {
             throw LatchError(
                 .invalidArgument, "the time to drain must be between 1 ms and 24 h, not \(time)")

@@ -108,6 +108,15 @@ public struct Grant: Sendable {
         report(exitStatus: 1)
     }
 
+    /// Lets the release count as a success, unless the task was cancelled.
+    func finish() {
+        guard case .tracker(let acquisition, let token) = source, !Task.isCancelled else { return }
+        acquisition.update { tracker, _ in
+            tracker.finish(token)
+            return []
+        }
+    }
+
     // MARK: Draining
 
     /// The request to finish the work and to release the latch, if there is one. An operator or a

@@ -86,14 +86,7 @@ public final class Latch: Service {
         _ name: String, on cluster: LatchCluster, configuration: Configuration = Configuration(),
         whileHolding work: (@Sendable (Grant) async throws -> Void)? = nil
     ) throws {
-        var request: ParticipationRequest = try ParticipationRequest(
-            name, namespace: configuration.namespace, participant: configuration.participant,
-            ttl: configuration.ttl, slots: configuration.slots,
-            minimumInterval: configuration.minimumInterval,
-            mode: ParticipationMode(
-                shared: configuration.shared, priority: configuration.priority,
-                preempt: configuration.preempt ? configuration.drain : nil,
-                preemptible: configuration.preemptible))
+        var request: ParticipationRequest = try configuration.options.request(for: name)
         request.isStandby = true
         self.request = request
         self.name = name

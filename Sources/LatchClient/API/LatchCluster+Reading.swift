@@ -34,14 +34,8 @@ extension LatchCluster {
         namespace: String? = nil, prefix: String = "", pageSize: Int = 500,
         pageToken: String? = nil
     ) async throws -> LatchPage {
-        try LatchName.check(namespace ?? "", "the namespace")
-        try LatchName.check(prefix, "the prefix")
-        let request = Latchd_V1_ListLatchesRequest.with {
-            if let namespace { $0.namespace = namespace }
-            $0.prefix = prefix
-            $0.pageSize = UInt32(clamping: pageSize)
-            $0.pageToken = pageToken ?? ""
-        }
+        let request: Latchd_V1_ListLatchesRequest = try .init(
+            namespace: namespace, prefix: prefix, pageSize: pageSize, pageToken: pageToken)
         let response = try await calls.perform(calls.plan) {
             try await $0.cluster.listLatches(request, options: $0.options)
         }
@@ -173,6 +167,19 @@ extension LatchCluster {
                     buffer.finish(.failure(error))
                 }
             }
+        }
+    }
+}
+
+extension Latchd_V1_ListLatchesRequest {
+    init(namespace: String?, prefix: String, pageSize: Int, pageToken: String?) throws {
+        try LatchName.check(namespace ?? "", "the namespace")
+        try LatchName.check(prefix, "the prefix")
+        self = .with {
+            if let namespace { $0.namespace = namespace }
+            $0.prefix = prefix
+            $0.pageSize = UInt32(clamping: pageSize)
+            $0.pageToken = pageToken ?? ""
         }
     }
 }

@@ -38,9 +38,9 @@ extension LatchCluster {
         participant: String? = nil, ttl: Duration = .seconds(10), wait: Duration? = nil,
         _ body: @escaping @Sendable (Grant) async throws -> Result
     ) async throws -> Result {
-        try await withLatch(
-            name, namespace: namespace, participant: participant, ttl: ttl, wait: wait, slots: 1,
-            minimumInterval: .zero, body)
+        let options: LatchOptions = LatchOptions(
+            namespace: namespace, participant: participant, ttl: ttl)
+        return try await withLatch(name, options: options, wait: wait, body)
     }
 
     /// Runs `body` as one of several holders, or at most once in an interval. The rest is as in
@@ -68,10 +68,10 @@ extension LatchCluster {
         slots: Int = 1, minimumInterval: Duration = .zero,
         _ body: @escaping @Sendable (Grant) async throws -> Result
     ) async throws -> Result {
-        let request: ParticipationRequest = try ParticipationRequest(
-            name, namespace: namespace, participant: participant, ttl: ttl, slots: slots,
+        let options: LatchOptions = LatchOptions(
+            namespace: namespace, participant: participant, ttl: ttl, slots: slots,
             minimumInterval: minimumInterval)
-        return try await run(request, wait: wait, body)
+        return try await withLatch(name, options: options, wait: wait, body)
     }
 
     /// The time that a preempted holder gets, unless the caller names another: 30 s.
@@ -103,10 +103,11 @@ extension LatchCluster {
         preempt: Bool = false, drain: Duration = LatchCluster.defaultDrain,
         _ body: @escaping @Sendable (Grant) async throws -> Result
     ) async throws -> Result {
-        try await withLatch(
-            name, namespace: namespace, participant: participant, ttl: ttl, wait: wait,
-            slots: slots, minimumInterval: minimumInterval, shared: shared, priority: priority,
-            preempt: preempt, drain: drain, preemptible: true, body)
+        let options: LatchOptions = LatchOptions(
+            namespace: namespace, participant: participant, ttl: ttl, slots: slots,
+            minimumInterval: minimumInterval, shared: shared, priority: priority, preempt: preempt,
+            drain: drain)
+        return try await withLatch(name, options: options, wait: wait, body)
     }
 
     /// Runs `body` under a latch, and may refuse preemption. The rest is as in the other forms.
@@ -119,13 +120,20 @@ extension LatchCluster {
         preempt: Bool = false, drain: Duration = LatchCluster.defaultDrain, preemptible: Bool,
         _ body: @escaping @Sendable (Grant) async throws -> Result
     ) async throws -> Result {
-        let request: ParticipationRequest = try ParticipationRequest(
-            name, namespace: namespace, participant: participant, ttl: ttl, slots: slots,
-            minimumInterval: minimumInterval,
-            mode: ParticipationMode(
-                shared: shared, priority: priority, preempt: preempt ? drain : nil,
-                preemptible: preemptible))
-        return try await run(request, wait: wait, body)
+        let options: LatchOptions = LatchOptions(
+            namespace: namespace, participant: participant, ttl: ttl, slots: slots,
+            minimumInterval: minimumInterval, shared: shared, priority: priority, preempt: preempt,
+            drain: drain, preemptible: preemptible)
+        return try await withLatch(name, options: options, wait: wait, body)
+    }
+
+    /// Runs `body` under a latch that is taken with `options`. The rest is as in
+    /// ``withLatch(_:namespace:participant:ttl:wait:slots:minimumInterval:_:)``.
+    public func withLatch<Result: Sendable>(
+        _ name: String, options: LatchOptions, wait: Duration? = nil,
+        _ body: @escaping @Sendable (Grant) async throws -> Result
+    ) async throws -> Result {
+        try await run(options.request(for: name), wait: wait, body)
     }
 
     /// Runs `body` while this client holds all of several latches. Two such calls never deadlock,
@@ -159,13 +167,24 @@ extension LatchCluster {
         shared: Bool = false, preemptible: Bool,
         _ body: @escaping @Sendable ([Grant]) async throws -> Result
     ) async throws -> Result {
+        let options: LatchOptions = LatchOptions(
+            namespace: namespace, participant: participant, ttl: ttl, shared: shared,
+            preemptible: preemptible)
+        return try await withLatches(names, options: options, wait: wait, body)
+    }
+
+    /// Runs `body` under several latches that are taken with `options`. A group can have no slots,
+    /// minimum interval, priority or preemption. The rest is as in
+    /// ``withLatches(_:namespace:participant:ttl:wait:shared:_:)``.
+    public func withLatches<Result: Sendable>(
+        _ names: [String], options: LatchOptions, wait: Duration? = nil,
+        _ body: @escaping @Sendable ([Grant]) async throws -> Result
+    ) async throws -> Result {
         guard let first = names.first else {
             throw LatchError(.invalidArgument, "a group needs at least one latch")
         }
-        let request: ParticipationRequest = try ParticipationRequest(
-            first, namespace: namespace, participant: participant, ttl: ttl,
-            mode: ParticipationMode(
-                shared: shared, also: Array(names.dropFirst()), preemptible: preemptible))
+        let request: ParticipationRequest = try options.request(
+            for: first, also: Array(names.dropFirst()))
         return try await run(request, wait: wait) { try await body($0.group) }
     }
 
@@ -218,8 +237,9 @@ extension LatchCluster {
         _ name: String, namespace: String = LatchCluster.defaultNamespace,
         participant: String? = nil, ttl: Duration = .seconds(10)
     ) async throws -> LatchHold {
-        try await hold(
-            name, namespace: namespace, participant: participant, ttl: ttl, isOnlyIfFree: false)
+        let options: LatchOptions = LatchOptions(
+            namespace: namespace, participant: participant, ttl: ttl)
+        return try await join(options.request(for: name))
     }
 
     /// Joins a latch with several slots, or with a minimum interval. The rest is as in
@@ -233,9 +253,10 @@ extension LatchCluster {
         participant: String? = nil, ttl: Duration = .seconds(10), slots: Int = 1,
         minimumInterval: Duration = .zero
     ) async throws -> LatchHold {
-        try await hold(
-            name, namespace: namespace, participant: participant, ttl: ttl, isOnlyIfFree: false,
-            slots: slots, minimumInterval: minimumInterval)
+        let options: LatchOptions = LatchOptions(
+            namespace: namespace, participant: participant, ttl: ttl, slots: slots,
+            minimumInterval: minimumInterval)
+        return try await join(options.request(for: name))
     }
 
     /// Joins a latch as ``hold(_:namespace:participant:ttl:slots:minimumInterval:)`` does. If the
@@ -266,12 +287,19 @@ extension LatchCluster {
         preempt: Bool = false, drain: Duration = LatchCluster.defaultDrain, preemptible: Bool,
         file: String = #fileID, line: Int = #line
     ) async throws -> LatchHold {
-        let mode: ParticipationMode = ParticipationMode(
-            shared: shared, priority: priority, preempt: preempt ? drain : nil, also: also,
-            preemptible: preemptible)
-        return try await hold(
-            name, namespace: namespace, participant: participant, ttl: ttl, isOnlyIfFree: false,
-            slots: slots, minimumInterval: minimumInterval, mode: mode, origin: "\(file):\(line)")
+        let options: LatchOptions = LatchOptions(
+            namespace: namespace, participant: participant, ttl: ttl, slots: slots,
+            minimumInterval: minimumInterval, shared: shared, priority: priority, preempt: preempt,
+            drain: drain, preemptible: preemptible)
+        return try await hold(name, also: also, options: options, file: file, line: line)
+    }
+
+    /// Joins a latch with `options`. The rest is as in the other forms.
+    public func hold(
+        _ name: String, also: [String] = [], options: LatchOptions, file: String = #fileID,
+        line: Int = #line
+    ) async throws -> LatchHold {
+        try await join(options.request(for: name, also: also), origin: "\(file):\(line)")
     }
 
     /// - Parameters:
@@ -283,7 +311,7 @@ extension LatchCluster {
         _ name: String, namespace: String, participant: String?, ttl: Duration, isOnlyIfFree: Bool,
         slots: Int = 1, minimumInterval: Duration = .zero, value: String = "",
         mode: ParticipationMode = ParticipationMode(), isForOneGrant: Bool = false,
-        origin: String? = nil, onRequest: () -> Void = {}
+        onRequest: () -> Void = {}
     ) async throws -> LatchHold {
         var request = try ParticipationRequest(
             name, namespace: namespace, participant: participant, ttl: ttl, slots: slots,
@@ -291,6 +319,12 @@ extension LatchCluster {
         request.value = value
         request.isForOneGrant = isForOneGrant
         if isOnlyIfFree { try request.wait(atMost: .zero) }
+        return try await join(request, onRequest: onRequest)
+    }
+
+    private func join(
+        _ request: ParticipationRequest, origin: String? = nil, onRequest: () -> Void = {}
+    ) async throws -> LatchHold {
         var unseen: UnseenTerm = UnseenTerm()
         // The shared lease may have ended before this client has heard of it.
         for _ in 0..<2 {

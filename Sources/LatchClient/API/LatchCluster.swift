@@ -15,7 +15,9 @@ import LatchAPI
 /// ### Taking part
 /// - ``withLatch(_:namespace:participant:ttl:wait:_:)``
 /// - ``withLatch(_:namespace:participant:ttl:wait:slots:minimumInterval:_:)``
+/// - ``withLatch(_:options:wait:_:)``
 /// - ``Latch``
+/// - ``hold(_:also:options:file:line:)``
 /// - ``hold(_:namespace:participant:ttl:slots:minimumInterval:file:line:)``
 /// - ``hold(_:namespace:participant:ttl:)``
 /// - ``hold(_:namespace:participant:ttl:slots:minimumInterval:)``

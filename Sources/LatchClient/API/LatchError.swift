@@ -61,6 +61,8 @@ public struct LatchError: Error, Sendable, CustomStringConvertible {
         /// The cluster has reached a fixed limit, such as the length of a queue. The message names
         /// it. The code is `overloaded`, and a later call may succeed.
         public static let limit: Reason = Reason(description: "limit")
+        /// An operator has paused the latch, so it cannot be handed over.
+        public static let paused: Reason = Reason(description: "paused")
     }
 
     /// The last failure of one node.

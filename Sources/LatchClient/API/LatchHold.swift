@@ -101,7 +101,10 @@ public final class LatchHold: Sendable {
     /// The latch that the position and ``holderName()`` describe. A group waits for one at a time.
     package var awaitedLatch: String { participation.awaitedLatch.name }
 
-    /// Whether the participant only tried, and another one held the latch. It is not in the queue.
+    /// The pause that keeps this participant waiting. ``states`` repeats the place when it changes.
+    public var pause: LatchPause? { participation.report.pause }
+
+    /// Whether the participant only tried, and the latch was not free. It is not in the queue.
     package var isBusy: Bool { participation.report.isBusy }
 
     /// Whether the hold is over because a term began within its minimum interval while it waited.
@@ -115,6 +118,9 @@ public final class LatchHold: Sendable {
 
     /// Whether the cluster publishes the value of the request by itself, with the first grant.
     package var publishesValue: Bool { participation.lease.session == nil }
+
+    /// Whether a group was asked to drain, even if it still waited.
+    package var isGroupAsked: Bool { participation.current.drains.kind(of: 0) != nil }
 
     /// Whether the servers renew nothing, because the right to the latch was withdrawn.
     package var lacksRight: Bool { participation.current.lacksRight }
@@ -172,7 +178,8 @@ public final class LatchHold: Sendable {
     /// Passes the latch, or its own slot, to a participant that waits. This participant goes to the
     /// end of the queue.
     ///
-    /// The call first checks that `participant` waits. Then ``grant`` is nil.
+    /// The call first checks that `participant` waits, and that the latch is not paused. Then
+    /// ``grant`` is nil.
     /// - Throws: ``LatchError``: `grantLost` if this participant does not hold the latch,
     ///   `notFound` if no such participant waits. If the check fails, the latch stays held. After a
     ///   later error the participant leaves and the hold is over; `outcomeUnknown` means that the
@@ -183,9 +190,12 @@ public final class LatchHold: Sendable {
         }
         let grant = try currentGrant()
         let (calls, name) = (participation.calls, participation.request.name)
-        let waiting = try await calls.readLatch(name).waiting
+        let latch: LatchInfo = try await calls.readLatch(name)
+        if let pause: LatchPause = latch.pause {
+            throw LatchError(.refused, "\(quoted(name.name)) is \(pause)", reason: .paused)
+        }
         // Compare the bytes, as the servers do: `==` also accepts equivalent spellings.
-        guard waiting.contains(where: { $0.utf8.elementsEqual(participant.utf8) }) else {
+        guard latch.waiting.contains(where: { $0.utf8.elementsEqual(participant.utf8) }) else {
             throw LatchError(
                 .notFound, "no participant \(quoted(participant)) waits for \(quoted(name.name))")
         }
@@ -218,9 +228,13 @@ public final class LatchHold: Sendable {
     ///
     /// ``grant`` is nil as soon as the call begins. The call continues when the calling task is
     /// cancelled. Call it after a loss too: the servers may still keep it in the queue.
+    ///
+    /// The term counts as a success for `latchctl expect`, unless the grant was lost, the task is
+    /// cancelled, or ``Grant/report(exitStatus:)`` has told of a failure.
     /// - Throws: ``LatchError`` if no node confirms it in time. The latch is then free after the
     ///   TTL. You may call this method again.
     public func leave() async throws {
+        grant?.finish()
         let task = leaving.withLock { leaving in
             if let leaving { return leaving }
             participation.endLocally(.resigned)
@@ -239,6 +253,9 @@ public final class LatchHold: Sendable {
         }
     }
 
+    /// Ends the grant, so that the ``leave()`` after it is no success.
+    package func giveUp() { participation.endLocally(.resigned) }
+
     /// Leaves the latch, and waits at most `timeout` for the cluster.
     /// - Throws: ``LatchError`` if no node confirms it in time.
     package func leave(within timeout: Duration) async throws {
@@ -252,7 +269,7 @@ public final class LatchHold: Sendable {
     /// after half a second, or as soon as this participant no longer waits.
     package func holderName() async -> String? {
         let report = participation.report
-        guard report.holder.isEmpty, !report.isBusy else {
+        guard report.holder.isEmpty, !report.isBusy, report.pause == nil else {
             return report.holder.isEmpty ? nil : report.holder
         }
         return await withTaskGroup(of: String?.self) { group in

@@ -65,7 +65,7 @@ public struct LatchInfo: Sendable, Hashable {
     public let name: String
     /// The number of grants so far. It starts again after the latch is deleted.
     public let term: UInt64
-    /// The participant that holds the latch. Nil if the latch has no participants.
+    /// The participant that holds the latch. Nil if it has none, or if all wait in a ``pause``.
     public let holder: String?
     /// The participants in the order of the queue. The holders come first.
     public let participants: [String]
@@ -95,6 +95,10 @@ public struct LatchInfo: Sendable, Hashable {
     /// The time for which preemption is paused, because preemptors have failed again and again.
     /// Zero without a pause.
     public private(set) var priorityPause: Duration = .zero
+    /// An operator's stop of new grants. Nil if there is none.
+    public private(set) var pause: LatchPause?
+    /// The real time since the oldest open term began. Only reads have it, and `==` ignores it.
+    package private(set) var heldFor: Duration?
 
     /// Returns the mode of the participant with this index in ``participants``.
     public func mode(at index: Int) -> Mode { modes[index] ?? Mode(Latchd_V1_ParticipantMode()) }
@@ -130,6 +134,7 @@ public struct LatchInfo: Sendable, Hashable {
         self.init(
             LatchName(namespace: entry.namespace, name: entry.name), entry.state, index: index,
             age: age)
+        heldFor = entry.hasHeldMs ? .milliseconds(entry.heldMs) : nil
     }
 
     init(
@@ -144,6 +149,7 @@ public struct LatchInfo: Sendable, Hashable {
         for mode in state.modes { modes[Int(mode.position)] = Mode(mode) }
         drains = state.drains.map { Drain($0) }
         priorityPause = .milliseconds(state.priorityPauseMs)
+        pause = state.hasPause ? LatchPause(state.pause) : nil
         guard state.slots > 1 else { return }
         slots = Int(state.slots)
         holders = state.holders.map {
@@ -160,11 +166,17 @@ public struct LatchInfo: Sendable, Hashable {
             && left.drains == right.drains && left.priorityPause == right.priorityPause
     }
 
+    /// Hashes only parts that `==` compares.
+    public func hash(into hasher: inout Hasher) {
+        hasher.combine(texts)
+        hasher.combine(index)
+    }
+
     /// Whether `other` shows the same state, whatever its index, age and remaining times.
     package func shows(_ other: Self) -> Bool {
         term == other.term && fencingToken == other.fencingToken && sessionIDs == other.sessionIDs
             && slots == other.slots && holders == other.holders && haveSameBytes(texts, other.texts)
-            && hasModes(of: other)
+            && hasModes(of: other) && pause == other.pause
     }
 
     private func hasModes(of other: Self) -> Bool {

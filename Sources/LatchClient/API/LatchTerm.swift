@@ -40,6 +40,8 @@ public struct LatchTerm: Sendable, Hashable {
     public let drains: [DrainRecord]
     /// Whether the term has ended without work, because its group never had all its latches.
     public let isIncomplete: Bool
+    /// Whether the latch was released after work that had failed or was cut short.
+    public let isAbandoned: Bool
 
     /// A request to drain, as the ledger keeps it from cluster version 4 on.
     public struct DrainRecord: Sendable, Hashable {
@@ -96,6 +98,7 @@ public struct LatchTerm: Sendable, Hashable {
     private func hasModes(of other: Self) -> Bool {
         isShared == other.isShared && drainEnd == other.drainEnd && isPreempted == other.isPreempted
             && drains == other.drains && isIncomplete == other.isIncomplete
+            && isAbandoned == other.isAbandoned
     }
 
     /// The beginning or the end of a term.
@@ -173,6 +176,7 @@ public struct LatchTerm: Sendable, Hashable {
         exitStatus = term.hasExitStatus ? UInt8(clamping: term.exitStatus) : nil
         (isShared, isPreempted) = (term.shared, term.preempted)
         (drains, isIncomplete) = (term.drains.map(DrainRecord.init), term.incomplete)
+        isAbandoned = term.abandoned
         drainEnd =
             switch term.drainEnd {
             case .unspecified: nil

@@ -4,7 +4,8 @@ import Synchronization
 /// Where a participant stands in its latch.
 ///
 /// Positions count from 1, in the order of ``LatchInfo/participants``: the holder has position 1,
-/// and the next holder has position 2. With three slots the next holder has position 4.
+/// and the next holder has position 2. With three slots the next holder has position 4. The
+/// free slots of a paused latch count as if they were held.
 public enum ParticipantState: Sendable, Hashable {
     /// The participant is not in the queue. It has not started, connects to the cluster, pauses
     /// before it joins again, or has ended.
@@ -149,7 +150,9 @@ final class StateBoard: Sendable {
 
     func show(_ new: ParticipantState) {
         state.withLock { state in
-            guard new != state.current else { return }
+            // A place comes again only with news of a pause.
+            let isPlace: Bool = if case .queued = new { true } else { false }
+            guard isPlace || new != state.current else { return }
             state.current = new
             guard !state.readers.isEmpty else { return }
             Self.waking.async { [readers = state.readers] in

@@ -66,7 +66,8 @@ final class SingleGrant: Sendable {
             if let failure = participation.report.failure { throw failure }
             // Only the end of the time to wait resigns here.
             guard participation.end == .resigned else { return nil }
-            throw LatchError.waitedTooLong(for: participation.awaitedLatch)
+            throw LatchError.waitedTooLong(
+                for: participation.awaitedLatch, pause: participation.report.pause)
         }
         return Grant(fencingToken: token, term: term, slot: slot, tracker: participation)
     }
@@ -129,8 +130,10 @@ final class SingleGrant: Sendable {
 }
 
 extension LatchError {
-    static func waitedTooLong(for latch: LatchName) -> LatchError {
+    static func waitedTooLong(for latch: LatchName, pause: LatchPause? = nil) -> LatchError {
         LatchError(
-            .waitedTooLong, "the latch \(quoted(latch.name)) was not granted in the time given")
+            .waitedTooLong,
+            "the latch \(quoted(latch.name)) was not granted in the time given"
+                + (pause.map { ": \($0)" } ?? ""))
     }
 }

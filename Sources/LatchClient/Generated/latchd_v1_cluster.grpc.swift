@@ -112,6 +112,58 @@ package enum Latchd_V1_Cluster: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "Expect" metadata.
+        package enum Expect: Sendable {
+            /// Request type for "Expect".
+            package typealias Input = Latchd_V1_ExpectRequest
+            /// Response type for "Expect".
+            package typealias Output = Latchd_V1_JobChange
+            /// Descriptor for "Expect".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "latchd.v1.Cluster"),
+                method: "Expect",
+                type: .unary
+            )
+        }
+        /// Namespace for "Pause" metadata.
+        package enum Pause: Sendable {
+            /// Request type for "Pause".
+            package typealias Input = Latchd_V1_PauseRequest
+            /// Response type for "Pause".
+            package typealias Output = Latchd_V1_JobChange
+            /// Descriptor for "Pause".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "latchd.v1.Cluster"),
+                method: "Pause",
+                type: .unary
+            )
+        }
+        /// Namespace for "Resume" metadata.
+        package enum Resume: Sendable {
+            /// Request type for "Resume".
+            package typealias Input = Latchd_V1_ResumeRequest
+            /// Response type for "Resume".
+            package typealias Output = Latchd_V1_JobChange
+            /// Descriptor for "Resume".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "latchd.v1.Cluster"),
+                method: "Resume",
+                type: .unary
+            )
+        }
+        /// Namespace for "ListJobs" metadata.
+        package enum ListJobs: Sendable {
+            /// Request type for "ListJobs".
+            package typealias Input = Latchd_V1_ListLatchesRequest
+            /// Response type for "ListJobs".
+            package typealias Output = Latchd_V1_ListJobsResponse
+            /// Descriptor for "ListJobs".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "latchd.v1.Cluster"),
+                method: "ListJobs",
+                type: .unary
+            )
+        }
         /// Descriptors for all methods in the "latchd.v1.Cluster" service.
         package static let descriptors: [GRPCCore.MethodDescriptor] = [
             Status.descriptor,
@@ -120,7 +172,11 @@ package enum Latchd_V1_Cluster: Sendable {
             Backup.descriptor,
             GetAccess.descriptor,
             ChangeAccess.descriptor,
-            ChangeMembers.descriptor
+            ChangeMembers.descriptor,
+            Expect.descriptor,
+            Pause.descriptor,
+            Resume.descriptor,
+            ListJobs.descriptor
         ]
     }
 }
@@ -311,6 +367,99 @@ extension Latchd_V1_Cluster {
             deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_ChangeMembersResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_ChangeMembersResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Expect" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sets, replaces or drops the expectation of a latch. It never changes a grant. A cluster takes 10,000.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_ExpectRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_ExpectRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_JobChange` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func expect<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_ExpectRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_ExpectRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_JobChange>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_JobChange>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Pause" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stops new grants of a latch. Its holders go on, and its waiters keep their places. A try is BUSY, nobody preempts,
+        /// > and a hand-over fails with `paused`. A further call replaces the reason and the end. A cluster takes 10,000.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_PauseRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_PauseRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_JobChange` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func pause<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_PauseRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_PauseRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_JobChange>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_JobChange>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Resume" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Ends a pause. Succeeds if there is none.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_ResumeRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_ResumeRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_JobChange` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func resume<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_ResumeRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_ResumeRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_JobChange>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_JobChange>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "ListJobs" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the latches with an expectation or a pause, as ListLatches does. The answering node judges them.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_ListLatchesRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_ListLatchesRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_ListJobsResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func listJobs<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_ListLatchesRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_ListLatchesRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_ListJobsResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_ListJobsResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
     }
 
@@ -577,6 +726,143 @@ extension Latchd_V1_Cluster {
                 onResponse: handleResponse
             )
         }
+
+        /// Call the "Expect" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Sets, replaces or drops the expectation of a latch. It never changes a grant. A cluster takes 10,000.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_ExpectRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_ExpectRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_JobChange` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func expect<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_ExpectRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_ExpectRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_JobChange>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_JobChange>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Latchd_V1_Cluster.Method.Expect.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Pause" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Stops new grants of a latch. Its holders go on, and its waiters keep their places. A try is BUSY, nobody preempts,
+        /// > and a hand-over fails with `paused`. A further call replaces the reason and the end. A cluster takes 10,000.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_PauseRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_PauseRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_JobChange` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func pause<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_PauseRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_PauseRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_JobChange>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_JobChange>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Latchd_V1_Cluster.Method.Pause.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Resume" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Ends a pause. Succeeds if there is none.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_ResumeRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_ResumeRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_JobChange` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func resume<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_ResumeRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_ResumeRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_JobChange>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_JobChange>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Latchd_V1_Cluster.Method.Resume.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "ListJobs" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Lists the latches with an expectation or a pause, as ListLatches does. The answering node judges them.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_ListLatchesRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_ListLatchesRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_ListJobsResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func listJobs<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_ListLatchesRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_ListLatchesRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_ListJobsResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_ListJobsResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Latchd_V1_Cluster.Method.ListJobs.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
     }
 }
 
@@ -785,6 +1071,123 @@ extension Latchd_V1_Cluster.ClientProtocol {
             request: request,
             serializer: GRPCProtobuf.ProtobufSerializer<Latchd_V1_ChangeMembersRequest>(),
             deserializer: GRPCProtobuf.ProtobufDeserializer<Latchd_V1_ChangeMembersResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Expect" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Sets, replaces or drops the expectation of a latch. It never changes a grant. A cluster takes 10,000.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Latchd_V1_ExpectRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func expect<Result>(
+        request: GRPCCore.ClientRequest<Latchd_V1_ExpectRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_JobChange>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.expect(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Latchd_V1_ExpectRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Latchd_V1_JobChange>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Pause" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Stops new grants of a latch. Its holders go on, and its waiters keep their places. A try is BUSY, nobody preempts,
+    /// > and a hand-over fails with `paused`. A further call replaces the reason and the end. A cluster takes 10,000.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Latchd_V1_PauseRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func pause<Result>(
+        request: GRPCCore.ClientRequest<Latchd_V1_PauseRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_JobChange>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.pause(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Latchd_V1_PauseRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Latchd_V1_JobChange>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Resume" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Ends a pause. Succeeds if there is none.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Latchd_V1_ResumeRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func resume<Result>(
+        request: GRPCCore.ClientRequest<Latchd_V1_ResumeRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_JobChange>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.resume(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Latchd_V1_ResumeRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Latchd_V1_JobChange>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "ListJobs" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the latches with an expectation or a pause, as ListLatches does. The answering node judges them.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Latchd_V1_ListLatchesRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func listJobs<Result>(
+        request: GRPCCore.ClientRequest<Latchd_V1_ListLatchesRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_ListJobsResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.listJobs(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Latchd_V1_ListLatchesRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Latchd_V1_ListJobsResponse>(),
             options: options,
             onResponse: handleResponse
         )
@@ -1023,6 +1426,139 @@ extension Latchd_V1_Cluster.ClientProtocol {
             metadata: metadata
         )
         return try await self.changeMembers(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Expect" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Sets, replaces or drops the expectation of a latch. It never changes a grant. A cluster takes 10,000.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func expect<Result>(
+        _ message: Latchd_V1_ExpectRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_JobChange>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Latchd_V1_ExpectRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.expect(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Pause" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Stops new grants of a latch. Its holders go on, and its waiters keep their places. A try is BUSY, nobody preempts,
+    /// > and a hand-over fails with `paused`. A further call replaces the reason and the end. A cluster takes 10,000.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func pause<Result>(
+        _ message: Latchd_V1_PauseRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_JobChange>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Latchd_V1_PauseRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.pause(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Resume" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Ends a pause. Succeeds if there is none.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func resume<Result>(
+        _ message: Latchd_V1_ResumeRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_JobChange>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Latchd_V1_ResumeRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.resume(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "ListJobs" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Lists the latches with an expectation or a pause, as ListLatches does. The answering node judges them.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func listJobs<Result>(
+        _ message: Latchd_V1_ListLatchesRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_ListJobsResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Latchd_V1_ListLatchesRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.listJobs(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -99,6 +99,71 @@ package enum Latchd_V1_LatchService: Sendable {
                 type: .unary
             )
         }
+        /// Namespace for "Identify" metadata.
+        package enum Identify: Sendable {
+            /// Request type for "Identify".
+            package typealias Input = Latchd_V1_IdentifyRequest
+            /// Response type for "Identify".
+            package typealias Output = Latchd_V1_IdentifyResponse
+            /// Descriptor for "Identify".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "latchd.v1.LatchService"),
+                method: "Identify",
+                type: .unary
+            )
+        }
+        /// Namespace for "Renew" metadata.
+        package enum Renew: Sendable {
+            /// Request type for "Renew".
+            package typealias Input = Latchd_V1_RenewRequest
+            /// Response type for "Renew".
+            package typealias Output = Latchd_V1_RenewResponse
+            /// Descriptor for "Renew".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "latchd.v1.LatchService"),
+                method: "Renew",
+                type: .unary
+            )
+        }
+        /// Namespace for "PollAcquire" metadata.
+        package enum PollAcquire: Sendable {
+            /// Request type for "PollAcquire".
+            package typealias Input = Latchd_V1_PollAcquireRequest
+            /// Response type for "PollAcquire".
+            package typealias Output = Latchd_V1_AcquireResponse
+            /// Descriptor for "PollAcquire".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "latchd.v1.LatchService"),
+                method: "PollAcquire",
+                type: .unary
+            )
+        }
+        /// Namespace for "PollLease" metadata.
+        package enum PollLease: Sendable {
+            /// Request type for "PollLease".
+            package typealias Input = Latchd_V1_PollLeaseRequest
+            /// Response type for "PollLease".
+            package typealias Output = Latchd_V1_PollLeaseResponse
+            /// Descriptor for "PollLease".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "latchd.v1.LatchService"),
+                method: "PollLease",
+                type: .unary
+            )
+        }
+        /// Namespace for "PollLatch" metadata.
+        package enum PollLatch: Sendable {
+            /// Request type for "PollLatch".
+            package typealias Input = Latchd_V1_PollLatchRequest
+            /// Response type for "PollLatch".
+            package typealias Output = Latchd_V1_PollLatchResponse
+            /// Descriptor for "PollLatch".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "latchd.v1.LatchService"),
+                method: "PollLatch",
+                type: .unary
+            )
+        }
         /// Namespace for "OpenSession" metadata.
         package enum OpenSession: Sendable {
             /// Request type for "OpenSession".
@@ -276,6 +341,11 @@ package enum Latchd_V1_LatchService: Sendable {
             Acquire.descriptor,
             AcquireInMode.descriptor,
             Release.descriptor,
+            Identify.descriptor,
+            Renew.descriptor,
+            PollAcquire.descriptor,
+            PollLease.descriptor,
+            PollLatch.descriptor,
             OpenSession.descriptor,
             KeepAlive.descriptor,
             CloseSession.descriptor,
@@ -316,7 +386,8 @@ extension Latchd_V1_LatchService {
     /// > A program may also open a session on one latch, and join it. Both kinds of participant stand in one queue.
     /// > 
     /// > A call that fails has a gRPC status and two fields in its trailing metadata. `latchd-reason` is a word for programs
-    /// > (see Docs/ClientAPI.md), and `latchd-message` is a text for people. Important reasons are:
+    /// > (see Clients/README.md), and `latchd-message` is a text for people. A third field, `latchd-retry-after-ms`, is
+    /// > present if the same request may be repeated after that time. Important reasons are:
     /// > - UNAVAILABLE with `no-leader`: the cluster has no leader now, and did nothing.
     /// > - UNAVAILABLE with `outcome-unknown`: the call may or may not have been executed. Repeat it with the same
     /// >   request_id to find out.
@@ -468,6 +539,124 @@ extension Latchd_V1_LatchService {
             deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_ReleaseResponse>,
             options: GRPCCore.CallOptions,
             onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_ReleaseResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Identify" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the identity of this node's cluster, and compares it with that of another endpoint. It fails with
+        /// > `other-cluster` if they differ, and with `no-leader` if the node is not ready.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_IdentifyRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_IdentifyRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_IdentifyResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func identify<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_IdentifyRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_IdentifyRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_IdentifyResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_IdentifyResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "Renew" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Renews a lease, and judges the grants that the request names. It fails with `unknown-session` if the lease is over.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_RenewRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_RenewRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_RenewResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func renew<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_RenewRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_RenewRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_RenewResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_RenewResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "PollAcquire" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > AcquireInMode with one answer: the first that is not QUEUED, or else QUEUED after `poll_ms`. The participant keeps
+        /// > its place, so repeat the call, on any node, or call Release. A wait that has ended between two calls gives OUT.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_PollAcquireRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_PollAcquireRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_AcquireResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func pollAcquire<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_PollAcquireRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_PollAcquireRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_AcquireResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_AcquireResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "PollLease" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Waits until a lease has lost a grant, or its drains have changed. Renew then tells which. It fails with
+        /// > `unknown-session` when the lease ends. It renews nothing.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_PollLeaseRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_PollLeaseRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_PollLeaseResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func pollLease<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_PollLeaseRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_PollLeaseRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_PollLeaseResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_PollLeaseResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
+        /// Call the "PollLatch" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Waits until the state of a latch differs from the one that the caller knows. History has the terms in between.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_PollLatchRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_PollLatchRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_PollLatchResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func pollLatch<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_PollLatchRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_PollLatchRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_PollLatchResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_PollLatchResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
         /// Call the "OpenSession" method.
@@ -796,7 +985,8 @@ extension Latchd_V1_LatchService {
     /// > A program may also open a session on one latch, and join it. Both kinds of participant stand in one queue.
     /// > 
     /// > A call that fails has a gRPC status and two fields in its trailing metadata. `latchd-reason` is a word for programs
-    /// > (see Docs/ClientAPI.md), and `latchd-message` is a text for people. Important reasons are:
+    /// > (see Clients/README.md), and `latchd-message` is a text for people. A third field, `latchd-retry-after-ms`, is
+    /// > present if the same request may be repeated after that time. Important reasons are:
     /// > - UNAVAILABLE with `no-leader`: the cluster has no leader now, and did nothing.
     /// > - UNAVAILABLE with `outcome-unknown`: the call may or may not have been executed. Repeat it with the same
     /// >   request_id to find out.
@@ -1013,6 +1203,179 @@ extension Latchd_V1_LatchService {
             try await self.client.unary(
                 request: request,
                 descriptor: Latchd_V1_LatchService.Method.Release.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Identify" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Returns the identity of this node's cluster, and compares it with that of another endpoint. It fails with
+        /// > `other-cluster` if they differ, and with `no-leader` if the node is not ready.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_IdentifyRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_IdentifyRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_IdentifyResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func identify<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_IdentifyRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_IdentifyRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_IdentifyResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_IdentifyResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Latchd_V1_LatchService.Method.Identify.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "Renew" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Renews a lease, and judges the grants that the request names. It fails with `unknown-session` if the lease is over.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_RenewRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_RenewRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_RenewResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func renew<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_RenewRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_RenewRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_RenewResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_RenewResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Latchd_V1_LatchService.Method.Renew.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "PollAcquire" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > AcquireInMode with one answer: the first that is not QUEUED, or else QUEUED after `poll_ms`. The participant keeps
+        /// > its place, so repeat the call, on any node, or call Release. A wait that has ended between two calls gives OUT.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_PollAcquireRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_PollAcquireRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_AcquireResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func pollAcquire<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_PollAcquireRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_PollAcquireRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_AcquireResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_AcquireResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Latchd_V1_LatchService.Method.PollAcquire.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "PollLease" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Waits until a lease has lost a grant, or its drains have changed. Renew then tells which. It fails with
+        /// > `unknown-session` when the lease ends. It renews nothing.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_PollLeaseRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_PollLeaseRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_PollLeaseResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func pollLease<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_PollLeaseRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_PollLeaseRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_PollLeaseResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_PollLeaseResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Latchd_V1_LatchService.Method.PollLease.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
+        /// Call the "PollLatch" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Waits until the state of a latch differs from the one that the caller knows. History has the terms in between.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_PollLatchRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_PollLatchRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_PollLatchResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func pollLatch<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_PollLatchRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_PollLatchRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_PollLatchResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_PollLatchResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Latchd_V1_LatchService.Method.PollLatch.descriptor,
                 serializer: serializer,
                 deserializer: deserializer,
                 options: options,
@@ -1645,6 +2008,154 @@ extension Latchd_V1_LatchService.ClientProtocol {
         )
     }
 
+    /// Call the "Identify" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns the identity of this node's cluster, and compares it with that of another endpoint. It fails with
+    /// > `other-cluster` if they differ, and with `no-leader` if the node is not ready.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Latchd_V1_IdentifyRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func identify<Result>(
+        request: GRPCCore.ClientRequest<Latchd_V1_IdentifyRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_IdentifyResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.identify(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Latchd_V1_IdentifyRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Latchd_V1_IdentifyResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Renew" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Renews a lease, and judges the grants that the request names. It fails with `unknown-session` if the lease is over.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Latchd_V1_RenewRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func renew<Result>(
+        request: GRPCCore.ClientRequest<Latchd_V1_RenewRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_RenewResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.renew(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Latchd_V1_RenewRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Latchd_V1_RenewResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "PollAcquire" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > AcquireInMode with one answer: the first that is not QUEUED, or else QUEUED after `poll_ms`. The participant keeps
+    /// > its place, so repeat the call, on any node, or call Release. A wait that has ended between two calls gives OUT.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Latchd_V1_PollAcquireRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func pollAcquire<Result>(
+        request: GRPCCore.ClientRequest<Latchd_V1_PollAcquireRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_AcquireResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.pollAcquire(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Latchd_V1_PollAcquireRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Latchd_V1_AcquireResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "PollLease" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Waits until a lease has lost a grant, or its drains have changed. Renew then tells which. It fails with
+    /// > `unknown-session` when the lease ends. It renews nothing.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Latchd_V1_PollLeaseRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func pollLease<Result>(
+        request: GRPCCore.ClientRequest<Latchd_V1_PollLeaseRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_PollLeaseResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.pollLease(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Latchd_V1_PollLeaseRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Latchd_V1_PollLeaseResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "PollLatch" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Waits until the state of a latch differs from the one that the caller knows. History has the terms in between.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Latchd_V1_PollLatchRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func pollLatch<Result>(
+        request: GRPCCore.ClientRequest<Latchd_V1_PollLatchRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_PollLatchResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.pollLatch(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Latchd_V1_PollLatchRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Latchd_V1_PollLatchResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "OpenSession" method.
     ///
     /// > Source IDL Documentation:
@@ -2222,6 +2733,174 @@ extension Latchd_V1_LatchService.ClientProtocol {
             metadata: metadata
         )
         return try await self.release(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Identify" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Returns the identity of this node's cluster, and compares it with that of another endpoint. It fails with
+    /// > `other-cluster` if they differ, and with `no-leader` if the node is not ready.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func identify<Result>(
+        _ message: Latchd_V1_IdentifyRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_IdentifyResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Latchd_V1_IdentifyRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.identify(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "Renew" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Renews a lease, and judges the grants that the request names. It fails with `unknown-session` if the lease is over.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func renew<Result>(
+        _ message: Latchd_V1_RenewRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_RenewResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Latchd_V1_RenewRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.renew(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "PollAcquire" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > AcquireInMode with one answer: the first that is not QUEUED, or else QUEUED after `poll_ms`. The participant keeps
+    /// > its place, so repeat the call, on any node, or call Release. A wait that has ended between two calls gives OUT.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func pollAcquire<Result>(
+        _ message: Latchd_V1_PollAcquireRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_AcquireResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Latchd_V1_PollAcquireRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.pollAcquire(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "PollLease" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Waits until a lease has lost a grant, or its drains have changed. Renew then tells which. It fails with
+    /// > `unknown-session` when the lease ends. It renews nothing.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func pollLease<Result>(
+        _ message: Latchd_V1_PollLeaseRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_PollLeaseResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Latchd_V1_PollLeaseRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.pollLease(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
+    /// Call the "PollLatch" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Waits until the state of a latch differs from the one that the caller knows. History has the terms in between.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func pollLatch<Result>(
+        _ message: Latchd_V1_PollLatchRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_PollLatchResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Latchd_V1_PollLatchRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.pollLatch(
             request: request,
             options: options,
             onResponse: handleResponse

@@ -276,7 +276,7 @@ final class Acquisition: Sendable {
                 answer, index: response.index, to: ask, sessionID: response.sessionID,
                 holder: response.state == .holding ? nil : response.holder,
                 waitsFor: min(Int(response.waitsFor), request.mode.also.count), group: group,
-                at: now)
+                pause: response.pauses.first.map(LatchPause.init), at: now)
         }
         guard requestID == ask.requestID else { throw UsedUp() }
         return response.state != .queued

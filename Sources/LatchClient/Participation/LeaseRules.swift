@@ -108,6 +108,13 @@ package struct LeaseRules: Sendable {
     /// Whether a revocation takes no latch from running work, and no member ended after `moment`.
     func isIdle(since moment: Instant) -> Bool { members.count == due.count && lastUse <= moment }
 
+    /// The due members whose Release tells how their work has ended. A revocation cannot do that.
+    var unreported: [UInt64] {
+        due.filter {
+            members[$0].map { $0.tracker.isFinished || $0.tracker.exitStatus != nil } == true
+        }
+    }
+
     /// The moment when ``advance(to:)`` must be called at the latest.
     package var wakeAt: Instant? {
         guard let alarm = alarms.min?.moment else { return nextMoment }
@@ -209,11 +216,15 @@ package struct LeaseRules: Sendable {
     package mutating func receive(
         _ answer: MemberRules.Answer, index: UInt64, to ask: Ask, sessionID: UInt64 = 0,
         holder: String? = nil, waitsFor: Int = 0, group: [ParticipantTracker.GroupGrant] = [],
-        at now: Instant
+        pause: LatchPause? = nil, at now: Instant
     ) {
         update(ask.requestID, at: now) { [lifetime] member in
             if sessionID != 0 { member.report.sessionID = sessionID }
             if let holder { (member.report.holder, member.report.waitsFor) = (holder, waitsFor) }
+            if pause != member.report.pause, index >= member.tracker.placeIndex {
+                member.report.pause = pause
+                if case .place(.queued) = answer { member.tracker.forgetPosition() }
+            }
             // The same grants come with every HOLDING of a group.
             if member.tracker.group.isEmpty { member.tracker.group = group }
             return member.receive(answer, index: index, to: ask, lifetime: lifetime, at: now)

@@ -31,9 +31,12 @@ final class ParticipantLog: Sendable {
         _ body: @Sendable (Grant) async throws -> Value
     ) async throws -> Value {
         do {
-            return try await $held.withValue(held + request.names.map { ($0, grant) }) {
+            let value: Value = try await $held.withValue(held + request.names.map { ($0, grant) }) {
                 try await body(grant)
             }
+            // An election steps down even if its drain is called off.
+            if !request.isStandby || !grant.isDraining { grant.finish() }
+            return value
         } catch {
             let isPreferred: Bool = request.mode.priority != 0 || request.mode.preempt != nil
             if isPreferred, !(error is CancellationError), !Task.isCancelled, !grant.isDraining {
@@ -81,6 +84,9 @@ final class ParticipantLog: Sendable {
         else { return nil }
         if outer?.isValid == true {
             return "still waiting for itself: the call was made under a grant of the same latch"
+        }
+        if let pause: LatchPause = participation.report.pause {
+            return "still waiting; it was \(pause)"
         }
         let holder: String = participation.report.holder
         return holder.isEmpty || !participation.current.awaitsGrant

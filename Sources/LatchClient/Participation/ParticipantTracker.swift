@@ -63,6 +63,8 @@ package struct ParticipantTracker: Sendable {
     package private(set) var end: LossReason?
     /// The user's report on the work under the current token, or under the one that it gave up.
     package private(set) var exitStatus: UInt8?
+    /// Whether that work has come to its own end. Otherwise its Release is no success.
+    private(set) var isFinished: Bool = false
     /// Tokens up to this one never begin (again).
     private var spent: UInt64 = 0
     /// Tokens up to this one were passed to another participant.
@@ -235,6 +237,14 @@ package struct ParticipantTracker: Sendable {
         if held == token { self.exitStatus = exitStatus }
     }
 
+    /// Notes that the work under `token` has come to its own end, unless that token has ended.
+    mutating func finish(_ token: UInt64) {
+        if held == token { isFinished = true }
+    }
+
+    /// Tells the next reported position even if it is the same.
+    mutating func forgetPosition() { toldPosition = nil }
+
     /// Notes whether a node has refused a beat for lack of a right. Answers may come out of order.
     package mutating func noteRight(isDenied: Bool, sentAt: Instant) {
         if lastDecided?.sentAt ?? sentAt <= sentAt { lastDecided = (sentAt, isDenied) }
@@ -309,7 +319,7 @@ package struct ParticipantTracker: Sendable {
         guard let token = held else { return [] }
         spent = max(spent, token)
         held = nil
-        if reason != .resigned { exitStatus = nil }
+        if reason != .resigned { (exitStatus, isFinished) = (nil, false) }
         endedAt = min(now, lifetime.endsAt)
         isInJeopardy = false
         guard isForOneGrant else { return [.ended(reason)] }

@@ -76,6 +76,8 @@ package struct ParticipationReport: Sendable {
     var holder = ""
     /// The latch of that holder, as an index into the names of the request.
     var waitsFor: Int = 0
+    /// The pause of that latch, as the newest answer shows it.
+    var pause: LatchPause?
     /// Whether the wait has ended, because its time was over while another participant held.
     package var isBusy = false
     /// The error that has ended the participation before any grant, such as a skip.
@@ -96,8 +98,10 @@ extension LatchCluster {
         listener: @escaping Acquisition.Listener
     ) async throws -> Acquisition {
         let log: ParticipantLog = ParticipantLog(request, to: calls.log)
+        let meter: ParticipantMeter? = ClientMetrics.shared.map(ParticipantMeter.init)
         let participation: Acquisition = try await prepare(request, after: unseen) {
             log.note($0)
+            meter?.note($0)
             listener($0, $1)
         }
         log.watch(participation)

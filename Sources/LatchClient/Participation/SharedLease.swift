@@ -147,11 +147,14 @@ final class SharedLease: Sendable {
             let requestID: UInt64 = choose(&state.rules, now)
             guard state.rules.due.contains(requestID) else { return nil }
             state.releasing.insert(requestID)
-            let exitStatus: UInt8? = state.rules.members[requestID]?.tracker.exitStatus
+            let tracker: ParticipantTracker? = state.rules.members[requestID]?.tracker
             return .with {
                 $0.leaseID = id
                 $0.requestID = requestID
-                if let exitStatus { $0.exitStatus = UInt32(exitStatus) }
+                $0.abandoned = tracker?.isFinished != true
+                if let exitStatus: UInt8 = tracker?.exitStatus {
+                    $0.exitStatus = UInt32(exitStatus)
+                }
             }
         }
         guard let request else { return }
@@ -221,11 +224,17 @@ final class SharedLease: Sendable {
     }
 
     /// Ends all members, and releases those whose work cannot be running.
-    func shutDown(_ reason: LossReason, within timeout: Duration) async {
+    func shutDown(_ reason: LossReason, within limit: Duration) async {
         change { $0.giveUp(reason, at: $1) }
-        await revokeIfIdle(since: calls.now, within: timeout)
+        let first: [UInt64] = read { rules, _ in rules.unreported }
+        let timeout: Duration = first.isEmpty ? limit : limit / 2
+        await release(first, waitingAtMost: timeout)
+        await revokeIfIdle(since: calls.now, within: timeout, dropsReports: true)
         guard !isClosed || session != nil else { return }
-        let due: [UInt64] = read { rules, _ in Array(rules.due) }
+        await release(read { rules, _ in Array(rules.due) }, waitingAtMost: timeout)
+    }
+
+    private func release(_ due: [UInt64], waitingAtMost timeout: Duration) async {
         await LibraryThread.releases.start { _ = await self.releaseAll(due) }.wait(atMost: timeout)
     }
 
@@ -242,9 +251,13 @@ final class SharedLease: Sendable {
 
     /// Revokes the lease if it is idle, and was not used after `moment`. Without an answer it
     /// expires.
-    func revokeIfIdle(since moment: Instant, within timeout: Duration) async {
+    func revokeIfIdle(since moment: Instant, within timeout: Duration, dropsReports: Bool = false)
+        async
+    {
         let isEnding = state.withLock { state in
-            guard !state.isClosed, session == nil, state.rules.isIdle(since: moment) else {
+            guard !state.isClosed, session == nil, state.rules.isIdle(since: moment),
+                dropsReports || state.rules.unreported.isEmpty
+            else {
                 return false
             }
             state.isClosed = true

@@ -106,8 +106,11 @@ extension Calls {
                 round.silent.remove(endpoint)
             case .answersAreLate:
                 guard round.answers.isEmpty else { break }
-                spares += round.silent.filter { !isDirect($0) }
-                    .map { question($0, isSpare: true, into: output) }
+                for endpoint in round.silent where !isDirect(endpoint) {
+                    for _ in 0..<max(Self.sparesAtOnce / endpoints.count, 1) {
+                        spares.append(question(endpoint, isSpare: true, into: output))
+                    }
+                }
                 timers.append(timer(lateness, .answersAreLate))
             case .graceIsOver: isGraceOver = true
             case .patienceIsOver: isPatienceOver = true
@@ -133,6 +136,9 @@ extension Calls {
         }
     }
 
+    /// A balancer gets as many further tries as a list of three nodes. With one at a time a call
+    /// has only ten tries, and all of them may meet the two frozen nodes of five.
+    private static let sparesAtOnce: Int = 3
     private var lateness: Duration { min(settings.timeout / 10, .seconds(1)) }
     /// A member that runs needs at most twice the time of the fastest one, and this much more.
     private static let grace: Duration = .milliseconds(100)

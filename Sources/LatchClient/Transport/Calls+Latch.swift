@@ -112,7 +112,7 @@ extension MemberRules.Answer {
     /// Reads a node's answer to `request`. Nil if this version does not understand it.
     init?(_ response: Latchd_V1_AcquireResponse, to request: ParticipationRequest) {
         switch response.state {
-        // A participant waits only while all slots are held.
+        // A participant waits only while all slots are held or paused.
         case .queued:
             self = .place(.queued(position: Int(max(response.position, 1)) + request.slots))
         case .holding:

@@ -25,6 +25,8 @@ package enum RefusalReason: Hashable, Sendable {
     case upgradeNeeded
     /// The participants of the latch have another number of slots.
     case slotsMismatch
+    /// An operator has paused the latch.
+    case paused
     /// The node gave no reason, or one that this version does not know.
     case other(String)
 
@@ -47,6 +49,7 @@ package enum RefusalReason: Hashable, Sendable {
             case "rules-moved": .rulesMoved
             case "upgrade-needed": .upgradeNeeded
             case "slots-mismatch": .slotsMismatch
+            case "paused": .paused
             default: .other(text)
             }
     }
@@ -56,7 +59,8 @@ package enum RefusalReason: Hashable, Sendable {
         switch self {
         case .noLeader, .overloaded, .outcomeUnknown, .otherCluster, .other: true
         case .unknownSession, .limit, .alreadyAcknowledged, .gap, .invalid, .tokenMoved,
-            .noSuchParticipant, .noSuchLatch, .denied, .rulesMoved, .upgradeNeeded, .slotsMismatch:
+            .noSuchParticipant, .noSuchLatch, .denied, .rulesMoved, .upgradeNeeded, .slotsMismatch,
+            .paused:
             false
         }
     }
@@ -71,7 +75,7 @@ package enum RefusalReason: Hashable, Sendable {
         case .outcomeUnknown, .other: true
         case .unknownSession, .noLeader, .overloaded, .limit, .alreadyAcknowledged, .gap, .invalid,
             .tokenMoved, .noSuchParticipant, .noSuchLatch, .otherCluster, .denied, .rulesMoved,
-            .upgradeNeeded, .slotsMismatch:
+            .upgradeNeeded, .slotsMismatch, .paused:
             false
         }
     }
@@ -92,7 +96,7 @@ package enum RefusalReason: Hashable, Sendable {
         case .noSuchParticipant, .noSuchLatch: .notFound
         case .denied: .denied
         case .alreadyAcknowledged, .gap, .otherCluster, .rulesMoved, .upgradeNeeded,
-            .slotsMismatch, .other:
+            .slotsMismatch, .paused, .other:
             .refused
         }
     }
@@ -144,7 +148,9 @@ package struct Refusal: Error, Sendable {
 extension LatchError {
     /// Converts a final refusal.
     init(_ refusal: Refusal) {
-        let reasons: [RefusalReason: Reason] = [.slotsMismatch: .slotsMismatch, .limit: .limit]
+        let reasons: [RefusalReason: Reason] = [
+            .slotsMismatch: .slotsMismatch, .limit: .limit, .paused: .paused,
+        ]
         self.init(
             refusal.reason.code, refusal.message,
             reason: refusal.lacksModes ? .upgradeNeeded : reasons[refusal.reason])

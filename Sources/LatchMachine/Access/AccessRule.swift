@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 
 /// A kind of calls. Each right contains those before it. The numbers never change, because logs and
 /// snapshots contain them.

@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 
 /// The rights of everybody: one document for the whole cluster, and its last changes.
 ///

@@ -1,5 +1,5 @@
-import BinaryCoding
 import DequeModule
+import LatchCoding
 
 /// The newest deletions of latches, with their authors. The ledger of a latch cannot keep its own
 /// deletion, because it goes with the latch.

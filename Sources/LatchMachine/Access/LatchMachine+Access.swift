@@ -54,9 +54,9 @@ extension LatchMachine {
             request.key = ParticipantKey(
                 lease: hidden(request.key.owner), requestID: request.key.requestID)
             return .acquire(request)
-        case .release(let key, let exitStatus):
+        case .release(let key, let exitStatus, let isAbandoned):
             let key = ParticipantKey(lease: hidden(key.owner), requestID: key.requestID)
-            return .release(key, exitStatus: exitStatus)
+            return .release(key, exitStatus: exitStatus, isAbandoned: isAbandoned)
         case .renew(let renewals):
             return .renew(
                 renewals.map {
@@ -66,7 +66,7 @@ extension LatchMachine {
                 })
         case .leaderElected, .restore, .openSession, .delete, .closeGap, .expire, .sweep,
             .handOverByOperator, .evict, .changeRules, .grantLease, .withdraw, .keyed,
-            .drain:
+            .drain, .job:
             return command
         }
     }

@@ -1,7 +1,7 @@
-import BinaryCoding
+import LatchCoding
 
 /// The first byte of an encoded command. The numbers never change, because logs on disk contain
-/// them. ``KeyCommand/Code`` has those from 30 on.
+/// them. ``KeyCommand/Code`` has those from 30 to 59.
 enum CommandCode: UInt8 {
     case leaderElected = 1
     case openSession = 2
@@ -31,6 +31,8 @@ enum CommandCode: UInt8 {
     case drain = 26
     case revisedAcquire = 27
     case revisedDrain = 28
+    case job = 29
+    case abandon = 60
 }
 
 /// Receives the fields of a command in their order: for its bytes, or for a digest.
@@ -126,10 +128,19 @@ extension Command {
             sink.write(UInt16(clamping: request.slots))
             sink.write(request.intervalMilliseconds)
             if code == .acquireInMode { sink.write(request.mode, also: request.also) }
+        case .job(let name, let order):
+            sink.write(CommandCode.job.rawValue)
+            sink.write(name)
+            sink.write(order)
         case .drain(let order):
             sink.write((order.isRevised ? CommandCode.revisedDrain : .drain).rawValue)
             sink.write(order)
-        case .release(let key, let exitStatus):
+        case .release(let key, let exitStatus, true):
+            sink.write(CommandCode.abandon.rawValue)
+            sink.write(key)
+            sink.write(exitStatus != nil)
+            if let exitStatus { sink.write(exitStatus) }
+        case .release(let key, let exitStatus, false):
             sink.write((exitStatus == nil ? CommandCode.release : .releaseWithStatus).rawValue)
             sink.write(key)
             if let exitStatus { sink.write(exitStatus) }
@@ -220,8 +231,15 @@ extension Command {
             self = .acquire(try Acquisition(from: &reader, hasExtras: true, hasMode: true)).revised
         case .revisedDrain:
             self = .drain(try DrainOrder(from: &reader)).revised
+        case .job:
+            self = .job(try PrimitiveName(from: &reader), try reader.readJobOrder())
         case .drain:
             self = .drain(try DrainOrder(from: &reader))
+        case .abandon:
+            self = .release(
+                try ParticipantKey(from: &reader),
+                exitStatus: try reader.readBool("has exit status")
+                    ? try reader.read(UInt8.self, "exit status") : nil, isAbandoned: true)
         case .release, .releaseWithStatus:
             self = .release(
                 try ParticipantKey(from: &reader),

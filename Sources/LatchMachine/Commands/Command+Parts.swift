@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 
 // The decoding of the values that commands consist of.
 

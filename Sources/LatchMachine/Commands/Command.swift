@@ -19,8 +19,8 @@ package indirect enum Command: Hashable, Sendable {
     /// void. Does nothing if `requestID` was decided in the meantime.
     case closeGap(SessionID, requestID: UInt64)
     /// Ends sessions whose deadline had passed when the leader looked. The machine checks each one
-    /// again. Then it ends acquisitions and drains whose time is over, and forgets latches that
-    /// were unused for a long time.
+    /// again. Then it ends acquisitions, drains and pauses whose time is over, and forgets latches
+    /// that were unused for a long time.
     case expire([Expiry])
     /// Like ``SessionCommand/handOver(token:to:)``, for an operator.
     case handOverByOperator(PrimitiveName, fencingToken: UInt64, to: String)
@@ -43,7 +43,8 @@ package indirect enum Command: Hashable, Sendable {
     /// Takes a latch or a place in its queue. A repetition or a late copy changes nothing.
     case acquire(Acquisition)
     /// Ends an acquisition, also one that has not come yet. The ledger keeps a holder's status.
-    case release(ParticipantKey, exitStatus: UInt8? = nil)
+    /// Abandoned work is no success for a job.
+    case release(ParticipantKey, exitStatus: UInt8? = nil, isAbandoned: Bool = false)
     /// Ends acquisitions whose owner has lost the right to their latches.
     case withdraw(LeaseID, requestIDs: [UInt64])
     /// A command of etcd's API.
@@ -53,6 +54,8 @@ package indirect enum Command: Hashable, Sendable {
     case sweep
     /// Asks a holder to release its latch, for an operator. ``expire(_:)`` acts on the deadline.
     case drain(DrainOrder)
+    /// Changes the expectation or the pause of a name, for an operator.
+    case job(PrimitiveName, JobOrder)
 
     /// The level that brought the command. A cluster below it must not get the command, because its
     /// older nodes could not apply it.
@@ -65,6 +68,7 @@ package indirect enum Command: Hashable, Sendable {
         case .sequenced(_, _, _, let command): command.level
         case .brief(_, _, _, let command): max(2, command.level)
         case .sweep: 3
+        case .job, .release(_, _, true): 4
         case .drain(let order): order.isRevised ? 4 : 3
         case .acquire(let request): request.isRevised ? 4 : request.hasMode ? 3 : 2
         case .grantLease, .release, .withdraw: 2
@@ -80,11 +84,12 @@ package indirect enum Command: Hashable, Sendable {
             .handOverByOperator, .evict, .restore, .changeRules, .sequenced:
             6
         case .sweep: 9
+        case .job, .release(_, _, true): 10
         case .drain(let order): order.isRevised ? 10 : 9
         case .acquire(let request) where request.isRevised: 10
         case .brief, .grantLease, .withdraw: 7
         case .acquire(let request): request.hasMode ? 9 : request.isPlain ? 7 : 8
-        case .release(_, let exitStatus): exitStatus == nil ? 7 : 8
+        case .release(_, let exitStatus, _): exitStatus == nil ? 7 : 8
         case .keyed(let command): command.level == 2 ? 8 : 9
         }
     }
@@ -115,7 +120,7 @@ package indirect enum Command: Hashable, Sendable {
         case .expire, .evict, .keyed(.revoke): true
         case .leaderElected, .openSession, .renew, .sequenced, .closeGap, .handOverByOperator,
             .restore, .changeRules, .brief, .grantLease, .acquire, .release, .withdraw,
-            .keyed, .sweep, .drain:
+            .keyed, .sweep, .drain, .job:
             false
         }
     }

@@ -1,4 +1,4 @@
-package import BinaryCoding
+package import LatchCoding
 
 /// A command with its attributes. In the bytes, each attribute is a code before the command.
 package struct CommandEnvelope: Hashable, Sendable {

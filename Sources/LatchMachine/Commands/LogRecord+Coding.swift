@@ -1,4 +1,4 @@
-package import BinaryCoding
+package import LatchCoding
 
 extension LogRecord {
     /// The first byte of every record. It tells the layout of the rest.

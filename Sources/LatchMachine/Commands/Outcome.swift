@@ -46,7 +46,8 @@ package enum Answer: Hashable, Sendable {
     /// join, leave, handOver, publish, evict, drain: the state right after the command, and the
     /// index at which it was applied. A retry gets the first ones again (AQ1).
     indirect case latched(LatchState, index: UInt64)
-    /// brief: the index at which the command was applied. A retry gets the first one again.
+    /// brief, job: the index at which the command was applied. A retry of a brief command gets the
+    /// first one again.
     case applied(index: UInt64)
     /// grantLease: the id of the new lease.
     case leaseGranted(LeaseID)
@@ -112,6 +113,8 @@ package enum Rejection: Hashable, Sendable {
     case onlyForKeys
     /// A hand-over does not go with the mode of the holder or the successor. The text says why.
     case wrongMode(String)
+    /// A hand-over would grant a paused latch.
+    case paused
 }
 
 /// One frame of an Events stream. Response ids count from 1 in each stream (AE2).

@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 
 extension KeyCommand {
     /// The first byte of an encoded command. They continue the codes of ``Command``.

@@ -1,6 +1,6 @@
-import BinaryCoding
 import DequeModule
 import HashTreeCollections
+import LatchCoding
 
 // The last part of a snapshot in layout 8.
 extension ReplicatedState {

@@ -87,7 +87,8 @@ extension LatchMachine {
     ) {
         var changes: [KeySpace.Change] = []
         var ends: [KeyLeaseID: TermEnd] = [:]
-        let usual = TermEnd(cause: cause, idleSinceMilliseconds: logTimeMilliseconds)
+        let usual = TermEnd(
+            cause: cause, idleSinceMilliseconds: logTimeMilliseconds, isAbandoned: true)
         for (lease, session) in ended {
             guard let id = state.keySpace.value.ids[lease] else { continue }
             changes += state.keySpace.value.remove(lease)

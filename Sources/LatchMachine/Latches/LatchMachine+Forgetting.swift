@@ -14,17 +14,23 @@ extension LatchMachine {
     ) -> Rejection? {
         if !forKeys, isOnlyForKeys(name) { return .onlyForKeys }
         if isClosed(name) { return .beingDeleted }
-        if let unusedSince = state.change(name, { $0.beginUse() }) {
-            if let unusedSince {
-                state.unused.remove(UnusedLatch(sinceMilliseconds: unusedSince, name: name))
-            }
-            return nil
-        }
+        if beginUse(of: name) { return nil }
         if let rejection = makeRoom(&step) { return rejection }
-        let latch = Primitive(firstSlot: Slot(term: state.highestForgottenTerm), showsKeys: forKeys)
+        var latch = Primitive(firstSlot: Slot(term: state.highestForgottenTerm), showsKeys: forKeys)
+        if let job: Job = state.jobs.value[name] { latch.mirror(job) }
         state.primitives.insert(Boxed(latch), for: name)
         step.latchChanged(name)
         return nil
+    }
+
+    /// Returns false if there is no such latch.
+    @discardableResult
+    mutating func beginUse(of name: PrimitiveName) -> Bool {
+        guard let unusedSince = state.change(name, { $0.beginUse() }) else { return false }
+        if let unusedSince {
+            state.unused.remove(UnusedLatch(sinceMilliseconds: unusedSince, name: name))
+        }
+        return true
     }
 
     func isOnlyForKeys(_ name: PrimitiveName) -> Bool {
@@ -49,9 +55,9 @@ extension LatchMachine {
 
     /// Whether log time decides something: a session or lease lives, or a minimum interval runs.
     /// Then the leader must record it, because a failover loses the time since the last entry.
-    /// The latches of an ended lease count too, because their intervals are not listed yet.
+    /// The latches of ended leases and of jobs count too, because their intervals are not listed.
     package var needsLogTime: Bool {
-        !state.sessions.isEmpty || !state.endedLeases.isEmpty
+        !state.sessions.isEmpty || !state.endedLeases.isEmpty || !state.jobs.value.rows.isEmpty
             || state.unused.last?.sinceMilliseconds ?? 0 > state.time.nowMilliseconds
     }
 
@@ -92,6 +98,10 @@ extension LatchMachine {
             state.unused.remove(UnusedLatch(sinceMilliseconds: since, name: name))
         }
         state.list(drainsOf: primitive, name, isThere: false)
+        if primitive.hasJob, primitive.queue.holderCount > 0 {
+            let now: Stamp = stamp(of: step)
+            state.jobs.value[name]?.idleSince = now
+        }
         state.holders -= primitive.queue.holderCount
         state.extraSlots -= primitive.ledgerCount - 1
         step.latchChanged(name)
@@ -113,8 +123,9 @@ extension LatchMachine {
 
     private var nextWorkMilliseconds: UInt64 {
         min(
-            nextForgettingMilliseconds ?? .max, state.limited.first?.milliseconds ?? .max,
-            state.alarms.first?.milliseconds ?? .max)
+            min(nextForgettingMilliseconds ?? .max, state.limited.first?.milliseconds ?? .max),
+            state.alarms.first?.milliseconds ?? .max,
+            state.jobs.value.pauseEnds.first?.milliseconds ?? .max)
     }
 
     /// The log time after which an expiry entry may have work. It can be too early, never too late.
@@ -123,7 +134,7 @@ extension LatchMachine {
         let next = min(deadlines.first?.deadlineMilliseconds ?? .max, nextWorkMilliseconds)
         let isIdle =
             deadlines.isEmpty && state.unused.isEmpty && state.limited.isEmpty
-            && state.alarms.isEmpty
+            && state.alarms.isEmpty && state.jobs.value.pauseEnds.isEmpty
         return isIdle ? nil : min(next, .max - 1)
     }
 }

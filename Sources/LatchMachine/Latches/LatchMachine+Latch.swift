@@ -54,7 +54,11 @@ extension LatchMachine {
         let holders = primitive.queue.holders.filter {
             token == 0 || primitive.isCurrent(token: token, in: $0.slot)
         }
-        guard token == 0 || !holders.isEmpty else { return .refused(.tokenMoved) }
+        // In a pause, the last token stands for a latch that has only waiters.
+        let isVacant: Bool =
+            primitive.queue.holderCount == 0 && primitive.queue.hasWaiters
+            && token == max(1, primitive.firstSlot.fencingToken)
+        guard token == 0 || !holders.isEmpty || isVacant else { return .refused(.tokenMoved) }
         func matches(_ other: Participant) -> Bool {
             (session == 0 || session == other.session) && other.name.hasSameBytes(as: participant)
         }

@@ -31,6 +31,8 @@ struct Turnover {
     var lostPreemptor: Failure?
     /// Whether the change may begin, change or end a preemption.
     var concernsPreemption: Bool = false
+    /// The terms that have ended, if the latch has a job.
+    var endedTerms: [TermRecord] = []
 
     fileprivate init(at moment: Moment) { self.moment = moment }
 }
@@ -72,6 +74,7 @@ extension LatchMachine {
             state.unused.insert(UnusedLatch(sinceMilliseconds: unusedSince, name: name))
         }
         if !turnover.alarms.isEmpty { noteDrains(of: name, turnover, &step) }
+        for term in turnover.endedTerms { state.jobs.value[name]?.note(term) }
         // A second reference to the groups would make their change copy them.
         turnover.moment.groups = Groups()
         for key in turnover.grantedMembers { noteGrant(of: name, toMember: key, &step) }

@@ -95,7 +95,8 @@ struct Ledger: Sendable {
         guard var record = unchained(holder, in: slot, term: term, token: token) else { return }
         (record.ended, record.endedBy, record.drains) = (moment.edge(end.cause), end.by, end.drains)
         (record.exitStatus, record.drain) = (end.exitStatus, end.drain)
-        record.isIncomplete = end.isIncomplete
+        if end.isAbandoned, end.cause == .closed, moment.isRevised { record.shortfall = .abandoned }
+        if end.isIncomplete { record.shortfall = .incomplete }
         chain(&record)
         closed.append(record)
         open = nil
@@ -153,6 +154,8 @@ struct TermEnd {
     var exitStatus: UInt8?
     var drain: DrainEnd?
     var isIncomplete: Bool = false
+    /// Whether the holder has said so, or its lease or grant ended before a release.
+    var isAbandoned: Bool = false
     var drains: [DrainRecord] = []
 }
 

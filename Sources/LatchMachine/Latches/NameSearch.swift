@@ -5,6 +5,7 @@ package struct NameSearch: Sendable {
     private let prefix: String
     private let limit: Int
     private let sight: Sight?
+    private let isForJobs: Bool
     /// The first name that it has not looked at; nil at the end.
     private var start: PrimitiveName?
     package private(set) var found: [PrimitiveName] = []
@@ -15,8 +16,10 @@ package struct NameSearch: Sendable {
     /// Looks for the first `limit` names after `after` that begin with `prefix`. Only for those in
     /// `namespace` if it is given, and only for those in `sight`.
     package init(
-        namespace: String?, prefix: String, after: PrimitiveName?, limit: Int, in sight: Sight?
+        namespace: String?, prefix: String, after: PrimitiveName?, limit: Int, in sight: Sight?,
+        isForJobs: Bool = false
     ) {
+        self.isForJobs = isForJobs
         self.namespace = namespace
         self.prefix = prefix
         self.limit = limit
@@ -34,13 +37,16 @@ package struct NameSearch: Sendable {
     {
         for _ in 0..<jumps {
             guard let start else { return }
-            self.start = collect(machine.state.primitives.from(start))
+            self.start =
+                isForJobs
+                ? collect(machine.state.jobs.value.rows.from(start))
+                : collect(machine.state.primitives.from(start))
         }
     }
 
     /// Takes names while they match. Returns the next name that may match; nil at the end.
-    private mutating func collect(
-        _ rows: SortedTable<PrimitiveName, Boxed<Primitive>>.Iterator
+    private mutating func collect<Row>(
+        _ rows: SortedTable<PrimitiveName, Row>.Iterator
     ) -> PrimitiveName? {
         var rows = rows
         while found.count < limit, let name = rows.next()?.key {

@@ -29,6 +29,8 @@ package struct Place: Hashable, Sendable {
     package var grants: [GroupGrant] = []
     /// For a group that waits or finds a latch busy: the member that this place describes.
     package var waitsFor = 0
+    /// Nil for a holder.
+    package var pause: Pause?
 
     package init(_ standing: Standing) { self.standing = standing }
 }
@@ -50,6 +52,7 @@ extension Primitive {
         var place = Place(.out(nil))
         place.holder = queue.holderName ?? queue.firstHolder?.name ?? ""
         place.participants = queue.count
+        if hasJob, ticket.flatMap(Queue.slot(of:)) == nil { place.pause = pause }
         guard let ticket else { return place }
         place.session = queue[ticket]?.session ?? 0
         if let slot = Queue.slot(of: ticket), let grants = self[slot: slot] {

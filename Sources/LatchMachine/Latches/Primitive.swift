@@ -1,3 +1,5 @@
+import DequeModule
+
 /// One latch, with its queue, events, ledger and sessions.
 struct Primitive: Sendable {
     private(set) var queue = Queue()
@@ -13,6 +15,8 @@ struct Primitive: Sendable {
     private(set) var unusedSinceMilliseconds: UInt64?
     /// Whether its participants are keys of etcd's API. No other participant can join it.
     var showsKeys: Bool = false
+    /// Whether its name has a ``Job``, which keeps it in use.
+    var hasJob: Bool = false
 
     /// The sessions that were opened on a latch, their open streams, and the events for those.
     struct Audience {
@@ -57,7 +61,9 @@ struct Primitive: Sendable {
     /// Notes the time if the last session or participant has just gone, and returns that time. The
     /// streams are gone too, so only the newest event is still needed.
     mutating func endUseIfEmpty(at logTimeMilliseconds: UInt64) -> UInt64? {
-        guard queue.isEmpty, sessions.isEmpty, unusedSinceMilliseconds == nil else { return nil }
+        guard queue.isEmpty, sessions.isEmpty, unusedSinceMilliseconds == nil, !hasJob else {
+            return nil
+        }
         unusedSinceMilliseconds = max(
             logTimeMilliseconds, extras?.value.intervalEndMilliseconds ?? 0)
         audience?.value.ring.dropAllButNewest()
@@ -129,6 +135,9 @@ struct Primitive: Sendable {
         change(slot, &turnover) { [moment = turnover.moment] in
             $0.ledger.end(
                 of: participant, in: slot, term: $0.term, token: $0.fencingToken, end, at: moment)
+        }
+        if hasJob, let term: TermRecord = self[slot: slot]?.ledger.closed.last {
+            turnover.endedTerms.append(term)
         }
         return participant
     }
@@ -243,6 +252,7 @@ struct Primitive: Sendable {
         toRemoving ticket: Queue.Ticket, for successor: Queue.Ticket? = nil, at moment: Moment
     ) -> Rejection? {
         guard let slot = Queue.slot(of: ticket), queue.hasWaiters else { return nil }
+        if successor != nil, pause != nil { return .paused }
         guard mayGrant(slot, at: moment) else { return .grantLimit }
         let interval = successor.flatMap { queue[$0]?.intervalMilliseconds } ?? 0
         return tooSoon(for: interval, at: moment) == nil ? nil : .noSuchParticipant

@@ -117,7 +117,9 @@ struct Queue: Sendable {
     }
 
     /// The holder of the lowest slot that is held.
-    var firstHolder: Participant? { holder ?? others?.value.byTicket.first?.value }
+    var firstHolder: Participant? {
+        holder ?? (holderCount > 0 ? others?.value.byTicket.first?.value : nil)
+    }
 
     /// The first waiter.
     var next: (key: Ticket, value: Participant)? {

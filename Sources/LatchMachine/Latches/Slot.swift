@@ -12,7 +12,7 @@ struct Slot: Sendable {
     var ledger = Ledger()
 }
 
-/// The part of a latch that only slots, minimum intervals and modes need.
+/// The part of a latch that only slots, minimum intervals, modes and pauses need.
 struct Extras: Sendable {
     /// The number of participants that may hold the latch at once.
     var slotCount = 1
@@ -32,6 +32,8 @@ struct Extras: Sendable {
     var handOvers: SortedChunks<Int> = SortedChunks()
     var failures: Failures?
     var work: Work?
+    /// It follows from the job.
+    var pause: Pause?
     /// Whether the preemptions were last worked out by the rules of level 4.
     var isRevised: Bool = false
 }

@@ -65,7 +65,7 @@ extension Slot {
 
 extension TermRecord {
     @inline(__always)
-    fileprivate var hasUsualEnd: Bool {
+    var hasUsualEnd: Bool {
         (ended?.cause == .closed || ended?.cause == .resigned) && drain == nil
             && exitStatus ?? 0 == 0
     }

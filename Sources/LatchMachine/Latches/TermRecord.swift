@@ -34,7 +34,16 @@ package struct TermRecord: Hashable, Sendable {
     /// Nil unless a drain ran when the term ended.
     package internal(set) var drain: DrainEnd?
     /// Whether the term has ended, and its holder was a group that never had all its latches.
-    package internal(set) var isIncomplete: Bool = false
+    package var isIncomplete: Bool { shortfall == .incomplete }
+    /// Whether it was released although its work had not ended well, or went with its lease.
+    package var isAbandoned: Bool { shortfall == .abandoned }
+    var shortfall: Shortfall?
+
+    /// Why a term that looks released was no success. The numbers are bits of ``marks``.
+    enum Shortfall: UInt8 {
+        case incomplete = 16
+        case abandoned = 32
+    }
 }
 
 /// The beginning or the end of a term.

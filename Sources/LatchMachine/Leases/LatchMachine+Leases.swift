@@ -147,15 +147,20 @@ extension LatchMachine {
     }
 
     /// Ends an acquisition or its group. The request id is used up even if it has not come yet.
-    mutating func release(_ key: ParticipantKey, exitStatus: UInt8?, _ step: inout Step) -> Answer {
+    mutating func release(
+        _ key: ParticipantKey, exitStatus: UInt8?, isAbandoned: Bool, _ step: inout Step
+    ) -> Answer {
         guard key.isOfLease else { return .refused(.invalid) }
         let name = state.leases.update(key.owner) { lease in
             lease.use(key.requestID)
             return lease.latches[key.requestID]
         }
-        if endGroup(of: key, .closed, exitStatus: exitStatus, &step) { return .closed }
+        if endGroup(of: key, .closed, exitStatus: exitStatus, isAbandoned: isAbandoned, &step) {
+            return .closed
+        }
         if case let name?? = name {
-            dismiss(key, from: name, .closed, exitStatus: exitStatus, &step)
+            dismiss(
+                key, from: name, .closed, exitStatus: exitStatus, isAbandoned: isAbandoned, &step)
         }
         return .closed
     }
@@ -199,7 +204,7 @@ extension LatchMachine {
 
     // MARK: Time limits
 
-    private func timeLimit(of key: ParticipantKey) -> Lease.TimeLimit? {
+    func timeLimit(of key: ParticipantKey) -> Lease.TimeLimit? {
         state.limited.isEmpty ? nil : state.leases[key.owner]?.timeLimits[key.requestID]
     }
 
@@ -242,7 +247,7 @@ extension LatchMachine {
     // MARK: Departures
 
     /// The token under which the acquisition holds its latch; nil if it waits.
-    private func token(of key: ParticipantKey, in name: PrimitiveName) -> UInt64? {
+    func token(of key: ParticipantKey, in name: PrimitiveName) -> UInt64? {
         guard let latch = state.primitives[name]?.value,
             let slot = latch.queue.ticket(of: key).flatMap(Queue.slot(of:))
         else { return nil }
@@ -253,13 +258,16 @@ extension LatchMachine {
     @discardableResult
     mutating func dismiss(
         _ key: ParticipantKey, from name: PrimitiveName, _ cause: Cause,
-        as departure: Departure? = nil, exitStatus: UInt8? = nil, _ step: inout Step
+        as departure: Departure? = nil, exitStatus: UInt8? = nil, isAbandoned: Bool = false,
+        _ step: inout Step
     ) -> Bool {
         // A lease that is over has no owner, so nobody may tell another end than the true one.
-        let end =
+        var end: TermEnd =
             state.endedLeases[key.owner]
             ?? TermEnd(
                 cause: cause, idleSinceMilliseconds: logTimeMilliseconds, exitStatus: exitStatus)
+        end.isAbandoned =
+            isAbandoned || state.hasEnded(key.owner) || timeLimit(of: key)?.isWithdrawn == true
         let effect = changeLatch(name, &step) { latch, turnover in
             guard let ticket = latch.queue.ticket(of: key),
                 latch.objection(toRemoving: ticket, at: turnover.moment) == nil

@@ -137,7 +137,7 @@ extension Primitive {
     func alarms(as name: PrimitiveName) -> [Alarm] {
         let times =
             drains.map { ($0.key, $0.value.alarmMilliseconds) }
-            + [(Alarm.pause, pause?.endMilliseconds)]
+            + [(Alarm.pause, preemptionPause?.endMilliseconds)]
         return times.compactMap { slot, time in
             time.map { Alarm(milliseconds: $0, name: name, slot: slot) }
         }
@@ -211,11 +211,12 @@ extension Primitive {
         }
     }
 
-    /// Ends the hand-overs whose successor no longer waits.
+    /// Ends the hand-overs whose successor no longer waits, and all in a pause.
     mutating func callOffVainHandOvers(_ turnover: inout Turnover) {
         guard let slots = extras?.value.handOvers else { return }
         for slot in slots {
-            guard let order = drains[slot]?[.handOver], successor(of: order) == nil else {
+            guard let order = drains[slot]?[.handOver], successor(of: order) == nil || pause != nil
+            else {
                 continue
             }
             callOff(.handOver, in: slot, &turnover)

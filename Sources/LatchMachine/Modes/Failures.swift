@@ -32,7 +32,7 @@ struct Failure {
 
 extension Primitive {
     /// Nil unless preemption is paused.
-    var pause: Failures? { extras?.value.failures.flatMap { $0.isPausing ? $0 : nil } }
+    var preemptionPause: Failures? { extras?.value.failures.flatMap { $0.isPausing ? $0 : nil } }
 
     /// Whether the participant has kept another one from the latch.
     private func isHarmful(_ failure: Failure) -> Bool {
@@ -66,7 +66,7 @@ extension Primitive {
     /// Ends a pause whose time is over, and counts one failed term of this change: the longest of
     /// the lowest priority.
     mutating func updatePause(_ turnover: inout Turnover) {
-        if var over = pause, over.endMilliseconds < turnover.moment.logTimeMilliseconds {
+        if var over = preemptionPause, over.endMilliseconds < turnover.moment.logTimeMilliseconds {
             over.isPausing = false
             turnover.concernsPreemption = true
             setFailures(over, &turnover)
@@ -101,9 +101,9 @@ extension Primitive {
     }
 
     private mutating func setFailures(_ failures: Failures, _ turnover: inout Turnover) {
-        let old = pause?.endMilliseconds
+        let old = preemptionPause?.endMilliseconds
         changeExtras { $0.failures = failures }
-        turnover.alarms.append((Alarm.pause, old, pause?.endMilliseconds))
+        turnover.alarms.append((Alarm.pause, old, preemptionPause?.endMilliseconds))
     }
 
     /// The waiter whose turn it is; nil if the first one must go on waiting. At level 3 a pause
@@ -111,7 +111,8 @@ extension Primitive {
     func nextInTurn(isRevised: Bool) -> Queue.Ticket? {
         guard let (ticket, first) = queue.next, seat(for: first.mode, among: slotCount) != nil
         else { return nil }
-        guard !isRevised, let pause, !first.mode.isShared, first.mode.priority >= pause.priority
+        guard !isRevised, let pause = preemptionPause, !first.mode.isShared,
+            first.mode.priority >= pause.priority
         else {
             return ticket
         }

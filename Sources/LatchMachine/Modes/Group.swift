@@ -17,6 +17,7 @@ struct Group: Sendable {
         let isAtOnce: Bool
         var hasTimedOut = false
         var exitStatus: UInt8?
+        var isAbandoned: Bool = false
     }
 
     func members(from first: ParticipantKey) -> [ParticipantKey] {

@@ -104,10 +104,14 @@ extension LatchMachine {
     }
 
     /// The drains of a lease's grants, by request id: at most ``Limits/drainsPerReport``.
-    package func drains(of id: LeaseID, from first: UInt64 = 0) -> [DrainView] {
+    package func drains(of id: LeaseID, from first: UInt64 = 0, through last: UInt64 = .max)
+        -> [DrainView]
+    {
         var found: [DrainView] = []
         var keys = state.asked.from(ParticipantKey(lease: id, requestID: first))
-        while found.count < Limits.drainsPerReport, let key = keys.next(), key.owner == id {
+        while found.count < Limits.drainsPerReport, let key = keys.next(), key.owner == id,
+            key.requestID <= last
+        {
             guard let name = latch(of: key), let latch = state.primitives[name]?.value,
                 let slot = latch.queue.ticket(of: key).flatMap(Queue.slot(of:)),
                 let view = latch.view(ofDrainIn: slot, at: logTimeMilliseconds)

@@ -35,7 +35,9 @@ extension LatchMachine {
     private func objection(to members: [Acquisition]) -> Answer? {
         for (position, member) in members.enumerated() {
             if isOnlyForKeys(member.latch) { return .refused(.onlyForKeys) }
-            guard let latch = state.primitives[member.latch]?.value else { continue }
+            // A name can be paused before its latch exists.
+            var latch: Primitive = state.primitives[member.latch]?.value ?? Primitive()
+            latch.mirror(state.jobs.value[member.latch])
             if let rejection = latch.objection(toSlots: 1) { return .refused(rejection) }
             if latch.isBusy(for: member) {
                 var place = latch.place(nil)
@@ -116,15 +118,17 @@ extension LatchMachine {
     @discardableResult
     mutating func endGroup(
         of key: ParticipantKey, _ cause: Cause, hasTimedOut: Bool = false, exitStatus: UInt8? = nil,
+        isAbandoned: Bool = false,
         _ step: inout Step
     ) -> Bool {
         guard let (first, group) = state.group(of: key), !state.hasEnded(key.owner) else {
             return false
         }
         guard group.end == nil || cause == .closed else { return true }
+        let wasCutShort: Bool = group.end.map { $0.cause != .closed || $0.isAbandoned } ?? false
         let end = Group.End(
             cause: cause, isAtOnce: cause == .closed || group.waiting > 0, hasTimedOut: hasTimedOut,
-            exitStatus: exitStatus)
+            exitStatus: exitStatus, isAbandoned: isAbandoned || wasCutShort && state.isRevised)
         state.groups.update(first) { $0.end = end }
         state.endingGroups.insert(first)
         step.outcomes.append(.groupChanged(first))
@@ -146,7 +150,7 @@ extension LatchMachine {
                     let cause = state.endedLeases[key.owner]?.cause ?? end.cause
                     let isOut = dismiss(
                         key, from: name, .closed, as: end.hasTimedOut ? .timedOut : .out(cause),
-                        exitStatus: end.exitStatus, &step)
+                        exitStatus: end.exitStatus, isAbandoned: end.isAbandoned, &step)
                     isDone = isDone && isOut
                 } else if !isWithdrawnForGood(key), !state.hasEnded(key.owner) {
                     guard portion.admit(crowd: 0) else { return }

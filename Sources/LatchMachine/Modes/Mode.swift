@@ -156,6 +156,6 @@ extension LatchView {
 
     /// The log time for which preemption is paused; 0 if it is not.
     package var priorityPauseMilliseconds: UInt64 {
-        primitive.value.pause?.endMilliseconds.subtractingToZero(logTimeMilliseconds) ?? 0
+        primitive.value.preemptionPause?.endMilliseconds.subtractingToZero(logTimeMilliseconds) ?? 0
     }
 }

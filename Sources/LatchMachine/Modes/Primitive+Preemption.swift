@@ -54,7 +54,7 @@ extension Primitive {
     /// The request with the earliest deadline; nil if the slot's drain must stay as it is.
     private func request(to slot: Int, of preemptors: [Participant], at moment: Moment) -> Drain? {
         guard let holder = queue.holder(of: slot), var first = preemptors.first else { return nil }
-        guard moment.isRevised || pause == nil && drains[slot] == nil else { return nil }
+        guard moment.isRevised || preemptionPause == nil && drains[slot] == nil else { return nil }
         var began: (index: UInt64, milliseconds: UInt64) = (
             moment.index, moment.logTimeMilliseconds
         )
@@ -65,7 +65,7 @@ extension Primitive {
             let time: UInt64 = (asker ?? first).mode.preemptMilliseconds ?? 0
             let guess: UInt64 = running.deadlineMilliseconds.subtractingToZero(time)
             began = running.began ?? (0, min(guess, began.milliseconds))
-        } else if let pause, first.mode.priority <= pause.priority {
+        } else if let pause = preemptionPause, first.mode.priority <= pause.priority {
             return nil
         }
         let told: UInt64 = drains[slot]?.preemption?.deadlineMilliseconds ?? 0
@@ -89,7 +89,7 @@ extension Primitive {
     private func preemptorsBySlot(isRevised: Bool) -> SortedTable<Int, [Participant]> {
         var pairs: SortedTable<Int, [Participant]> = SortedTable()
         let preemptors: [Participant] = queue.preemptors(limit: isRevised ? mostAsking : slotCount)
-        guard !preemptors.isEmpty else { return pairs }
+        guard !preemptors.isEmpty, pause == nil else { return pairs }
         let holders: [(slot: Int, participant: Participant)] = queue.holders.filter {
             $0.participant.mode.isPreemptible
         }

@@ -11,20 +11,23 @@ extension Primitive {
     /// The slot that a participant in this mode can take now, if the latch has `count` slots.
     /// Readers take any slot, and exclude everybody else.
     func seat(for mode: Mode, among count: Int) -> Int? {
+        guard pause == nil else { return nil }
         guard queue.holderCount > 0 else { return 0 }
         guard queue.isShared == mode.isShared else { return nil }
         return queue.freeSlot(among: mode.isShared ? Limits.slotsPerLatch : count)
     }
 
     /// Whether the latch needs one more ledger for this request. A reader gets its ledger when it
-    /// comes, because the entry that wakes it cannot refuse it.
+    /// comes, because the entry that wakes it cannot refuse it. So does a waiter in a pause.
     func needsLedger(for request: Acquisition, limit: Int) -> Bool {
         guard objection(toSlots: request.slots) == nil else { return false }
-        guard request.mode.isShared else {
+        guard request.mode.isShared || pause != nil else {
             return slotForNewcomer(in: request.mode, among: request.slots) == ledgerCount
         }
-        return ledgerCount < min(Limits.slotsPerLatch, queue.readerCount + 1)
-            && !isBusy(for: request) && queue.count < limit
+        let most: Int =
+            request.mode.isShared
+            ? min(Limits.slotsPerLatch, queue.readerCount + 1) : min(request.slots, queue.count + 1)
+        return ledgerCount < most && !isBusy(for: request) && queue.count < limit
     }
 
     /// Moves the marks of a reader's end into the latch. It overlaps with no other reader.

@@ -13,7 +13,7 @@ extension LatchMachine {
     package func isUnfinished(_ command: Command) -> Bool {
         guard needsSweep else { return false }
         if case .closeSession(.lease, let lease) = command { return state.hasEnded(lease) }
-        if case .release(let key, _) = command { return state.group(of: key)?.group.end != nil }
+        if case .release(let key, _, _) = command { return state.group(of: key)?.group.end != nil }
         guard case .delete(let names, _) = command else { return false }
         return names.contains { state.doomedLatches[$0] != nil }
     }

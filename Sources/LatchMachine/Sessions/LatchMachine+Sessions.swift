@@ -117,7 +117,9 @@ extension LatchMachine {
                 let before = latch.queue.count
                 turnover.moment.groups = groups
                 for one in gone {
-                    let end = TermEnd(cause: cause, idleSinceMilliseconds: one.idleSince)
+                    let end = TermEnd(
+                        cause: cause, idleSinceMilliseconds: one.idleSince,
+                        isAbandoned: one.key.isOfLease)
                     while let ticket = latch.queue.ticket(of: one.key) {
                         latch.remove(ticket, end, &turnover)
                     }

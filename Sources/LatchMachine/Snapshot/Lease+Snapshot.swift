@@ -1,5 +1,5 @@
-import BinaryCoding
 import HashTreeCollections
+import LatchCoding
 
 // The last part of a snapshot in layout 7. A lease does not list its acquisitions there, because
 // the queues of the latches have them.

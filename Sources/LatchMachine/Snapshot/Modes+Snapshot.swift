@@ -1,11 +1,11 @@
-import BinaryCoding
+import LatchCoding
 
 // The parts of layouts 9 and 10 that keep the modes, with their checks.
 
 extension TermRecord {
     /// The flags and the drain as one byte; 0 for a plain term.
     var marks: UInt8 {
-        let shared: UInt8 = (isShared ? 1 : 0) | (isIncomplete ? 16 : 0)
+        let shared: UInt8 = (isShared ? 1 : 0) | (shortfall?.rawValue ?? 0)
         guard let drain else { return shared }
         return shared | 2 | (drain.isForced ? 4 : 0) | (drain.isPreemption ? 8 : 0)
     }
@@ -13,7 +13,7 @@ extension TermRecord {
     mutating func readMarks(from reader: inout ByteReader, layout: UInt16) throws(DecodingFailure) {
         let read = try reader.read(UInt8.self, "marks")
         isShared = read & 1 != 0
-        isIncomplete = layout >= 10 && read & 16 != 0
+        if layout >= 10 { shortfall = Shortfall(rawValue: read & 48) }
         if read & 2 != 0 { drain = DrainEnd(isForced: read & 4 != 0, isPreemption: read & 8 != 0) }
         guard marks == read else { throw .invalid(field: "marks", reason: "\(read) is not known") }
         if layout >= 10, ended != nil { drains = try reader.readDrainRecords() }
@@ -249,6 +249,7 @@ extension ReplicatedState {
             writer.write(end.hasTimedOut)
             writer.write(end.exitStatus != nil)
             if let exitStatus = end.exitStatus { writer.write(exitStatus) }
+            if isRevised { writer.write(end.isAbandoned) }
             writer.write(endingGroups.contains(first))
         }
     }
@@ -272,7 +273,8 @@ extension ReplicatedState {
                     cause: try reader.readCause(), isAtOnce: try reader.readBool("is at once"),
                     hasTimedOut: try reader.readBool("has timed out"),
                     exitStatus: try reader.readBool("has exit status")
-                        ? try reader.read(UInt8.self, "exit status") : nil)
+                        ? try reader.read(UInt8.self, "exit status") : nil,
+                    isAbandoned: isRevised ? try reader.readBool("is abandoned") : false)
                 if try reader.readBool("is ending") { endingGroups.insert(first) }
             }
             groups.insert(read, for: first)

@@ -1,5 +1,5 @@
-import BinaryCoding
 import DequeModule
+import LatchCoding
 
 // Checks of everything in a state that the machine relies on. They run when a snapshot is decoded,
 // and in `brokenInvariants`.
@@ -101,6 +101,7 @@ extension Primitive {
         guard let extras = extras?.value else { return }
         let slots = queue.isShared ? ledgerCount : min(slotCount, ledgerCount)
         guard queue.holders.allSatisfy({ $0.slot < slots }),
+            min(slotCount, queue.count) <= ledgerCount,
             nextInTurn(isRevised: state.isRevised) == nil,
             slotCount == 1 || queue.map(\.key).allSatisfy(\.isOfLease)
         else { throw .invalid(field: "slots", reason: "they do not fit the participants") }
@@ -165,7 +166,7 @@ extension TermRecord {
     fileprivate func isHeld(by current: Participant) -> Bool {
         holder.hasSameBytes(as: current.name) && session == current.session && endedBy.isEmpty
             && exitStatus == nil && drain == nil && isShared == current.mode.isShared
-            && !isIncomplete
+            && shortfall == nil
     }
 }
 

@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 
 /// The decoding of the parts of a latch. These functions get the texts of one latch so far, see
 /// ``NameNumbers``.
@@ -19,10 +19,18 @@ extension ByteReader {
     ) throws(DecodingFailure) -> LatchState {
         var latch = LatchState(
             term: try read(UInt64.self, "term"), fencingToken: try read(UInt64.self, "token"))
-        latch.participants = try readArray("participants", minimumBytesEach: 4, limit: limit) {
+        latch.participants = try readArray("participants", minimumBytesEach: 4) {
             reader throws(DecodingFailure) in try reader.readText(&texts)
         }
-        latch.holder = latch.participants.first
+        if latch.participants.count > 1, latch.participants[0].isEmpty {
+            latch.participants.removeFirst()
+        } else {
+            latch.holder = latch.participants.first
+        }
+        guard latch.participants.count <= limit else {
+            throw .tooLong(
+                field: "participants", length: UInt64(latch.participants.count), limit: limit)
+        }
         latch.value = try readText(&texts)
         return latch
     }

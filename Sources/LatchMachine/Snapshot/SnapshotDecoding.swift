@@ -1,6 +1,6 @@
-package import BinaryCoding
 import DequeModule
 import HashTreeCollections
+package import LatchCoding
 
 extension LatchMachine {
     /// Restores a machine from the output of ``encodeSnapshot()``.
@@ -63,6 +63,7 @@ private struct SnapshotDecoder {
         state.highestForgottenTerm = try reader.read(UInt64.self, "highest forgotten term")
         state.deletions = try DeletionLog(from: &reader)
         state.access = try AccessRules(from: &reader)
+        if version >= 10 { state.jobs.value = try reader.readJobs(limit: limits.jobs) }
         let count = try reader.readCount(
             "primitives", minimumBytesEach: 76, limit: limits.primitives)
         var last: PrimitiveName?
@@ -127,6 +128,10 @@ private struct SnapshotDecoder {
         }
         var primitive = Primitive(
             queue: queue, firstSlot: slot, extras: extras.map(Boxed.init), changedAt: lastChange)
+        primitive.mirror(state.jobs.value[name])
+        guard held.isEmpty == (latch.holder == nil),
+            primitive.pause == nil ? queue.isEmpty == held.isEmpty : hasExtras
+        else { throw .invalid(field: "slots", reason: "they do not fit the participants") }
         try primitive.checkSlots(upTo: state)
         try primitive.checkModes(upTo: state)
         if newestNumber > 0 { primitive.changeAudience { $0.ring = ring } }

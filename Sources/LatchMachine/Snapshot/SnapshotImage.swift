@@ -1,6 +1,6 @@
-import BinaryCoding
 import DequeModule
 import HashTreeCollections
+import LatchCoding
 
 /// The state at one index, as a value. Another thread can encode it while the machine continues.
 ///
@@ -27,6 +27,7 @@ package struct SnapshotImage: Sendable {
         writer.write(state.highestForgottenTerm)
         state.deletions.write(to: &writer)
         state.access.write(to: &writer)
+        if state.layout >= 10 { writer.write(state.jobs.value) }
         writer.write(UInt32(state.primitives.count))
         var names = NameNumbers()
         for (name, primitive) in state.primitives {
@@ -140,7 +141,10 @@ extension ByteWriter {
     fileprivate mutating func write(_ latch: LatchState, _ names: inout NameNumbers) {
         write(latch.term)
         write(latch.fencingToken)
-        write(UInt32(latch.participants.count))
+        // In a pause, an empty name stands before waiters that have no holder.
+        let isVacant: Bool = latch.holder == nil && !latch.participants.isEmpty
+        write(UInt32(latch.participants.count + (isVacant ? 1 : 0)))
+        if isVacant { write("", &names) }
         for participant in latch.participants { write(participant, &names) }
         write(latch.value, &names)
     }

@@ -8,7 +8,7 @@
 /// and adds leases, the owners and values of participants, and brief commands and answers.
 /// Layout 8 adds slots, minimum intervals, exit statuses, and the keys of etcd's API. Layout 9 adds
 /// the prefix of session ids, long TTLs, the leases and latches whose end goes on in portions, and
-/// the modes. Layout 10 adds what their revised rules need.
+/// the modes. Layout 10 adds what their revised rules need, and the jobs.
 enum SnapshotLayout {
     static let magic: [UInt8] = Array("LATCHSNP".utf8)
 
@@ -40,6 +40,7 @@ extension Rejection {
         case .rulesMoved: (10, "")
         case .slotsMismatch(let text): (11, text)
         case .wrongMode(let text): (17, text)
+        case .paused: (18, "")
         case .onlyForKeys: (30, "")
         }
     }
@@ -48,7 +49,7 @@ extension Rejection {
     init?(code: UInt8, text: String) {
         let kept: [Rejection] = [
             .unknownSession, .alreadyAcknowledged, .gap, .requestMismatch, .limit(text),
-            .tokenMoved, .noSuchParticipant, .invalid, .slotsMismatch(text),
+            .tokenMoved, .noSuchParticipant, .invalid, .slotsMismatch(text), .paused,
         ]
         guard let rejection = kept.first(where: { $0.parts == (code, text) }) else { return nil }
         self = rejection

@@ -1,4 +1,4 @@
-package import BinaryCoding
+package import LatchCoding
 package import LatchMachine
 import PeerTransport
 package import RaftCore

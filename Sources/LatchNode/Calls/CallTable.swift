@@ -321,7 +321,7 @@ extension Command {
         case .keyed(.renew): true
         case .leaderElected, .openSession, .closeSession, .delete, .sequenced, .closeGap, .expire,
             .handOverByOperator, .evict, .restore, .changeRules, .brief, .grantLease, .acquire,
-            .release, .keyed, .sweep, .drain:
+            .release, .keyed, .sweep, .drain, .job:
             false
         }
     }

@@ -40,11 +40,13 @@ extension LatchNode {
             "calls wait for more than \(settings.longestQueueMilliseconds) ms on this node")
     }
 
+    var clusterLevel: UInt8 { askRaft { $0.log.configuration(at: $0.commitIndex).level } }
+
     /// A brief command needs level 2. Below it, the full form does the same. From level 3 on, long
     /// work goes in portions. Before, no holder is preempted, so none needs to hear a drain.
-    /// Before level 4, a holder that must keep its grant is not asked at all.
+    /// Before level 4, a holder that must keep its grant is not asked at all, and no job exists.
     func atClusterLevel(_ envelope: CommandEnvelope) -> CommandEnvelope {
-        let level: UInt8 = askRaft { $0.log.configuration(at: $0.commitIndex).level }
+        let level: UInt8 = clusterLevel
         var envelope: CommandEnvelope = level >= 3 ? envelope.portioned : envelope
         if level >= 4 {
             envelope.command = envelope.command.revised
@@ -52,6 +54,8 @@ extension LatchNode {
             (request.mode.keepsGrant, request.isRevised) = (false, false)
             if level < 3 { request.mode.hearsDrain = false }
             envelope.command = .acquire(request)
+        } else if case .release(let key, let exitStatus, true) = envelope.command {
+            envelope.command = .release(key, exitStatus: exitStatus)
         } else if case .brief(let name, let session, let requestID, let inner) = envelope.command,
             level < 2, envelope.slot == 0
         {
@@ -76,10 +80,8 @@ extension LatchNode {
         let isCrowded = requests.calls.renewals.noteArrival(of: renewal.session, at: now)
         // An overloaded node writes all the time, so waiting would save no write.
         let collects = isCrowded && requests.calls.deadlineOfOldestBlocked() == nil
-        var delay = collects ? renewalDelay(of: ownership) : 0
-        if type(of: sink) == KeyRenewal.self {
-            delay = min(delay, KeyRenewal.longestDelayMilliseconds)
-        }
+        let delay: UInt64 =
+            collects ? min(renewalDelay(of: ownership), sink.longestDelayMilliseconds) : 0
         requests.calls.renewals.add(renewal, sink, due: now.advanced(byMilliseconds: delay))
     }
 
@@ -139,7 +141,7 @@ extension Command {
         case .openSession, .acquire, .sequenced(_, _, _, .join), .brief(_, _, _, .join): .arrival
         case .sequenced, .brief, .release, .withdraw, .leaderElected, .renew, .closeSession,
             .delete, .keyed, .closeGap, .expire, .handOverByOperator, .evict, .restore,
-            .changeRules, .sweep, .drain:
+            .changeRules, .sweep, .drain, .job:
             .other
         }
     }

@@ -106,6 +106,13 @@ extension LatchNode {
             guard let list else { return nil }
             let rows: [LatchView] = list.search.found.compactMap(list.machine.view)
             return .latches(rows, index: list.machine.lastApplied)
+        case .jobs(let namespace, let prefix, let after, let limit):
+            guard clusterLevel >= 4 else { return .failed(.notUnderstood) }
+            let list: LongList? = advance(
+                NameSearch(
+                    namespace: namespace, prefix: prefix, after: after, limit: limit,
+                    in: ask { gate.sight(of: caller, $0) }, isForJobs: true))
+            return list.map { .jobs($0.search.found.compactMap($0.machine.job)) }
         case .lease(let lease, let sink): return watch(lease, sink, for: caller.name)
         case .keyed(let query):
             pace(.read(query, caller: caller.name), read.sink, until: read.deadline)
@@ -133,12 +140,14 @@ extension LatchNode {
 extension ReadQuery {
     fileprivate var isList: Bool {
         if case .list = self { return true }
+        if case .jobs = self { return true }
         return if case .primitives = self { true } else { false }
     }
 }
 
 extension NodeResult {
     fileprivate var rowCount: Int {
+        if case .jobs(let rows) = self { return rows.count }
         if case .latches(let rows, _) = self { return rows.count }
         return if case .primitives(let names) = self { names.count } else { 0 }
     }

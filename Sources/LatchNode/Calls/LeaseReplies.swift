@@ -39,10 +39,12 @@ extension LatchNode {
         }
     }
 
+    /// Turns the shared renewal of a lease into the answer to a keep-alive.
     func keyRenewal(
         _ id: KeyLeaseID, _ sink: any ReplySink, of caller: Caller, since start: Instant
-    ) -> KeyRenewal {
-        KeyRenewal(for: sink) { [self] result in
+    ) -> Relay {
+        // Some clients give a lease up after one slow keep-alive.
+        Relay(for: sink, longestDelayMilliseconds: 50) { [self] result in
             guard case .lease(let report) = result else { return sink.complete(result) }
             // The id may belong to a newer lease, which this node did not know yet.
             guard report.losses != nil else {
@@ -61,11 +63,4 @@ extension KeyCommand {
         case .revoke, .transact: false
         }
     }
-}
-
-/// Turns the shared renewal of a lease into the answer to a keep-alive.
-final class KeyRenewal: Relay, @unchecked Sendable {
-    /// The longest time for which it waits for others. Some clients give a lease up after one slow
-    /// keep-alive.
-    static let longestDelayMilliseconds: UInt64 = 50
 }

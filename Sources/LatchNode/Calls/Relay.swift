@@ -5,17 +5,23 @@ import NIOCore
 class Relay: ReplySink, @unchecked Sendable {
     private let sink: any ReplySink
     private let receive: @Sendable (NodeResult) -> Void
+    let longestDelayMilliseconds: UInt64
 
     /// - Parameter receive: Must complete `sink`, or submit another request with it.
-    init(for sink: any ReplySink, _ receive: @escaping @Sendable (NodeResult) -> Void) {
+    init(
+        for sink: any ReplySink, longestDelayMilliseconds: UInt64 = .max,
+        _ receive: @escaping @Sendable (NodeResult) -> Void
+    ) {
         self.sink = sink
         self.receive = receive
+        self.longestDelayMilliseconds = min(longestDelayMilliseconds, sink.longestDelayMilliseconds)
     }
 
     var loop: any EventLoop { sink.loop }
     var canAskElsewhere: Bool { sink.canAskElsewhere }
     var shownLatch: PrimitiveName? { sink.shownLatch }
     var lateSink: (any ReplySink)? { sink.lateSink }
+    var claims: [GrantClaim] { sink.claims }
 
     func complete(_ result: NodeResult) { receive(result) }
 }

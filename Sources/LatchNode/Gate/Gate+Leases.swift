@@ -64,8 +64,7 @@ extension Gate {
     func noteSearches(of submission: Submission, _ machine: LatchMachine) {
         for result in submission.searched where result.revision == machine.accessRevision {
             guard let who = submission.caller.name else { return }
-            forgetOldSearches()
-            searched[result.lease] = (who, result.forbidden)
+            noteSearch(of: result.lease, for: who, found: result.forbidden, machine)
         }
     }
 
@@ -101,7 +100,11 @@ extension Gate {
     private func noteSearch(
         of lease: LeaseID, for who: String, found: PrimitiveName?, _ machine: LatchMachine
     ) {
-        guard machine.acquisitionCount(of: lease) > thresholds.smallLease else { return }
+        guard
+            machine.acquisitionCount(of: lease)
+                > min(thresholds.smallLease, thresholds.rightsPerPortion)
+        else { return }
+        forgetOldSearches()
         searched[lease] = (who, found)
     }
 }

@@ -44,7 +44,8 @@ extension Gate {
             .localView(let name, _):
             return refusal(who, .observe, name) ?? .pass
         // The answer has only what the caller may see.
-        case .read(.list, _), .read(.primitives, _), .read(.access, _), .read(.lease, _):
+        case .read(.list, _), .read(.jobs, _), .read(.primitives, _), .read(.access, _),
+            .read(.lease, _):
             return .pass
         case .changeMembers, .localCopy: return refusal(who, .admin, nil) ?? .pass
         case .status, .cancel: return .pass
@@ -60,7 +61,7 @@ extension Gate {
             refusal(who, holding: request) ?? refusal(who, ownerless: request.key.owner, machine)
                 ?? use(request.key.owner, by: who, machine)
         // An owner may always let go. A session from before the certificates has no owner.
-        case .release(let key, _):
+        case .release(let key, _, _):
             refusal(who, ownerless: key.owner, machine) ?? use(key.owner, by: who, machine)
         case .closeSession(.lease, let lease):
             refusal(who, ownerless: lease, machine) ?? use(lease, by: who, machine)
@@ -71,7 +72,7 @@ extension Gate {
         case .sequenced(let name, let session, _, _), .brief(let name, let session, _, _):
             refusal(who, .hold, name) ?? use(session, by: who, machine)
         case .delete(let names, _): operate(command, on: names, by: who)
-        case .handOverByOperator(let name, _, _), .evict(let name, _, _, _):
+        case .handOverByOperator(let name, _, _), .evict(let name, _, _, _), .job(let name, _):
             operate(command, on: [name], by: who)
         case .drain(let order): operate(command, on: [order.latch], by: who)
         case .keyed(let command): judge(command, of: who, machine)

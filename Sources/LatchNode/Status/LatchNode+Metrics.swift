@@ -8,7 +8,15 @@ package struct LocalState: Sendable {
     package let elections: [LeaderTerm]
     /// See ``NodeReading/ageMilliseconds``.
     package let ageMilliseconds: UInt64?
+    /// Whether the node keeps up with a leader.
+    package let isCurrent: Bool
     package let wallMilliseconds: UInt64
+
+    /// Judges by the leader's wall clock in the last applied entry. While jobs exist, an entry
+    /// comes every second. This node's clock may be wrong, or past a success that it has not seen.
+    package func violations(of job: JobView) -> [JobViolation] {
+        job.violations(atWallTime: elections.last?.lastMilliseconds ?? 0)
+    }
 }
 
 // Readings for status pages and metrics. The node's loop answers with copies.
@@ -39,7 +47,7 @@ extension LatchNode {
         try await loop.submit { [self] in
             LocalState(
                 machine: machine, elections: committed.elections.all, ageMilliseconds: age(at: now),
-                wallMilliseconds: settings.wallClock())
+                isCurrent: isCurrent(at: now), wallMilliseconds: settings.wallClock())
         }.get()
     }
 

@@ -1,5 +1,5 @@
+import LatchMeters
 import Logging
-import Meters
 import NIOCore
 import PeerTransport
 import RaftCore

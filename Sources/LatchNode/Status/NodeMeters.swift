@@ -1,5 +1,5 @@
 import LatchMachine
-package import Meters
+package import LatchMeters
 import PeerTransport
 package import RaftCore
 import Sockets

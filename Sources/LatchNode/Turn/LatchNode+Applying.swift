@@ -1,5 +1,5 @@
-import BinaryCoding
 import DequeModule
+import LatchCoding
 import LatchMachine
 import NIOCore
 import RaftCore
@@ -8,8 +8,8 @@ import RaftCore
 struct CommittedLog {
     /// The index of the snapshot that will replace the machine; nil if there is none.
     var restoring: LogIndex?
-    /// The index of the last entry that went to another thread, and its result once that is there.
-    var aside: (index: LogIndex, result: AppliedEntry?)?
+    /// The last entry that went to another thread, and its result once that is there.
+    var aside: (index: LogIndex, record: LogRecord, result: AppliedEntry?)?
     /// The entries that wait, also for that snapshot.
     private(set) var entries: Deque<Entry> = []
     /// Their payload bytes.
@@ -168,7 +168,10 @@ extension LatchNode {
             machine.skip(to: entry.index.rawValue)
             return true
         }
-        let record = try LogRecord(decoding: entry.payload)
+        let record: LogRecord =
+            if let aside = committed.aside { aside.record } else {
+                try LogRecord(decoding: entry.payload)
+            }
         if isLong(record.envelope.command) {
             applyAside(entry, record)
             return false
@@ -189,7 +192,7 @@ extension LatchNode {
     /// Lets another thread apply an entry to a copy of the machine. The entry stays the next one.
     @inline(never)
     private func applyAside(_ entry: Entry, _ record: LogRecord) {
-        committed.aside = (entry.index, nil)
+        committed.aside = (entry.index, record, nil)
         runInBackground { [weak self, machine] in
             var (copy, outcomes): (LatchMachine, [Outcome]) = (machine, [])
             let deleted: [DeletedLatch] = copy.apply(entry, record, into: &outcomes)

@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 import LatchMachine
 import Logging
 import NIOCore
@@ -225,11 +225,22 @@ extension LatchNode {
             }
             for (position, isAlive) in zip(batch.sinks.indices, alive) {
                 let result = result(of: batch.renewals[position], isAlive: isAlive)
-                for sink in batch.sinks[position] { outbox.complete(sink, with: result) }
+                for sink in batch.sinks[position] {
+                    let lease: LeaseID = batch.renewals[position].session
+                    outbox.complete(sink, with: judging(sink.claims, of: lease, in: result))
+                }
             }
         case .nobody, .probe:
             break
         }
+    }
+
+    private func judging(
+        _ claims: [GrantClaim], of lease: LeaseID, in result: NodeResult
+    ) -> NodeResult {
+        guard !claims.isEmpty, case .lease(var report) = result else { return result }
+        report.verdicts = ask { machine in claims.map { machine.verdict(on: $0, of: lease) } }
+        return .lease(report)
     }
 
     private func result(of renewal: Renewal, isAlive: Bool) -> NodeResult {

@@ -11,6 +11,8 @@ package struct LeaseReport: Sendable {
     package var drains: [DrainView] = []
     /// Reads more of them, from a request id on. Nil if `drains` has all.
     package var furtherDrains: (@Sendable (UInt64) -> [DrainView])?
+    /// After a renewal: one for each of ``ReplySink/claims``.
+    package var verdicts: [GrantVerdict] = []
 
     /// The report for a lease that is over, or that the caller may not know.
     static func over(at index: UInt64) -> Self {

@@ -3,9 +3,9 @@ import GRPCEdge
 import LatchAPI
 import LatchMachine
 import LatchNode
+import LatchServiceSupport
 import NIOCore
 import RaftCore
-import ServiceSupport
 import Sockets
 import SwiftProtobuf
 import Synchronization

@@ -37,6 +37,7 @@ extension LatchService {
     @Sendable func leave(_ call: Call, _ request: Latchd_V1_LeaveRequest) throws(Failure) {
         let (name, session) = try request.checkedSession()
         let participant = try LatchRequest.participant(request.participant)
+        call.isRepeatable = request.requestID != 0
         let command = Command.leave(
             name, session, requestID: request.requestID, participant: participant)
         change(
@@ -95,6 +96,8 @@ extension LatchService {
     @Sendable func evict(_ call: Call, _ request: Latchd_V1_EvictRequest) throws(Failure) {
         let name = try LatchRequest.name(request.latch, isPresent: request.hasLatch)
         let participant = try LatchRequest.participant(request.participant)
+        // Without a guard, a repetition may evict a later participant of that name.
+        call.isRepeatable = request.sessionID != 0 || request.fencingToken != 0
         let command = Command.evict(
             name, participant: participant, session: request.sessionID,
             fencingToken: request.fencingToken)

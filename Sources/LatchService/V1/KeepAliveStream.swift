@@ -2,8 +2,8 @@ import GRPCEdge
 import LatchAPI
 import LatchMachine
 import LatchNode
+import LatchServiceSupport
 import NIOCore
-import ServiceSupport
 
 /// One KeepAlive call. It receives beats and answers them in order with the state of their
 /// sessions. Only the call's event loop may touch it.
@@ -110,7 +110,8 @@ final class KeepAliveStream: @unchecked Sendable {
             case .renewed(false, _, _): .lost
             case .lease(let report): .lease(report, knownLosses: knownLosses ?? 0)
             case .failed(.denied) where knownLosses == nil: .denied
-            case .failed, .unknownSession, .answer, .latch, .view, .history, .latches, .primitives,
+            case .failed, .unknownSession, .answer, .latch, .view, .history, .latches, .jobs,
+                .primitives,
                 .access:
                 .unknown
             }

@@ -2,7 +2,7 @@ import GRPCEdge
 import LatchAPI
 import LatchMachine
 import LatchNode
-import ServiceSupport
+import LatchServiceSupport
 import SwiftProtobuf
 
 // `latchd.v1.LatchService` (Docs/ClientAPI.md).
@@ -21,7 +21,8 @@ extension LatchService {
             method("LatchService/AcquireInMode", kind: .serverStreaming, acquireInMode),
             method("LatchService/Release", release),
             method("LatchService/OpenSession", openSession),
-            Method("/latchd.v1.LatchService/KeepAlive", kind: .bidirectional) { call, _ in
+            Method("/latchd.v1.LatchService/KeepAlive", kind: .bidirectional, connect: .latchd) {
+                call, _ in
                 KeepAliveStream(call, node: node, among: keepAlives).start()
             },
             method("LatchService/CloseSession", closeSession),
@@ -38,6 +39,11 @@ extension LatchService {
             },
             method("LatchService/History", history),
             method("LatchService/CheckToken", checkToken),
+            method("LatchService/Identify", identify),
+            method("LatchService/Renew", renew),
+            method("LatchService/PollAcquire", pollAcquire),
+            method("LatchService/PollLease", pollLease),
+            method("LatchService/PollLatch", pollLatch),
         ]
     }
 
@@ -46,7 +52,7 @@ extension LatchService {
         _ name: String, kind: Method.Kind = .unary, for access: Method.Access = .clients,
         _ serve: @escaping @Sendable (Call, Request) throws(Failure) -> Void
     ) -> Method {
-        Method("/latchd.v1." + name, kind: kind, for: access) { call, bytes in
+        Method("/latchd.v1." + name, kind: kind, for: access, connect: .latchd) { call, bytes in
             guard let request = call.decode(Request.self, from: bytes) else { return }
             do throws(Failure) {
                 try serve(call, request)

@@ -101,6 +101,19 @@ enum LatchRequest {
         return milliseconds
     }
 
+    /// Checks a request for a list. Returns the last name before its page, and the page's size.
+    static func page(_ request: Latchd_V1_ListLatchesRequest, atMost most: Int) throws(Failure) -> (
+        after: PrimitiveName?, size: Int
+    ) {
+        try check(request.namespace, "namespace")
+        try check(request.prefix, "prefix")
+        let after: PrimitiveName? = PrimitiveName(pageToken: request.pageToken)
+        guard request.pageToken.isEmpty || after != nil else {
+            throw .invalid("page_token is invalid: use next_page_token of the page before, or none")
+        }
+        return (after, request.pageSize == 0 ? 100 : min(Int(request.pageSize), most))
+    }
+
     /// Checks the name of a participant.
     static func participant(
         _ text: String, field: String = "participant"

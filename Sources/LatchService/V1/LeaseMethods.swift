@@ -39,7 +39,9 @@ extension LatchService {
             guard case .answer(.closed, let index) = result else { return nil }
             return Latchd_V1_ReleaseResponse.with { $0.index = index }
         }
-        node.submit(.command(.release(key, exitStatus: status), sink), from: call.caller)
+        node.submit(
+            .command(.release(key, exitStatus: status, isAbandoned: request.abandoned), sink),
+            from: call.caller)
     }
 
     @Sendable func watchLease(_ call: Call, _ request: Latchd_V1_WatchLeaseRequest) throws(Failure)

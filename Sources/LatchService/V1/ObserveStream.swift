@@ -2,8 +2,8 @@ import GRPCEdge
 import LatchAPI
 import LatchMachine
 import LatchNode
+import LatchServiceSupport
 import NIOCore
-import ServiceSupport
 import SwiftProtobuf
 import Synchronization
 

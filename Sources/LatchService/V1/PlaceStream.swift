@@ -8,6 +8,7 @@ extension LatchService {
     @Sendable func join(_ call: Call, _ request: Latchd_V1_JoinRequest) throws(Failure) {
         let (name, session) = try request.checkedSession()
         let participant = try LatchRequest.participant(request.participant)
+        call.isRepeatable = request.requestID != 0
         let command = Command.join(
             name, session, requestID: request.requestID, participant: participant)
         let interest = Interest(
@@ -32,11 +33,34 @@ extension LatchService {
         _ call: Call, _ request: Latchd_V1_AcquireRequest
     ) throws(Failure) {
         let acquisition = try LatchRequest.acquisition(request)
-        let interest = Interest(
+        let stream = PlaceStream(call, node: node, Interest(acquisition, request))
+        node.submit(.join(.acquire(acquisition), stream), from: call.caller)
+    }
+}
+
+extension Interest {
+    init(_ acquisition: Acquisition, _ request: Latchd_V1_AcquireRequest) {
+        self.init(
             acquisition.latch, acquisition.key, participant: acquisition.participant,
             reportsPosition: request.reportPosition, groupSize: 1 + acquisition.also.count)
-        let stream = PlaceStream(call, node: node, interest)
-        node.submit(.join(.acquire(acquisition), stream), from: call.caller)
+    }
+}
+
+extension Subject {
+    init(_ interest: Interest) {
+        self.init(
+            name: interest.latch, session: interest.key.owner, isLease: interest.key.isOfLease,
+            participant: interest.participant)
+    }
+}
+
+extension Failure {
+    /// The participant has joined, so the node's own text, "nothing was done", would be wrong.
+    static func unfollowed(call method: String) -> Failure {
+        Failure(
+            .outcomeUnknown,
+            "the participant has joined, but this node no longer reports its place; "
+                + "call \(method) again with the same request id, on any node")
     }
 }
 
@@ -55,11 +79,7 @@ final class PlaceStream: ViewStream, PlaceSink, @unchecked Sendable {
 
     override var farewell: NodeRequest? { .cancel(.participant(self)) }
 
-    private var subject: Subject {
-        Subject(
-            name: interest.latch, session: interest.key.owner, isLease: interest.key.isOfLease,
-            participant: interest.participant)
-    }
+    private var subject: Subject { Subject(interest) }
 
     /// The command is decided. If it is applied, the node shows the place next.
     func complete(_ result: NodeResult) {
@@ -84,13 +104,7 @@ final class PlaceStream: ViewStream, PlaceSink, @unchecked Sendable {
     }
 
     override func end(_ failure: NodeFailure) {
-        // The participant has joined, so the text of `failure`, "nothing was done", would be wrong.
-        let method = interest.key.isOfLease ? "Acquire" : "Join"
-        call.fail(
-            Failure(
-                .outcomeUnknown,
-                "the participant has joined, but this node no longer reports its place; "
-                    + "call \(method) again with the same request id, on any node"))
+        call.fail(.unfollowed(call: interest.key.isOfLease ? "Acquire" : "Join"))
     }
 
     override var heartbeat: (any SwiftProtobuf.Message)? {

@@ -26,6 +26,7 @@ extension Latchd_V1_LatchState {
         }
         drains = view.drains.map { Latchd_V1_DrainState($0, requestID: 0) }
         priorityPauseMs = view.priorityPauseMilliseconds
+        if let pause: Pause = view.pause { self.pause = Latchd_V1_PauseState(pause) }
         shared = view.isShared
         guard view.slotCount > 1 || shared else { return }
         // An older client shows the readers as the holders of a semaphore, not as waiters.
@@ -65,7 +66,7 @@ extension Latchd_V1_ParticipantMode {
 }
 
 extension Latchd_V1_DrainState {
-    fileprivate init(_ drain: DrainView, requestID: UInt64) {
+    init(_ drain: DrainView, requestID: UInt64) {
         self.init()
         self.requestID = requestID
         fencingToken = drain.fencingToken
@@ -102,7 +103,7 @@ extension Latchd_V1_Term {
         slot = UInt32(record.slot)
         if let status = record.exitStatus { exitStatus = UInt32(status) }
         shared = record.isShared
-        incomplete = record.isIncomplete
+        (incomplete, abandoned) = (record.isIncomplete, record.isAbandoned)
         drains = record.drains.map { asked in
             .with {
                 $0.kind = Latchd_V1_DrainKind(asked.kind)
@@ -244,6 +245,7 @@ extension Latchd_V1_AcquireResponse {
         sessionID = place.session
         slot = UInt32(place.slot)
         waitsFor = UInt32(place.waitsFor)
+        if let pause: Pause = place.pause { pauses = [Latchd_V1_PauseState(pause)] }
         grants = place.grants.map { grant in
             .with {
                 $0.fencingToken = grant.fencingToken

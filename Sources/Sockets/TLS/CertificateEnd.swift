@@ -1,4 +1,4 @@
-import COpenSSL
+import CLatchOpenSSL
 
 /// The end of one certificate, and the moment from which people are warned of it.
 package struct CertificateEnd: Equatable, Sendable {

@@ -1,5 +1,5 @@
-import COpenSSL
-import Files
+import CLatchOpenSSL
+import LatchFiles
 import Synchronization
 
 /// The certificate and key of this process, and the authorities that it trusts.

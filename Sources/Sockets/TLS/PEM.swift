@@ -1,4 +1,4 @@
-import COpenSSL
+import CLatchOpenSSL
 
 /// Certificates and keys as text (RFC 7468). It also reads a single one in DER.
 package enum PEM {

@@ -1,4 +1,4 @@
-import COpenSSL
+import CLatchOpenSSL
 
 /// A handshake of some credentials with themselves. It finds the certificates that are sound, and
 /// still fail in every connection.

@@ -1,4 +1,4 @@
-import COpenSSL
+import CLatchOpenSSL
 
 /// The reason why a certificate or a connection cannot be used, as a text for the user.
 package struct TLSFailure: Error, Equatable, CustomStringConvertible {

@@ -60,6 +60,11 @@ package final class TLSHandler: ChannelDuplexHandler {
     /// The authority of the other side's certificate, see `Authority.number`. 0 if there is none.
     package private(set) var authority: UInt64 = 0
 
+    /// Whether the handshake has begun, and is not over.
+    package var isShakingHands: Bool {
+        if case .shakingHands = phase { true } else { false }
+    }
+
     /// The epoch of the credentials. See ``Credentials/epoch``.
     package var epoch: Int { credentials.epoch }
 

@@ -1,4 +1,4 @@
-import COpenSSL
+import CLatchOpenSSL
 import NIOCore
 
 /// The TLS state of one connection: encrypted bytes on one side, plain ones on the other. It does

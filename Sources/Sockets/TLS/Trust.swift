@@ -1,4 +1,4 @@
-import COpenSSL
+import CLatchOpenSSL
 
 /// The authorities of `ca.crt`, and the way from the own certificate to one of them.
 struct Trust: Sendable {

@@ -85,9 +85,11 @@ class Painter {
         [brief(lane, holder, this.pixels(bar.from, bar.to)), shared && " · reads", hasFailed(bar.term) && " · exit " + exitStatus,
           !ended && asked && " · " + asked, !ended && track.holder?.drain && " · asked to finish"], holder + (ended ? " held " : " holds ") + lane.name);
     });
+    // A holder goes on in a pause, so the mark begins at the end of its term.
+    const haltedAt = lane.job?.pause && !track.holder ? Math.max(lane.job.pause.since, bars.at(-1)?.to ?? 0) : null;
     const free = (key, from, to) => this.pixels(from, to) > 4 && this.shape("free", key, from, to);
     const marks = bars.map(({ key, term, next, from, to }, position) => [
-      term.ended && term.ended.cause !== "deleted" && free(key, to, bars[position + 1]?.from ?? this.known),
+      term.ended && term.ended.cause !== "deleted" && free(key, to, bars[position + 1]?.from ?? haltedAt ?? this.known),
       term.silentMs > 0 && this.shape("gap", key, Math.max(to - term.silentMs, from), to),
       term.overlapBoundMs > 0 && this.shape("overlap", key, from, Math.min(from + term.overlapBoundMs, this.known)),
       term.ended?.cause === "expired" && this.shape("pin expired", key, to),
@@ -98,6 +100,7 @@ class Painter {
     const older = lane.incidents.filter(({ term, isDrawn }) => !isDrawn && (term.slot ?? 0) === track.slot && term.ended.cause !== "deleted")
       .map(({ key, kind, term }) => this.shape(pins[kind], "old" + key, term.ended.time));
     return keyed("slot" + track.slot, this.row(buttons, this.bands(bars), marks, older,
+      haltedAt && this.shape("halt", "", haltedAt, this.known, " paused "),
       !track.isComplete && this.shape("unknown", "", 0, bars[0]?.from ?? 0, "older terms are not shown"),
       lane.deletions.map(({ edge }) => this.shape("pin deleted", edge.index, edge.time))));
   }
@@ -115,7 +118,8 @@ class Painter {
 function present(lane) {
   if (!lane.exists) return span("bad", lane.deletions.length || lane.deletedBy ? "deleted" : "no such latch");
   const holder = lane.first?.holder && lane.first.terms.at(-1).holder;
-  return [crowd(lane) ?? (holder ? [tinted(holder, span("dot")), brief(lane, holder)] : "free"),
+  return [crowd(lane) ?? (holder ? [tinted(holder, span("dot")), brief(lane, holder)] : lane.job?.pause ? "no holder" : "free"),
+  lane.job?.pause ? span("waiting warn", " · paused") : lane.job?.violations.map(({ kind }) => span("waiting bad", " · " + kind)),
   lane.tracks.some((track) => track.holder?.drain) && span("waiting warn", " · drains"),
   lane.waitingCount > 0 && span("waiting", " · " + number(lane.waitingCount) + " waiting")];
 }

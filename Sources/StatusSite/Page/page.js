@@ -21,6 +21,7 @@ function summary(view, answer, story) {
   if (!answer) return "loading …";
   if (view.latch) return view.token !== null && !story.chosen && view.skip <= view.slot && view.slot < view.skip + pageSize
     && span("warn", "The history has no term with the token " + view.token + " (any more).");
+  if (!answer.found && (answer.violated?.found || answer.paused?.found)) return "The latches above do not exist.";
   if (!answer.found) return view.q ? ["No latch has “", element("bdi", "", view.q), "” in its name or among its holders."] : "No latches yet. Try: latchctl hold my-latch";
   const all = counted(answer.found, "latch", "latches") + (view.q ? (answer.found === 1 ? " matches" : " match") : "");
   if (answer.lanes.length === answer.found) return all;
@@ -58,10 +59,11 @@ function draw() {
   document.title = visible([view.latch?.name, state.overview?.cluster, "latchd"].filter(Boolean).join(" – "));
   show(byId("title"), view.latch ? latchName(view.latch) : "Who held what");
   show(byId("summary"), summary(view, answer, story));
+  drawJobs(answer, story);
   drawControls(view, answer);
   drawChart(story, state.period, view, marked);
   const lane = view.latch && story.lanes[0];
-  byId("ledger").hidden = !lane?.trackCount;
+  byId("ledger").hidden = !lane?.tracks.some(({ terms }) => terms.length);
   if (lane) drawFacts(lane); else show(byId("facts"));
   if (lane) drawTerms(lane, marked); else show(byId("terms"));
   drawChanges(view.latch ? { changes: [] } : story, state.period, marked);
@@ -139,7 +141,7 @@ byId("search").addEventListener("input", () => {
 // The ledger of a busy latch has new terms every second, and nobody could point at one.
 byId("pause").addEventListener("click", () => {
   state.isPaused = document.body.classList.toggle("paused");
-  show(byId("pause"), state.isPaused ? "Resume" : "Pause");
+  show(byId("pause"), state.isPaused ? "Go live" : "Freeze");
   askForLanes();
   draw();
 });

@@ -3,14 +3,16 @@
 const laneKey = (lane) => JSON.stringify([lane.namespace, lane.name]);
 const latchName = (lane) => [lane.namespace !== "default" && span("namespace", element("bdi", "", lane.namespace), "/"), named(lane.name)];
 
-// Returns the lanes by name with a bar for each term, the bars of the Raft leaders, and all changes, newest first.
+const isViolated = (lane) => lane.job?.violations.length > 0;
+
+// Returns the lanes by violation and name with a bar for each term, the bars of the Raft leaders, and all changes, newest first.
 function tell(answer, view) {
   // An open term is known to last only until the node last heard of the cluster.
   const known = answer.ageMs == null ? answer.raftTerms.at(-1)?.last ?? 0 : answer.time - answer.ageMs;
   const byName = new Intl.Collator("en", { numeric: true }).compare;
   const shown = ({ tracks }) => (view.latch && tracks.length > pageSize ? tracks.slice(view.skip, view.skip + pageSize) : tracks);
   const lanes = answer.lanes.map((lane) => ({ ...lane, first: lane.tracks[0], tracks: shown(lane).map((track) => ({ ...track, bars: termBars(lane, track, known) })) }))
-    .sort((one, other) => byName(one.namespace, other.namespace) || byName(one.name, other.name));
+    .sort((one, other) => isViolated(other) - isViolated(one) || byName(one.namespace, other.namespace) || byName(one.name, other.name));
   const bars = lanes.flatMap((lane) => lane.tracks.flatMap((track) => track.bars));
   const leaders = leaderBars(answer.raftTerms, bars, known);
   const changes = [
@@ -95,6 +97,8 @@ const isForced = (term, next) => term.drain === "forced" || term.ended?.cause ==
 // A job that is asked to finish may end with any status.
 const hasFailed = (term) => term.exitStatus > 0 && !term.drain;
 
+const failure = (status) => "failed with exit status " + status + (status === 118 ? " (--max-time)" : "");
+
 const requester = ({ kind, participant, by }) => (kind === "preemption" ? ["the preemptor ", named(participant), by && [" (", named(by), ")"]] : author(by));
 
 // The end of the sentence "the holder …".
@@ -106,8 +110,9 @@ function ending(term, next) {
   if (request?.calledOff && term.ended.cause === "closed") return ["ended", status > 0 && " with exit status " + status, ", after ", asker, " had asked it to finish and called that off"];
   if (term.drain === "forced") return span("bad", "lost it: ", asker, " had asked it to finish, and the time ran out");
   if (term.drain && term.ended.cause === "closed") return ["finished in time, as ", asker, " had asked", status > 0 && " (exit status " + status + ")"];
+  if (term.abandoned && !status) return "released it with its work unfinished";
   switch (term.ended.cause) {
-    case "closed": return status ? span("bad", "failed with exit status " + status) : status === 0 ? "finished with exit status 0" : "released it";
+    case "closed": return status ? span("bad", failure(status)) : status === 0 ? "finished with exit status 0" : "released it";
     case "resigned": return "resigned";
     case "expired": return span("warn", "expired" + (term.silentMs ? " after " + duration(term.silentMs) + " of silence" : ""));
     case "evicted": return span("bad", "was evicted by ", author(term.endedBy));
@@ -136,6 +141,12 @@ const modeWords = (mode) => [mode?.shared && "reader", mode?.priority && "priori
 
 const drainWords = ({ kind, remainingMs, successor }) => span("warn", "asked to finish",
   successor && [" for ", element("bdi", "", successor)], kind === "preemption" && ", by priority", remainingMs ? ": " + duration(remainingMs) + " left" : ": the time is over");
+
+const pauseWords = ({ by, reason, since, until }) => ["by ", author(by), " since " + clock(since), until && " until " + clock(until),
+  reason && [": “", element("bdi", "", reason), "”"]];
+const violationWords = ({ violations }) => violations.map(({ kind, text }, position) => [position > 0 && "; ", span("name bad", kind), ": " + text]);
+const expectedWords = (job) => [job.successEveryMs && "a success every " + duration(job.successEveryMs),
+  job.maxHeldMs && "held for at most " + duration(job.maxHeldMs), job.maxVacantMs && "vacant for at most " + duration(job.maxVacantMs)].filter(Boolean).join(", ");
 
 // How many hold a latch that has several holders. Null for any other.
 const crowd = (lane) => (lane.shared ? counted(lane.holderCount, "reader", "readers")

@@ -1,6 +1,28 @@
-// The texts under the lanes: the newest changes of many latches, or the facts and the terms of one.
+// The texts around the lanes: the violations and newest changes of many latches, or the facts and the terms of one.
 
 const changesShown = 50;
+
+// The violations, and then the pauses. Their latches need no lane.
+function drawJobs(answer, story) {
+  const lists = [["violated", "bad"], ["paused", "warn"]].map(([word, tone]) => ({ word, tone, ...answer?.[word] })).filter(({ found }) => found);
+  const isOld = answer && (answer.ageMs ?? Infinity) > pace.stale;
+  byId("attention").hidden = !lists.length;
+  show(byId("jobs-title"), "Jobs: ", lists.map(({ word, tone, found }, position) => [position > 0 && ", ", span(tone, number(found) + " " + word)]),
+    isOld && span("dim", " as of " + clock(story.known) + ": this node is behind"));
+  show(byId("jobs"), lists.map(({ word, found, jobs }) => [
+    jobs.map((job) => keyed(laneKey(job), element("li", "", anchor(latchLink(job), "latch", latchName(job)),
+      span("told", violationWords(job), job.pause ? [job.violations.length ? ". Paused " : span("name warn", "paused "), pauseWords(job.pause)]
+        : job.lastExitStatus > 0 && ". The last run " + failure(job.lastExitStatus))))),
+    found > jobs.length && element("li", "nothing", "and " + number(found - jobs.length) + " more " + word + ". Search for a name, or run: latchctl check"),
+  ]));
+}
+
+const jobFacts = (job) => [
+  job.violations.length > 0 && ["violated", violationWords(job)],
+  job.pause && ["paused", span("warn", pauseWords(job.pause))],
+  expectedWords(job) && ["expected", expectedWords(job)],
+  job.successEveryMs && ["last success", job.lastSuccess ? clock(job.lastSuccess) : "none yet"],
+];
 
 function drawChanges(story, period, marked) {
   const changes = story.changes.filter(({ time }) => time >= period.from && time <= period.to);
@@ -31,6 +53,7 @@ function drawFacts(lane) {
     return [place > 0 && ", ", element("bdi", "", name), mode && span("dim", " (" + mode + ")")];
   });
   show(byId("facts"), facts([
+    ...(lane.job ? jobFacts(lane.job) : []),
     !lane.exists && !deletion && !lane.deletedBy && ["state", "This latch does not exist. It was never used, or it was deleted or forgotten."],
     lane.exists && [lane.slots > 1 ? "held" : "held by", single ? named(single.terms.at(-1).holder) : crowd(lane) ?? "nobody"],
     ...(single ? [["token", span("token", single.terms.at(-1).token)], ...tenure(single.holder)] : []),

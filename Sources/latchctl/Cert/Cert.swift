@@ -1,8 +1,8 @@
 import ArgumentParser
-import ConsoleOutput
-import Files
 import Foundation
 import LatchClient
+import LatchConsole
+import LatchFiles
 
 /// `latchctl cert`.
 struct Cert: ParsableCommand {

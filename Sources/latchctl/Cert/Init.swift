@@ -1,7 +1,7 @@
 import ArgumentParser
-import ConsoleOutput
 import Foundation
 import LatchClient
+import LatchConsole
 
 /// `latchctl init`.
 struct Init: AsyncParsableCommand {

@@ -1,8 +1,8 @@
-import CertificateAuthority
-import ConsoleOutput
-import Files
 import Foundation
+import LatchCertificates
 import LatchClient
+import LatchConsole
+import LatchFiles
 
 /// The authority in the directory `ca`, and the directories beside it with what it has issued.
 struct Issuer {

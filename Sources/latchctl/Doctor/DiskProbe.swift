@@ -1,7 +1,7 @@
 import CommandGuard
-import ConsoleOutput
 import Foundation
 import LatchClient
+import LatchConsole
 
 /// Measures how long a disk needs to make small writes durable.
 struct DiskProbe {

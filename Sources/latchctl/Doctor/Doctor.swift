@@ -1,8 +1,8 @@
 import ArgumentParser
 import CommandGuard
-import ConsoleOutput
 import Foundation
 import LatchClient
+import LatchConsole
 
 /// `latchctl doctor`.
 struct Doctor: AsyncParsableCommand {

@@ -1,8 +1,8 @@
 import ArgumentParser
-import ConsoleOutput
 import LatchClient
+import LatchConsole
 
-/// The option that makes `evict` and `handover` ask the holder first.
+/// The option that makes `evict`, `handover` and `pause` ask the holder first.
 struct DrainOptions: ParsableArguments {
     @Option(
         help: ArgumentHelp(
@@ -14,6 +14,21 @@ struct DrainOptions: ParsableArguments {
     mutating func validate() throws { try checkDrain(drain) }
 }
 
+extension LatchCluster {
+    /// Reads a latch again and again. Reads fail in an outage, whereas a watch would wait for ever.
+    func poll(_ first: LatchInfo, while goesOn: (LatchInfo) async throws -> Bool) async throws
+        -> LatchInfo
+    {
+        var (last, pause): (LatchInfo, Duration) = (first, .milliseconds(10))
+        while try await goesOn(last) {
+            try await Task.sleep(for: pause)
+            pause = min(pause * 5 / 4, .milliseconds(500))
+            last = try await latch(first.name, namespace: first.namespace)
+        }
+        return last
+    }
+}
+
 /// An operator's change for which the holder was asked to drain.
 struct DrainedChange {
     /// The slot and the token of the holder's grant.
@@ -22,10 +37,8 @@ struct DrainedChange {
     /// The participant that is to hold next. Nil for an eviction.
     let successor: String?
 
-    /// Waits until the drain is over, and reports how it has ended.
-    /// - Parameter asked: The latch just after the request.
-    func follow(_ asked: LatchInfo, on cluster: LatchCluster, telling: TellingOptions) async throws
-    {
+    /// Says that the holder was asked, or that it may not hear the request.
+    func announce(_ asked: LatchInfo, telling: TellingOptions) {
         if let drain = drain(in: asked),
             let place = asked.holders.firstIndex(where: { $0.slot == slot })
         {
@@ -41,12 +54,15 @@ struct DrainedChange {
                 Console.complain("latchctl: asked \(name) to drain within \(time)")
             }
         }
-        // Reads fail in an outage, whereas a watch would wait for ever.
-        var (latch, pause) = (asked, Duration.milliseconds(10))
-        while try await isRunning(in: latch, on: cluster) {
-            try await Task.sleep(for: pause)
-            pause = min(pause * 5 / 4, .milliseconds(500))
-            latch = try await cluster.latch(asked.name, namespace: asked.namespace)
+    }
+
+    /// Waits until the drain is over, and reports how it has ended.
+    /// - Parameter asked: The latch just after the request.
+    func follow(_ asked: LatchInfo, on cluster: LatchCluster, telling: TellingOptions) async throws
+    {
+        announce(asked, telling: telling)
+        let latch: LatchInfo = try await cluster.poll(asked) {
+            try await isRunning(in: $0, on: cluster)
         }
         let history = try await cluster.history(asked.name, namespace: asked.namespace)
         let (line, term, isDone) = result(in: history, latch)
@@ -93,6 +109,9 @@ struct DrainedChange {
         let term = terms[place]
         let (name, title) = (printable(term.holder), printable(latch.name))
         guard let ended = term.ended else {
+            if let pause: LatchPause = latch.pause {
+                return ("\(name) still holds \(title), which is \(pause)", term, false)
+            }
             if term.drains.contains(where: { $0.kind == .handOver && !$0.isCalledOff }) {
                 return (
                     "another hand-over has replaced this one; \(name) still holds \(title)", term,

@@ -1,6 +1,6 @@
 import ArgumentParser
-import ConsoleOutput
 import LatchClient
+import LatchConsole
 
 /// `latchctl evict`.
 struct Evict: AsyncParsableCommand {
@@ -76,8 +76,9 @@ struct Evict: AsyncParsableCommand {
                 throw Exit.failure
             }
             // Evict a waiting participant only while it waits: if it becomes the holder, the token
-            // changes.
-            let guardToken = token ?? (force && notice.drain == nil ? nil : before.fencingToken)
+            // changes. 0 would mean any token, so 1 stands for a paused latch without a grant.
+            let last: UInt64 = max(1, before.fencingToken ?? 0)
+            let guardToken = token ?? (force && notice.drain == nil ? nil : last)
             let after = try await cluster.evict(
                 participant, from: latch.name, namespace: latch.namespace,
                 sessionID: session ?? place.flatMap(before.session),
@@ -107,6 +108,7 @@ func evictedPlace(
 
 /// Returns the holder of one slot or of the whole latch, as a clause.
 func holdersText(_ latch: LatchInfo, slot: Int?) -> String {
+    if latch.pause != nil, latch.holder == nil { return "it is paused, and nobody holds it" }
     if latch.isShared { return counted(latch.holders.count, "reader holds it", "readers hold it") }
     if let slot, latch.slots > 1 {
         return
@@ -188,6 +190,10 @@ struct Handover: AsyncParsableCommand {
     func run() async throws {
         try await cluster.withCluster { cluster in
             let before = try await cluster.latch(latch.name, namespace: latch.namespace)
+            if let pause: LatchPause = before.pause {
+                Console.complain("latchctl: not handed over: \(printable(latch.name)) is \(pause).")
+                throw Exit.failure
+            }
             if token == nil { try before.requireParticipants(for: participant) }
             let slot = try chosenSlot(of: before)
             let token = token ?? before.holder(ofSlot: slot)?.fencingToken ?? before.fencingToken

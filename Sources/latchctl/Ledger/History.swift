@@ -1,7 +1,8 @@
 import ArgumentParser
-import ConsoleOutput
+import CommandGuard
 import Foundation
 import LatchClient
+import LatchConsole
 
 /// `latchctl history`.
 struct History: AsyncParsableCommand {
@@ -75,7 +76,8 @@ func historyText(_ history: LatchHistory, hasSlots: Bool = false, now: Date) -> 
     if history.terms.contains(where: { $0.exitStatus != nil }) { columns.append(("EXIT", .right)) }
     var table = Table(columns)
     for term in history.terms {
-        let note: String = term.isIncomplete ? ", incomplete" : ""
+        let note: String =
+            term.isIncomplete ? ", incomplete" : term.isUnfinished ? ", abandoned" : ""
         let ending: String? = term.ended.map { causeWord($0.cause) + note }
         var cells: [String] = [
             String(term.term), String(term.fencingToken), term.holder,
@@ -95,7 +97,8 @@ func historyText(_ history: LatchHistory, hasSlots: Bool = false, now: Date) -> 
             }
             cells.append(all.joined(separator: "; "))
         }
-        cells.append(term.exitStatus.map { String($0) } ?? "")
+        cells.append(
+            term.exitStatus.map { "\($0)\(term.isOutOfTime ? " (--max-time)" : "")" } ?? "")
         table.add(hasSlots ? [String(term.slot)] + cells : cells)
     }
     let note = history.isTruncated ? "(older terms are not shown)\n" : ""
@@ -105,6 +108,11 @@ func historyText(_ history: LatchHistory, hasSlots: Bool = false, now: Date) -> 
 /// Returns a cause in one or two words.
 func causeWord(_ cause: LatchTerm.Cause) -> String {
     [.handedOver: "handed over", .closed: "released"][cause] ?? cause.rawValue
+}
+
+extension LatchTerm {
+    /// Whether nothing but its abandonment shows that the term was no success.
+    var isUnfinished: Bool { isAbandoned && exitStatus ?? 0 == 0 && drains.isEmpty }
 }
 
 extension LatchTerm.Cause {
@@ -124,6 +132,9 @@ extension LatchHistory {
 }
 
 extension LatchTerm {
+    /// Whether the holder has reported the status with which `run --max-time` ends a command.
+    var isOutOfTime: Bool { exitStatus == UInt8(RunExit.overtime) }
+
     fileprivate func json(hasSlots: Bool) -> JSONObject {
         let asked: [JSONObject]? = drains.isEmpty ? nil : drains.map(\.json)
         return [
@@ -134,6 +145,7 @@ extension LatchTerm {
             "chain": hexadecimal(chain), "shared": isShared ? true : nil,
             "drain_end": drainEnd?.json, "preempted": isPreempted ? true : nil,
             "drains": asked, "incomplete": isIncomplete ? true : nil,
+            "abandoned": isAbandoned ? true : nil,
         ]
     }
 }

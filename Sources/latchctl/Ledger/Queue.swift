@@ -1,6 +1,6 @@
 import ArgumentParser
-import ConsoleOutput
 import LatchClient
+import LatchConsole
 
 /// `latchctl queue`.
 struct Queue: AsyncParsableCommand {
@@ -38,7 +38,8 @@ func queueText(_ latch: LatchInfo, _ paint: Paint = .none) -> String {
         let state = holder.map {
             "holds\(latch.slots > 1 && !latch.isShared ? " slot \($0.slot)" : ""), token \($0.fencingToken)"
         }
-        let words = ([state ?? "waits"] + latch.modeWords(at: place)).joined(separator: ", ")
+        let wait: String = latch.pause == nil ? "waits" : "waits in a pause"
+        let words = ([state ?? wait] + latch.modeWords(at: place)).joined(separator: ", ")
         table.add(
             [
                 holder == nil ? String(place + 1 - latch.holders.count) : "-", participant, session,

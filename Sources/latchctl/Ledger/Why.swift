@@ -1,7 +1,7 @@
 import ArgumentParser
-import ConsoleOutput
 import Foundation
 import LatchClient
+import LatchConsole
 
 /// `latchctl why`.
 struct Why: AsyncParsableCommand {
@@ -9,7 +9,8 @@ struct Why: AsyncParsableCommand {
         abstract: "Explains who holds a latch, since when, and why.",
         discussion: """
             The answer comes from the history of the latch, which latchctl history shows in full. A latch \
-            with several slots gets one paragraph for each.
+            with several slots gets one paragraph for each. A pause and an expectation are shown even if their \
+            latch does not exist.
 
             Examples:
               latchctl why nightly-report
@@ -22,7 +23,19 @@ struct Why: AsyncParsableCommand {
 
     func run() async throws {
         try await cluster.withCluster { cluster in
-            let history = try await cluster.history(latch.name, namespace: latch.namespace)
+            let job: LatchJob? = try await unlessTooOld {
+                try await cluster.job(latch.name, namespace: latch.namespace)
+            }
+            defer {
+                if let pause: LatchPause = job?.pause { Console.say("It is \(pause).") }
+                for note in job?.notes ?? [] { Console.say("\(note.title): \(note.text).") }
+            }
+            let history: LatchHistory
+            do {
+                history = try await cluster.history(latch.name, namespace: latch.namespace)
+            } catch let error as LatchError where error.code == .notFound && job != nil {
+                return Console.say("Nobody holds \(printable(latch.name)): \(error.message).")
+            }
             let info = try? await cluster.latch(latch.name, namespace: latch.namespace)
             Console.say(whyText(latch.name, history, info, now: .now))
             if let note = info?.revisionNote { Console.say(note) }
@@ -45,7 +58,9 @@ func whyText(
     let title = printable(name)
     let slots = latch?.slots ?? 1
     let queue = latch.flatMap { latch -> String? in
-        guard history.terms.contains(where: { $0.ended == nil }) else { return nil }
+        guard history.terms.contains(where: { $0.ended == nil }) || !latch.waiting.isEmpty else {
+            return nil
+        }
         let line =
             latch.waiting.isEmpty
             ? "Nobody waits." : "Next in line: " + latch.waitingLabels.joined(separator: ", ") + "."
@@ -213,7 +228,7 @@ private func explanation(_ term: LatchTerm, after before: LatchTerm) -> String? 
     switch term.began.cause {
     case .joined:
         guard let ended = before.ended else { return nil }
-        return "the latch was free, and it was the first to join: "
+        return "the latch was free, and it was the first in line: "
             + reason(ended.cause, of: before)
     case .handedOver:
         return before.endedBy.map { "the operator \(printable($0)) handed it over" }
@@ -225,7 +240,7 @@ private func explanation(_ term: LatchTerm, after before: LatchTerm) -> String? 
 
 private func beginning(_ term: LatchTerm) -> String {
     term.began.cause == .joined
-        ? "the latch was free, and it was the first to join"
+        ? "the latch was free, and it was the first in line"
         : reason(term.began.cause, ofHolder: "the holder before")
 }
 
@@ -234,10 +249,12 @@ private func reason(_ cause: LatchTerm.Cause, of term: LatchTerm) -> String {
     let status = term.exitStatus.map { status in
         let isAsked =
             (term.drainEnd != nil || !term.drains.isEmpty) && Int32(status) == 128 + SIGTERM
-        let how = status == 0 ? "succeeded" : isAsked ? "ended at SIGTERM" : "FAILED"
+        let failure: String = term.isOutOfTime ? "was ended by --max-time" : "FAILED"
+        let how = status == 0 ? "succeeded" : isAsked ? "ended at SIGTERM" : failure
         return " (its command \(how), exit status \(status))"
     }
     let plain = reason(cause, ofHolder: term.holder, by: term.endedBy)
+    if term.isUnfinished { return plain + " (its work failed or was cut short)" }
     guard let end = term.drainEnd else { return plain + (status ?? "") }
     let name = printable(term.holder)
     let author = term.endedBy.map(printable) ?? "an operator"

@@ -1,5 +1,6 @@
 import ArgumentParser
 import Foundation
+import LatchFiles
 import LatchNode
 import Logging
 import RaftCore
@@ -123,7 +124,7 @@ struct Recover: AsyncParsableCommand {
         }
         FileHandle.standardError.write(
             Data("\(question) Type the cluster's name to go on: ".utf8))
-        guard readLine()?.trimmingCharacters(in: .whitespaces) == cluster else {
+        guard FileBytes.typedLine()?.trimmingCharacters(in: .whitespaces) == cluster else {
             Terminal.report("Nothing was done.")
             throw ExitCode.failure
         }

@@ -1,6 +1,6 @@
 import ArgumentParser
-import Files
 import Foundation
+import LatchFiles
 import LatchMachine
 import LatchNode
 import RaftCore

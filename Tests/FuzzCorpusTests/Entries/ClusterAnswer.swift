@@ -106,7 +106,7 @@ enum ClusterAnswer {
         case .openSession: .answer(.sessionOpened(Self.session), index: index)
         case .closeSession, .release: .answer(.closed, index: index)
         case .grantLease: .answer(.leaseGranted(Self.session), index: index)
-        case .brief: .answer(.applied(index: 5), index: index)
+        case .brief, .job: .answer(.applied(index: 5), index: index)
         case .acquire(let request): .answer(.placed(Self.place(of: request.key)), index: index)
         case .delete(let names, _):
             .answer(.deleted(names.map { _ in view == nil ? .missing : .spared }), index: index)
@@ -128,6 +128,7 @@ enum ClusterAnswer {
             return .latches(Array(repeating: Self.view, count: count), index: index)
         case .lease: return .lease(view == nil ? .over(at: index) : Self.lease)
         case .keyed, .watch: return .answer(.done, index: index)
+        case .jobs: return .jobs(Self.withSessions.jobs())
         case .primitives: return .primitives([Self.view.name])
         case .history: return .history(view, deletedBy: "oncall")
         case .access: return .access(LatchMachine().access, index: index)

@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 import LatchMachine
 import RaftCore
 
@@ -24,7 +24,8 @@ func fuzzSnapshot(_ input: [UInt8]) throws(FuzzFinding) {
             machine.apply(record, at: machine.lastApplied + 1, raftTerm: 1, into: &outcomes)
         }
     }
-    for command in keyStory + [.sweep, .delete([lock]), .sweep, .sweep] {
+    let resumes: [Command] = machine.jobs().map { .job($0.name, .resume) }
+    for command in keyStory + [.sweep, .delete([lock]), .sweep, .sweep] + resumes {
         let record = LogRecord(
             origin: 1, number: 1, logTimeMilliseconds: machine.logTimeMilliseconds, command: command
         )
@@ -312,6 +313,23 @@ private var revisedStory: [CommandEnvelope] {
     modeStory.map { CommandEnvelope($0.command.revised, caller: $0.caller) }
 }
 
+/// An expectation with a success, and pauses with waiters and no holder: of a stream, and of slots.
+private var jobStory: [CommandEnvelope] {
+    let (lease, session) = (number(1), number(2))
+    return plain([
+        .grantLease(timeoutMilliseconds: 90_000), .openSession(name, timeoutMilliseconds: 90_000),
+        .job(name, .expect(Expectation(successEvery: 5, maxHeld: 6, maxVacant: 7))),
+        .openStream(name, session, requestID: 1, index: 0), acquire(name, lease, 1, "alpha"),
+        .job(name, .pause(reason: "move", by: "ada", milliseconds: 0)),
+        .job(pool, .pause(reason: "", by: "", milliseconds: 1_500)),
+        .release(ParticipantKey(lease: lease, requestID: 1)),
+        .join(name, session, requestID: 2, participant: "beta"),
+        acquire(pool, lease, 2, "gamma", slots: 3), acquire(pool, lease, 3, "delta", slots: 3),
+        .expire([]), .job(pool, .resume),
+        .release(ParticipantKey(lease: lease, requestID: 2), exitStatus: 1, isAbandoned: true),
+    ])
+}
+
 private func plain(
     _ commands: [Command], except change: (inout [CommandEnvelope]) -> Void = { _ in }
 ) -> [CommandEnvelope] {
@@ -339,7 +357,7 @@ let logRecordSeeds: [[UInt8]] = {
     let stories: [[CommandEnvelope]] =
         ends.map { plain(story + [$0]) } + endsOfLeases.map { leaseStory + plain([$0]) }
         + endsOfSlots.map { slotStory + plain([$0]) } + [
-            plain(keyStory), portionStory, modeStory + plain([.expire([])]), revisedStory,
+            plain(keyStory), portionStory, modeStory + plain([.expire([])]), revisedStory, jobStory,
         ]
     return stories.map { commands in
         commands.enumerated().flatMap { number, command in
@@ -349,13 +367,13 @@ let logRecordSeeds: [[UInt8]] = {
     }
 }()
 
-/// The state after each step of seven short histories, with the layouts 6 to 10.
+/// The state after each step of eight short histories, with the layouts 6 to 10.
 let snapshotSeeds: [[UInt8]] = {
     let parts: [ArraySlice<[UInt8]>] = [
         states(of: plain(story))[...], states(of: leaseStory).dropFirst(2),
         states(of: slotStory).dropFirst(4), states(of: plain(keyStory)).suffix(5),
         states(of: portionStory).suffix(6), states(of: modeStory).dropFirst(3),
-        states(of: revisedStory).dropFirst(5),
+        states(of: revisedStory).dropFirst(5), states(of: jobStory).suffix(4),
     ]
     return Array(parts.joined())
 }()

@@ -1,4 +1,4 @@
-import CertificateAuthority
+import LatchCertificates
 import NIOCore
 import NIOEmbedded
 import Sockets

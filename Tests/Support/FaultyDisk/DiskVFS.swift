@@ -1,4 +1,4 @@
-import CSQLite
+import CLatchSQLite
 import Foundation
 import RaftStorage
 import Synchronization

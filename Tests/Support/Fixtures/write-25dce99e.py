@@ -1,6 +1,16 @@
 """Lets the programs of 25dce99e write their fixtures, into a folder that does not exist. README.md has the recipe.
 
     write-25dce99e.py PROGRAMS FOLDER
+
+The node has certificates. The sessions and leases that are left have a TTL of 24 hours. The files are:
+
+    data-7                   a snapshot of layout 7 at index 100, then every command of cluster version 2, until 169
+    data-8                   the same directory later: a snapshot of layout 8 at index 200, and entries up to 202
+    backup.latch, rules.txt  the output of `latchctl backup` and `latchctl access show` at index 202
+    snapshot-7, snapshot-8   the snapshots of the two directories
+    logs/node.gz             the node's whole log, with its digest and its snapshot after each call
+
+Recorder-25dce99e.swift adds logs/drill-*.gz. These random entries meet limits, exact deadlines and restores.
 """
 import gzip
 import shutil

@@ -1,6 +1,19 @@
 """Lets the programs of 8e0d2f68 write their fixtures, into a folder that does not exist. README.md has the recipe.
 
     write-8e0d2f68.py PROGRAMS FOLDER
+
+It plays the story of 0.2, and then its scenes of the modes twice. The names begin with `early-` in the snapshot, and
+with `late-` after it. The files are:
+
+    data-9                    a snapshot of layout 9 at index 300, and entries up to 431
+    backup.latch, snapshot-9  the backup at index 431, and the snapshot in it
+    logs/node.gz              the node's whole log, with its digest and its snapshot after each call
+
+Recorder-8e0d2f68.swift adds these:
+
+    logs/drill-*.gz           random entries with all modes and small portions
+    logs/contest-*.gz         random preemptions and their pauses, among drains, groups and intervals
+    logs/crowd.gz             a writer preempts 300 readers of one lease
 """
 import gzip
 import importlib

@@ -82,6 +82,9 @@ package enum Call: Hashable, Sendable {
     /// An operator asks the holder with `token` to release. After so many milliseconds the latch is
     /// handed over to `to`, or without it the holder is evicted.
     case drain(latch: String, token: UInt64, to: String?, milliseconds: UInt64)
+    /// An operator stops new grants. Without a time, the pause lasts until a resume.
+    case pause(latch: String, milliseconds: UInt64?)
+    case resume(latch: String)
 
     /// A call of etcd's API. Its locks and leases are apart from all others.
     case keyed(KeyCall)
@@ -236,7 +239,8 @@ extension Call {
             .evict(let latch, _, _, _), .read(let latch, _), .frame(let latch, _, _, _),
             .acquire(let latch, _, _, _, _, _, _), .handOverUnderLease(let latch, _, _, _),
             .publishUnderLease(let latch, _, _, _), .keyed(.lock(let latch, _)),
-            .keyed(.look(let latch, _)), .keyed(.unlock(let latch, _)), .drain(let latch, _, _, _):
+            .keyed(.look(let latch, _)), .keyed(.unlock(let latch, _)), .drain(let latch, _, _, _),
+            .pause(let latch, _), .resume(let latch):
             latch
         case .grantLease, .renewLease, .revokeLease, .release, .keyed: ""
         }
@@ -252,7 +256,7 @@ extension Call {
             .publishUnderLease(_, let lease, _, _):
             lease
         case .grantLease, .openSession, .keepAlive, .closeSession, .deleteLatch, .join, .leave,
-            .handOver, .publish, .evict, .read, .frame, .keyed, .drain:
+            .handOver, .publish, .evict, .read, .frame, .keyed, .drain, .pause, .resume:
             nil
         }
     }
@@ -263,7 +267,7 @@ extension Call {
         case .grantLease, .renewLease, .revokeLease, .release: true
         case .acquire, .handOverUnderLease, .publishUnderLease, .openSession, .keepAlive,
             .closeSession, .deleteLatch, .join, .leave, .handOver, .publish, .evict, .read, .frame,
-            .keyed, .drain:
+            .keyed, .drain, .pause, .resume:
             false
         }
     }
@@ -272,7 +276,7 @@ extension Call {
     package var session: UInt64? {
         switch self {
         case .openSession, .deleteLatch, .evict, .grantLease, .renewLease, .revokeLease, .acquire,
-            .release, .handOverUnderLease, .publishUnderLease, .keyed, .drain:
+            .release, .handOverUnderLease, .publishUnderLease, .keyed, .drain, .pause, .resume:
             nil
         case .keepAlive(_, let session), .closeSession(_, let session),
             .join(_, let session, _, _), .leave(_, let session, _, _),
@@ -288,7 +292,7 @@ extension Call {
         case .join(_, _, let request, _), .leave(_, _, let request, _),
             .handOver(_, _, let request, _, _), .publish(_, _, let request, _, _):
             request
-        case .evict, .handOverUnderLease, .publishUnderLease, .drain: 0
+        case .evict, .handOverUnderLease, .publishUnderLease, .drain, .pause, .resume: 0
         case .openSession, .keepAlive, .closeSession, .deleteLatch, .read, .frame, .grantLease,
             .renewLease, .revokeLease, .acquire, .release, .keyed:
             nil

@@ -138,6 +138,10 @@ private struct LineParser {
             return .drain(
                 latch: try quoted(), token: try value("token="), to: try optionalText("to="),
                 milliseconds: try milliseconds("time="))
+        case "pause":
+            return .pause(
+                latch: try quoted(), milliseconds: skip("time=") ? try milliseconds("") : nil)
+        case "resume": return .resume(latch: try quoted())
         case "release":
             return .release(lease: try value("lease="), requestID: try value("request="))
         case "etcd-grant": return .keyed(.grant(ttlMilliseconds: try milliseconds("ttl=")))

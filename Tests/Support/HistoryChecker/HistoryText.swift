@@ -72,14 +72,13 @@ package enum HistoryText {
             words.append("participant=\(quote(participant))")
             if !value.isEmpty { words.append("value=\(quote(value))") }
             if let wait { words.append("wait=\(length(wait))") }
-            if sharing.slots != 1 { words.append("slots=\(sharing.slots)") }
-            if sharing.intervalMilliseconds > 0 {
-                words.append("interval=\(length(sharing.intervalMilliseconds))")
-            }
-            return words + Self.words(ofModes: sharing)
+            return words + Self.words(of: sharing)
         case .drain(_, let token, let target, let time):
             return ["drain", latch, "token=\(token)"] + (target.map { ["to=\(quote($0))"] } ?? [])
                 + ["time=\(length(time))"]
+        case .pause(_, let time):
+            return ["pause", latch] + (time.map { ["time=\(length($0))"] } ?? [])
+        case .resume: return ["resume", latch]
         case .release(let lease, let request):
             return ["release", "lease=\(lease)", "request=\(request)"]
         case .handOverUnderLease(_, let lease, let token, let target):
@@ -95,8 +94,12 @@ package enum HistoryText {
         }
     }
 
-    private static func words(ofModes sharing: Sharing) -> [String] {
-        var words = sharing.isReader ? ["reader"] : []
+    private static func words(of sharing: Sharing) -> [String] {
+        var words = sharing.slots == 1 ? [] : ["slots=\(sharing.slots)"]
+        if sharing.intervalMilliseconds > 0 {
+            words.append("interval=\(length(sharing.intervalMilliseconds))")
+        }
+        if sharing.isReader { words.append("reader") }
         if sharing.priority != 0 { words.append("priority=\(sharing.priority)") }
         if let time = sharing.preemptMilliseconds { words.append("preempt=\(length(time))") }
         if sharing.hearsDrain { words.append("hears") }

@@ -73,7 +73,7 @@ struct Leases: Sendable {
     /// For each latch, the drains that may have taken effect, and the acquisitions that preempt.
     private(set) var drains: [String: [Int]] = [:]
     private(set) var preemptors: [String: [Key]] = [:]
-    /// The latches with a drain, or with an Acquire for several slots, an interval or a mode.
+    /// The latches with a drain, a pause, or an Acquire for several slots, an interval or a mode.
     private(set) var shared: Set<String> = []
     private var names: [Name: [Key]] = [:]
     private var joined: Set<Name> = []
@@ -81,6 +81,7 @@ struct Leases: Sendable {
     init(_ history: [ClientOperation], tolerance: UInt64) {
         (self.history, self.tolerance) = (history, tolerance)
         for case .drain(let latch, _, _, _) in history.lazy.map(\.call) { shared.insert(latch) }
+        for case .pause(let latch, _) in history.lazy.map(\.call) { shared.insert(latch) }
         guard history.contains(where: { $0.call.lease != nil }) else { return }
         for position in history.indices {
             noteLife(at: position)
@@ -188,7 +189,7 @@ struct Leases: Sendable {
         case .drain(let latch, _, _, _):
             drains[latch, default: []].append(position)
         case .openSession, .keepAlive, .closeSession, .leave, .publish, .read, .frame, .grantLease,
-            .renewLease, .revokeLease, .release, .publishUnderLease, .keyed:
+            .renewLease, .revokeLease, .release, .publishUnderLease, .keyed, .pause, .resume:
             break
         }
     }
@@ -236,7 +237,7 @@ extension ClientOperation {
     }
 
     /// Whether the answer, if there is one, leaves it possible that the call took effect.
-    fileprivate var mayHaveEffect: Bool {
+    var mayHaveEffect: Bool {
         switch outcome {
         case .refused(let reason): reason == "already-acknowledged"
         case .denied: false

@@ -104,7 +104,7 @@ private struct PartitionBuilder {
         case .publishUnderLease(_, let id, let token, let value):
             let move = Move.publish(session: lease(id), token: token, value: number(of: value))
             command(move, operation, position)
-        case .grantLease, .renewLease, .revokeLease, .release, .keyed, .drain:
+        case .grantLease, .renewLease, .revokeLease, .release, .keyed, .drain, .pause, .resume:
             break
         }
     }

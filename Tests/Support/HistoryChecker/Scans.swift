@@ -51,7 +51,7 @@ extension HistoryChecker {
                     (.acquire, .acquired), (.release, .done), (.handOverUnderLease, .state),
                     (.handOverUnderLease, .done), (.handOverUnderLease, .denied),
                     (.publishUnderLease, .state), (.publishUnderLease, .done),
-                    (.publishUnderLease, .denied(.tokenMoved)):
+                    (.publishUnderLease, .denied(.tokenMoved)), (.pause, .done), (.resume, .done):
                     true
                 case (_, .unknownSession): (operation.call.session ?? operation.call.lease) != nil
                 default: false  // default: open set (pairs)
@@ -286,7 +286,7 @@ extension HistoryChecker {
         func isCommand(_ position: Int) -> Bool {
             switch history[position].call {
             case .openSession, .join, .leave, .handOver, .publish, .evict, .grantLease,
-                .handOverUnderLease, .publishUnderLease, .drain:
+                .handOverUnderLease, .publishUnderLease, .drain, .pause, .resume:
                 true
             case .keepAlive, .closeSession, .deleteLatch, .read, .frame, .renewLease, .revokeLease,
                 .acquire, .release, .keyed:

@@ -1,4 +1,4 @@
-/// The scans for latches with several slots, a minimum interval or a mode: never more than N
+/// The scans for latches with several slots, an interval, a mode or a pause: never more than N
 /// holders, and never two terms within the interval. The replay and the search leave them out.
 ///
 /// A token is the number of its entry, so the tokens give the order of the grants.
@@ -34,7 +34,7 @@ struct SlotScans {
             if let report = intervalsPass(grants, in: latch) { return report }
             if let report = skipsHaveAnInterval(all) ?? scanModes(all, grants) { return report }
         }
-        return nil
+        return PauseScans(facts).run()
     }
 
     func fail(_ claim: String, _ grants: Grant...) -> Report {

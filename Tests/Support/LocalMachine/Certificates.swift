@@ -1,5 +1,5 @@
-package import CertificateAuthority
 import Foundation
+package import LatchCertificates
 package import Sockets
 
 /// Makes the certificate of a node or a client, and reads it as programs do.

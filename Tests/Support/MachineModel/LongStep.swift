@@ -61,7 +61,7 @@ package struct LongStep: Sendable, CustomStringConvertible {
     ]
 
     /// The steps that the leader or the limits keep short at every level.
-    package static let limited: [LongStep] = ofLimits + ofModes
+    package static let limited: [LongStep] = ofLimits + ofModes + ofPauses
 
     private static let ofLimits: [LongStep] = [
         LongStep("elect a leader of 1,000,000 sessions, and expire them") { meter in
@@ -156,6 +156,21 @@ package struct LongStep: Sendable, CustomStringConvertible {
         },
     ]
 
+    private static let ofPauses: [LongStep] = [
+        LongStep("end 10,000 pauses, each before a waiter") { meter in
+            let latches = 0..<meter.limits.jobs
+            meter.order(.pause(reason: "", by: "", milliseconds: 100), for: latches)
+            meter.lease(latches.count, in: latches)
+            meter.lead(after: 200)
+        },
+        LongStep("end 100 pauses, each before 1,000 readers") { meter in
+            let latches = 0..<meter.scale.deleted
+            meter.order(.pause(reason: "", by: "", milliseconds: 100), for: latches)
+            meter.lease(meter.scale.slots * latches.count, in: latches, mode: reader)
+            meter.lead(after: 200)
+        },
+    ]
+
     /// The steps whose work `StepTests` cannot bound: one revision of keys, the work for streams,
     /// the reads, and the portions of a node, which have the same size at every scale.
     package static let whole: [LongStep] = [
@@ -204,6 +219,12 @@ package struct LongStep: Sendable, CustomStringConvertible {
             let count = meter.limits.acquisitionsPerLease
             meter.lease(count, in: 0..<count)
             meter.measure { $0.machine.primitives(namespace: nil, limit: 50_000) }
+        },
+        LongStep("list and judge 10,000 jobs") { meter in
+            let latches = 0..<meter.limits.jobs
+            meter.order(.expect(Expectation(successEvery: 1, maxHeld: 1)), for: latches)
+            meter.lease(latches.count, in: latches)
+            meter.measure { $0.machine.jobs().map { $0.violations(atWallTime: 0) } }
         },
         LongStep("search 1,000,000 namespaces for a prefix") { meter in
             for number in 0..<meter.limits.sessions {

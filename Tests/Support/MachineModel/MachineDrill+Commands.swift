@@ -77,6 +77,8 @@ extension MachineDrill {
         if model.nextExpiry <= time, generator.happens(permille: 400) {
             return sealed(expiry(at: time))
         }
+        if usesJobs, generator.happens(permille: 120) { return sealed(jobCommand()) }
+        if let command = commandInPause() { return remember(command) }
         if !themes.isEmpty, entriesAtLevelOne <= 0, generator.happens(permille: 600),
             let command = commandInMode()
         {
@@ -104,6 +106,10 @@ extension MachineDrill {
 
     private mutating func sealed(_ command: Command) -> CommandEnvelope {
         defer { drawn = (nil, 0) }
+        var command = command
+        if usesJobs, case .release(let key, let status, _) = command, generator.below(4) == 0 {
+            command = .release(key, exitStatus: status, isAbandoned: true)
+        }
         return CommandEnvelope(command, caller: drawn.caller, slot: drawn.slot)
     }
 
@@ -288,7 +294,7 @@ extension Command {
         switch self {
         case .leaderElected, .restore, .closeGap, .expire, .withdraw, .sweep: false
         case .openSession, .renew, .closeSession, .delete, .sequenced, .handOverByOperator, .evict,
-            .changeRules, .brief, .grantLease, .acquire, .release, .keyed, .drain:
+            .changeRules, .brief, .grantLease, .acquire, .release, .keyed, .drain, .job:
             true
         }
     }

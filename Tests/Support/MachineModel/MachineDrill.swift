@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 package import LatchMachine
 import LatchNode
 package import RaftCore
@@ -30,6 +30,8 @@ package struct MachineDrill {
     private(set) var themes: [Theme] = []
     /// The index from which the modes use the commands of level 4.
     private(set) var revisedFrom = UInt64.max
+    /// The index from which an operator sets expectations and pauses.
+    private(set) var jobsFrom = UInt64.max
     /// The wall clock in milliseconds since 1970, some time after 1 January 2026.
     private var wallTime = MachineDrill.epoch
     /// A machine with the same digest, and another state.
@@ -47,13 +49,16 @@ package struct MachineDrill {
         (self.machine, self.model) = (machine, model)
         usesKeys = !model.etcd.leases.isEmpty
         usesPortions = model.layout >= 9
+        if !model.jobs.isEmpty { jobsFrom = 0 }
         wallTime += generator.draw(upTo: 3_000 * Self.day)
     }
 
-    /// Begins with an empty machine. Each limit is small in some seeds.
+    /// Begins with an empty machine. Each limit is small in some seeds, and one in four has jobs.
     ///
     /// - Parameter themes: The modes to use. Nil: the seed draws them.
-    package init(seed: UInt64, themes: [Theme]? = nil, revisedFrom: UInt64? = nil) {
+    package init(
+        seed: UInt64, themes: [Theme]? = nil, revisedFrom: UInt64? = nil, hasJobs: Bool? = nil
+    ) {
         var generator = SeededGenerator(seed: seed)
         var limits = Limits()
         let small: [(WritableKeyPath<Limits, Int>, ClosedRange<UInt64>)] = [
@@ -78,19 +83,22 @@ package struct MachineDrill {
         var other = SeededGenerator(seed: seed &* 31)
         limits.workPerEntry = other.pick([1, 1, 2, 3, limits.workPerEntry])
         limits.participantsPerWork = other.pick([1, 2, limits.participantsPerWork])
+        if seed.isMultiple(of: 5) { limits.jobs = 1 }
         self.init(LatchMachine(limits: limits), MachineModel(limits: limits), seed: ~seed)
         entriesAtLevelOne = generator.pick([0, 0, 40, 1_000])
         isSharing = generator.happens(permille: 600)
         self.usesKeys = usesKeys
         usesPortions = other.happens(permille: 500)
         queuesKeys = usesKeys && own.happens(permille: 500)
-        if usesKeys { entriesAtLevelOne = min(entriesAtLevelOne, 40) }
+        if hasJobs ?? (themes == nil && seed % 4 == 1) { jobsFrom = seed % 3 * 30 }
+        if usesKeys || jobsFrom < .max { entriesAtLevelOne = min(entriesAtLevelOne, 40) }
         var modes = SeededGenerator(seed: seed &* 37 &+ 1)
         let isDrawn = !usesKeys && modes.happens(permille: 450)
         self.themes =
             themes ?? Theme.allCases.filter { _ in isDrawn && modes.happens(permille: 650) }
         guard !self.themes.isEmpty else { return }
         self.revisedFrom = revisedFrom ?? modes.pick([0, 0, 100, 200, 1_000, .max])
+        jobsFrom = max(jobsFrom, self.revisedFrom)
         // A node uses portions at the level of the modes.
         (entriesAtLevelOne, usesPortions) = (min(entriesAtLevelOne, 40), true)
     }
@@ -138,7 +146,7 @@ package struct MachineDrill {
         var outcomes: [Outcome] = []
         machine.apply(record, at: index, raftTerm: term, into: &outcomes)
         model.apply(record, at: index, in: term)
-        if !themes.isEmpty { try promises.note(outcomes, machine) }
+        if !themes.isEmpty || usesJobs { try promises.note(outcomes, machine) }
         try model.compare(outcomes, of: record.command, by: machine)
         if var other = unbroken.take() {
             var theirs: [Outcome] = []
@@ -362,7 +370,7 @@ extension Answer {
         case .streamOpened(let key, let replay):
             return .streamOpened(key, replay: replay.map(\.numbers))
         case .placed(var place):
-            place.holder = ""
+            (place.holder, place.pause) = ("", nil)
             if case .skipped = place.standing { place.standing = .skipped(sinceMilliseconds: 0) }
             return .placed(place)
         case .keyed(_, let revision): return .keyed(.done, revision: revision)

@@ -48,6 +48,19 @@ extension MachineModel {
             }
         }
         for case .changed(let name) in outcomes { try compare(machine.view(name), of: name) }
+        if layout >= 10 { try compare(jobsOf: machine) }
+    }
+
+    /// I58: a reader's clock may be behind the leader's, equal to it, or a day ahead.
+    private func compare(jobsOf machine: LatchMachine) throws(Violation) {
+        let (all, wall) = (machine.jobs(), [0, wallTime, wallTime + 86_400_000][Int(index % 3)])
+        try expect(all.map(\.name), jobs.keys.sorted(), "the jobs")
+        for one in all {
+            try expect(one.job, jobs[one.name], "the job \(one.name)")
+            try expect(
+                one.violations(atWallTime: wall).map(\.kind), violations(of: one.name, at: wall),
+                "the violations of \(one.name)")
+        }
     }
 
     /// Whether the machine may give the outcome any number of times.
@@ -87,6 +100,7 @@ extension MachineModel {
         try expect(view?.state, latches[name]?.shownState, "\(name)")
         guard let view, let latch = latches[name] else { return }
         try expect(view.participantSessions, latch.queue.map(\.id), "the ids in \(name)")
+        try expect(view.pause, jobs[name]?.pause, "the operator's pause of \(name)")
         if layout >= 9 { try compare(modesOf: view, latch) }
         let ledgers = view.ledgers
         try expect(
@@ -124,6 +138,7 @@ extension MachineModel {
             try compare(machine.view(name), of: name)
             try compare(queueOf: latch, name, with: machine)
         }
+        try compare(jobsOf: machine)
         try expect(machine.keyCount, etcd.keys.count, "the number of keys")
         if !etcd.keys.isEmpty {
             let all = KeyQuery.read(Transaction(then: [.range(RangeQuery(.everything))]))

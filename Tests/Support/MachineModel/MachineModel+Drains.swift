@@ -93,6 +93,7 @@ extension MachineModel {
             if let rejection = objection(toHanding: holder, in: latch, to: target) {
                 return .refused(rejection)
             }
+            guard latch.pause == nil else { return .refused(.paused) }
             successor = self.successor(named: target, in: latch)
             guard successor.map({ mayHold($0, in: latch) }) == true else {
                 return .refused(.noSuchParticipant)
@@ -118,7 +119,9 @@ extension MachineModel {
     mutating func callOffHandOvers(in name: PrimitiveName) {
         guard isRevised, let latch = latches[name] else { return }
         for (slot, held) in latch.slots.enumerated() {
-            guard let heir = held.order?.heir, !latch.waiters.contains(where: heir.isSame) else {
+            guard let heir = held.order?.heir,
+                latch.pause != nil || !latch.waiters.contains(where: heir.isSame)
+            else {
                 continue
             }
             marks.append(.drainLapsed)
@@ -178,7 +181,7 @@ extension MachineModel {
     /// - Parameter culprit: The priority of a preemptor that has just left the queue.
     mutating func preempt(in name: PrimitiveName, blaming culprit: Int32?) {
         guard let latch = latches[name] else { return }
-        let rivals = rivals(in: latch)
+        let rivals = latch.pause == nil ? rivals(in: latch) : [:]
         if latch.slots.allSatisfy({ $0.holder?.mode.mayBeAsked != true }),
             latch.waiters.contains(where: \.mode.preempts)
         {

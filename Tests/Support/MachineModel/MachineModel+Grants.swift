@@ -74,6 +74,7 @@ extension MachineModel {
         }
         (latch.slots[number], turnover.cause) = (slot, cause)
         latches[name] = latch
+        judgeTerm(of: former, in: number, of: name)
         endedGrants.append((former.key, slot.token, byOperator))
         if number > 0 { outcomes.append(.slotChanged(name, number)) }
         if byOperator { noteLoss(of: former.key, token: slot.token, loss ?? cause) }
@@ -113,6 +114,7 @@ extension MachineModel {
                 grant(slot, of: name, to: newcomer, .joined)
             } else {
                 if newcomer.mode.isShared, latch.isRead { marks.append(.readerBehindWriter) }
+                if latch.pause != nil, newcomer.group != nil { marks.append(.groupInPause) }
                 enqueue(newcomer, in: name)
             }
         }

@@ -6,6 +6,7 @@ extension MachineModel {
         let latches: [PrimitiveName]
         /// Whether it has held all its latches.
         var isComplete = false
+        var completion: Stamp?
         /// The grants of its members. At level 3 those after its end count too.
         var grants = 0
         /// Why it has ended.
@@ -74,6 +75,7 @@ extension MachineModel {
         }
         guard held.count == group.latches.count else { return }
         groups[first]?.isComplete = true
+        if isRevised { groups[first]?.completion = Stamp(log: logTime, wall: 0) }
         for name in group.latches where isRevised { latches[name]?.newestBeginning = logTime }
         guard stay(first)?.since != index else { return marks.append(.groupHeldAtOnce) }
         marks.append(.groupHeldAfterWait)
@@ -94,7 +96,7 @@ extension MachineModel {
         }
         for (number, name) in names.enumerated() {
             guard !isForKeys(name) else { return .refused(.onlyForKeys) }
-            guard let latch = latches[name] else { continue }
+            let latch = latches[name] ?? Latch(slots: [Slot(term: 0)], pause: jobs[name]?.pause)
             if let mismatch = latch.mismatch(with: 1) { return .refused(mismatch) }
             if request.waitMilliseconds == 0, latch.slot(forNew: request.mode, among: 1) == nil {
                 marks.append(.groupWasBusy)
@@ -160,8 +162,12 @@ extension MachineModel {
         groups.first { $0.keys($1.latches.count).contains(key) }?.key
     }
 
-    mutating func release(group first: ParticipantKey, exitStatus: UInt8?) {
+    mutating func release(group first: ParticipantKey, exitStatus: UInt8?, isAbandoned: Bool) {
         guard let member = members(of: first).first else { return }
+        let wasLost = isRevised && groups[first]?.end != nil && groups[first]?.isReleased == false
+        for key in members(of: first) where isAbandoned || wasLost {
+            sessions[key.owner]?.stays[key.requestID]?.isAbandoned = true
+        }
         endGroup(of: member, .out(.closed))
         groups[first]?.isReleased = true
         groups[first]?.exitStatus = exitStatus

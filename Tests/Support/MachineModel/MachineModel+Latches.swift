@@ -6,9 +6,9 @@ extension MachineModel {
     mutating func add(_ new: Participant, to name: PrimitiveName, slots: Int) -> Rejection? {
         if let slot = latches[name]?.slot(forNew: new.mode, among: slots) {
             guard latches[name]?.slots[slot].token != number else { return .limit("grants") }
-            if latches[name]?.slotCount != slots { marks.append(.changedSlotCount) }
-            latches[name]?.slotCount = slots
         }
+        if latches[name]?.slotCount != slots { marks.append(.changedSlotCount) }
+        latches[name]?.slotCount = slots
         settle(name, newcomer: new)
         announce(name)
         return nil
@@ -114,6 +114,10 @@ extension MachineModel {
         guard byOperator || former.group == nil else { return .wrongMode("") }
         if let rejection = objection(toHanding: former, in: latch, to: target) {
             return byOperator || former.key.isOfLease ? rejection : .noSuchParticipant
+        }
+        if latch.pause != nil {
+            marks.append(.handOverInPause)
+            return .paused
         }
         guard latch.slots[slot].token != number else { return .limit("grants") }
         guard let next = successor(named: target, in: latch), mayHold(next, in: latch) else {
@@ -238,7 +242,7 @@ extension MachineModel {
                 grant(0, of: name, to: holder, first.createRevision == index ? .joined : cause)
             }
             latches[name]?.slots[0].holder?.value = first.value.ascii
-        } else {
+        } else if jobs[name] == nil {
             latches[name]?.unusedSince = logTime
         }
         latches[name]?.waiters = all
@@ -257,13 +261,16 @@ extension MachineModel {
         return handOver(name, to: target, byOperator: true).map { .refused($0) } ?? fullAnswer(name)
     }
 
-    /// A holder of that name must have the token. For a waiter, any holder must have it.
+    /// A holder of that name must have the token. For a waiter, any holder must have it, or
+    /// it is the last one of a latch without a holder.
     mutating func evict(
         _ participant: String, _ id: SessionID, from name: PrimitiveName, token: UInt64
     ) -> Answer {
         guard let latch = latches[name] else { return .refused(.noSuchPrimitive) }
         func fits(_ slot: Int) -> Bool { token == 0 || latch.slots[slot].token == token }
-        guard token == 0 || latch.heldSlots.contains(where: fits) else {
+        let isVacant = latch.holder == nil && !latch.isEmpty
+        let isLast = isVacant && token == max(1, latch.slots[0].token)
+        guard token == 0 || isLast || latch.heldSlots.contains(where: fits) else {
             return .refused(.tokenMoved)
         }
         let queue = latch.queue
@@ -297,6 +304,8 @@ extension MachineModel {
             depart(key, .out(.deleted))
         }
         for (id, session) in sessions where session.latch == name { _ = remove(session: id) }
+        if latch.holder != nil { jobs[name]?.idleSince = Stamp(log: logTime, wall: wallTime) }
+        if jobs[name] != nil { marks.append(.jobOutlastedLatch) }
         latches[name] = nil
         outcomes.append(.changed(name))
         if !caller.isEmpty { deleters[name] = caller }
@@ -313,7 +322,7 @@ extension MachineModel {
         latches[name]?.unusedSince = nil
         guard latches[name] == nil else { return true }
         guard makeRoom() else { return false }
-        latches[name] = Latch(slots: [Slot(term: highestForgottenTerm)])
+        latches[name] = Latch(slots: [Slot(term: highestForgottenTerm)], pause: jobs[name]?.pause)
         outcomes.append(.changed(name))
         return true
     }

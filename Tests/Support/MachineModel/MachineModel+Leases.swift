@@ -49,7 +49,12 @@ extension MachineModel {
             return .refused(mismatch)
         }
         let slot = latch.slot(forNew: request.mode, among: request.slots)
-        if slot == latch.slots.count, !request.mode.isShared {
+        // The end of a pause cannot refuse a waiter, so each one brings its slot.
+        let bringsSlot =
+            latch.pause != nil && request.waitMilliseconds > 0 && latch.slots.count < request.slots
+            && latch.slots.count <= latch.queue.count
+            && latch.queue.count < limits.contendersPerLatch
+        if slot == latch.slots.count || bringsSlot, !request.mode.isShared {
             guard makeRoom() else { return .refused(.limit("latches")) }
             latches[name]?.slots.append(Slot(term: highestForgottenTerm))
         }
@@ -97,6 +102,7 @@ extension MachineModel {
         let since = latch.tooSoon(for: interval, at: logTime)
         if since != nil || isFull && wait == 0 {
             marks.append(since == nil ? .failedTry : .skippedAtOnce)
+            if latch.holder == nil, since == nil { marks.append(.triedInPause) }
             settle(name)
             var place = latch.place(at: nil)
             place.standing = since.map { .skipped(sinceMilliseconds: $0) } ?? .busy
@@ -137,7 +143,7 @@ extension MachineModel {
         return .placed(latch.place(at: position))
     }
 
-    mutating func release(_ key: ParticipantKey, exitStatus: UInt8?) -> Answer {
+    mutating func release(_ key: ParticipantKey, exitStatus: UInt8?, isAbandoned: Bool) -> Answer {
         guard key.requestID > 0 else { return .refused(.invalid) }
         guard session(key.owner)?.isLease == true || remains[key.owner] != nil else {
             return .closed
@@ -146,8 +152,9 @@ extension MachineModel {
             marks.append(.releasedBeforeAcquire)
         }
         if let first = group(around: key), remains[key.owner] == nil {
-            release(group: first, exitStatus: exitStatus)
+            release(group: first, exitStatus: exitStatus, isAbandoned: isAbandoned)
         } else if let (name, _, position) = find(key) {
+            sessions[key.owner]?.stays[key.requestID]?.isAbandoned = isAbandoned
             remove(at: position, from: name, .closed, exitStatus: exitStatus)
         }
         return .closed

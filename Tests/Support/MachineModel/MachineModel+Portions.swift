@@ -31,18 +31,22 @@ extension MachineModel {
     /// Whether the caller of a command, without its wrappers, must not have its answer yet.
     package func isUnfinished(_ command: Command) -> Bool {
         if case .closeSession(.lease, let id) = command { return remains[id] != nil }
-        if case .release(let key, _) = command {
+        if case .release(let key, _, _) = command {
             return group(around: key).flatMap { groups[$0]?.isReleased } == true
         }
         guard case .delete(let names, _) = command else { return false }
         return names.contains { doomed[$0] != nil }
     }
 
+    func streamCount(of name: PrimitiveName) -> Int {
+        sessions.values.reduce(0) { $0 + ($1.latch == name ? $1.streams.count : 0) }
+    }
+
     /// Streams always count. The queue counts if they get it, or if a holder leaves. So do the
     /// readers that a writer may keep waiting, and those whom preemptors may have to ask anew.
     func crowd(around key: ParticipantKey, in name: PrimitiveName) -> Int {
         guard let latch = latches[name] else { return 0 }
-        let streams = sessions.values.reduce(0) { $0 + ($1.latch == name ? $1.streams.count : 0) }
+        let streams = streamCount(of: name)
         let counts = streams > 0 || latch.slots.contains { $0.holder?.key == key }
         let isReader = latch.queue.contains { $0.key == key && $0.mode.isShared }
         let woken = isReader ? 0 : min(1_000, latch.waiters.count(where: \.mode.isShared))

@@ -23,6 +23,8 @@ extension MachineModel {
         var term: UInt64
         var token: UInt64 = 0
         var ledger: [Record] = []
+        /// The tokens of the terms that were a success.
+        var successes: [UInt64] = []
         var hasDroppedRecords = false
         /// The log time from which the next gap counts.
         var idleSince: UInt64 = 0
@@ -55,11 +57,13 @@ extension MachineModel {
         /// The latest `believedUntil` of a writer that a reader has followed.
         var writerBelievesUntil: UInt64 = 0
         var failures: Failures?
+        var pause: Pause?
 
         /// The holders by slot, then the waiters. A position is an index of this list.
         var queue: [Participant] { slots.compactMap(\.holder) + waiters }
         var heldSlots: [Int] { slots.indices.filter { slots[$0].holder != nil } }
-        var isEmpty: Bool { slots.allSatisfy { $0.holder == nil } }
+        var holder: Participant? { slots.first { $0.holder != nil }?.holder }
+        var isEmpty: Bool { waiters.isEmpty && holder == nil }
 
         var isRead: Bool { slots.contains { $0.holder?.mode.isShared == true } }
 
@@ -71,7 +75,8 @@ extension MachineModel {
         private func state(with slot: Slot) -> LatchState {
             let names = queue.map(\.name)
             return LatchState(
-                term: slot.term, holder: names.first, participants: names, fencingToken: slot.token,
+                term: slot.term, holder: holder?.name, participants: names,
+                fencingToken: slot.token,
                 value: slot.holder?.value ?? "")
         }
 
@@ -88,7 +93,7 @@ extension MachineModel {
 
         /// The lowest slot that the holders leave to this mode, if the latch has `count` slots.
         func seat(for mode: Mode, among count: Int) -> Int? {
-            guard isEmpty || isRead == mode.isShared else { return nil }
+            guard pause == nil, holder == nil || isRead == mode.isShared else { return nil }
             let all = 0..<(mode.isShared ? 1_000 : count)
             return all.first { $0 >= slots.count || slots[$0].holder == nil }
         }
@@ -103,7 +108,8 @@ extension MachineModel {
         package func place(at position: Int?) -> Place {
             let queue = queue
             var place = Place(.out(nil))
-            (place.holder, place.participants) = (queue.first?.name ?? "", queue.count)
+            (place.holder, place.participants) = (holder?.name ?? "", queue.count)
+            if position.flatMap(slot(at:)) == nil { place.pause = pause }
             guard let position else { return place }
             place.session = queue[position].id
             if let slot = slot(at: position) {
@@ -166,6 +172,7 @@ extension Command {
         switch self {
         case .acquire(let request) where request.isRevised: 4
         case .drain(let order) where order.isRevised: 4
+        case .job, .release(_, _, isAbandoned: true): 4
         case .keyed(.grant(_, _, isLong: true)), .leaderElected(_, idPrefix: 1...): 3
         case .acquire(let request): request.mode == Mode() && request.also.isEmpty ? 2 : 3
         case .brief, .grantLease, .release, .withdraw, .keyed: 2
@@ -183,7 +190,7 @@ extension Command {
         {
             return 8
         }
-        if case .release(_, .some) = self { return 8 }
+        if case .release(_, .some, _) = self { return 8 }
         if case .sweep = self { return 9 }
         if case .keyed = self { return 8 }
         return 5 + documentedLevel

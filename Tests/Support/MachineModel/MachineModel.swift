@@ -37,6 +37,8 @@ package struct MachineModel: Sendable {
         /// The log time after which its wait or its withdrawn grant ends.
         var limit: UInt64?
         package var isWithdrawn = false
+        /// Whether its release is no success.
+        var isAbandoned = false
         /// The cause with which its term will end, if it is withdrawn for good.
         var finalCause: Cause?
         /// The first key of its group.
@@ -46,6 +48,7 @@ package struct MachineModel: Sendable {
     let limits: Limits
     package var sessions: [SessionID: Session] = [:]
     package var latches: [PrimitiveName: Latch] = [:]
+    package var jobs: [PrimitiveName: Job] = [:]
     package var rules = RuleModel()
     package var etcd = KeyState()
     /// The layout that a snapshot of this state needs.
@@ -111,7 +114,8 @@ package struct MachineModel: Sendable {
         groups = groups.filter { !members(of: $0.key).isEmpty }
         outcomes.append(.answer(answer))
         for (name, latch) in latches {
-            let isUsed = !latch.isEmpty || sessions.values.contains { $0.latch == name }
+            let isUsed =
+                !latch.isEmpty || jobs[name] != nil || sessions.values.contains { $0.latch == name }
             let since = isUsed ? nil : latch.unusedSince ?? max(logTime, latch.intervalEnd)
             if since != latch.unusedSince { latches[name]?.unusedSince = since }
         }
@@ -158,6 +162,7 @@ package struct MachineModel: Sendable {
             end(listed.filter(dueSessions(at: logTime).contains).map(\.session), .expired)
             endOverdueStays()
             endOverdueDrains()
+            endOverduePauses()
             forgetUnused()
         case .handOverByOperator(let name, let token, let target):
             return handOverByOperator(name, token: token, to: target)
@@ -168,7 +173,9 @@ package struct MachineModel: Sendable {
         case .keyed(let command): return .keyed(perform(keys: command), revision: index)
         case .acquire(let request): return acquire(request)
         case .drain(let order): return drain(order)
-        case .release(let key, let exitStatus): return release(key, exitStatus: exitStatus)
+        case .job(let name, let change): return order(change, for: name)
+        case .release(let key, let exitStatus, let isAbandoned):
+            return release(key, exitStatus: exitStatus, isAbandoned: isAbandoned)
         case .withdraw(let lease, let requestIDs):
             for id in requestIDs { withdraw(ParticipantKey(lease: lease, requestID: id)) }
         }
@@ -202,13 +209,14 @@ package struct MachineModel: Sendable {
         for (_, stays) in allStays {
             for stay in stays.values { next = min(next, stay.limit ?? .max) }
         }
+        next = min(next, pauseEnds.first?.time ?? .max)
         return latches.values.reduce(next) { min($0, $1.nextDeadline) }
     }
 
-    /// Whether a leader must write log time: a session lives, an ended lease still has latches, or
-    /// a minimum interval runs.
+    /// Whether a leader must write log time: a session lives, an ended lease still has latches, a
+    /// job exists, or a minimum interval runs.
     package var needsLogTime: Bool {
-        !sessions.isEmpty || !remains.isEmpty
+        !sessions.isEmpty || !remains.isEmpty || !jobs.isEmpty
             || latches.values.contains { $0.intervalEnd > logTime }
     }
 
@@ -356,8 +364,7 @@ package struct MachineModel: Sendable {
         _ key: StreamKey, on name: PrimitiveName, seen: UInt64
     ) -> Answer {
         var frames = [Frame(responseID: 1, index: index, content: .open)]
-        if let latch = latches[name], latch.changedAt > seen || latch.queue.first?.id == key.session
-        {
+        if let latch = latches[name], latch.changedAt > seen || latch.holder?.id == key.session {
             frames.append(Frame(responseID: 2, index: index, content: .changed(latch.state)))
         }
         sessions[key.session]?.streams[key.stream] = Stream(frames: frames)

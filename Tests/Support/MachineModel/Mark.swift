@@ -97,6 +97,12 @@ package enum Mark: Int, CaseIterable, Sendable {
     case groupNeverWorked, onlyAsked, movedDeadline, askedByBoth
     case pausedPriorities, passedFailingWaiter, pauseEnded
     case heardDrain, lostGroup
+    // Jobs
+    case jobSucceeded, jobFailed, jobCutShort, jobOfKeys, successFromHistory, jobOutlastedLatch
+    case jobLimit, triedInPause, vacatedInPause, groupInPause, handOverInPause, replacedPause
+    case pauseCalledOffDrain, pauseRanOut, grantedAfterPause, readersAfterPause, slotsAfterPause
+    case preemptedAfterPause
+    case jobBeforeUpgrade, readOfJobs, toldPause, toldGrantAfterPause
     // Keys
     case heldKeyLock, expiredKey, revokedKey, evictedKey, foreignKey, shortenedPromise
     case keyEvent, keyEventInSnapshot, keyStateForEvents, compactedWatch, dismissedWatch
@@ -119,6 +125,10 @@ package enum Mark: Int, CaseIterable, Sendable {
 
     /// The marks of readers, groups, drains and priorities.
     package static let ofModes = Array(allCases[readTogether.rawValue...pauseEnded.rawValue])
+
+    /// The marks of expectations and pauses that need no cluster.
+    package static let ofJobs = Array(
+        allCases[jobSucceeded.rawValue...preemptedAfterPause.rawValue])
 
     package var position: Int { rawValue }
 }

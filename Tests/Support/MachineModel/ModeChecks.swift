@@ -1,6 +1,6 @@
 package import LatchMachine
 
-/// The promises of the modes, checked on the machine's own views and without the model (I54, I56).
+/// The promises of modes and pauses, checked on the machine's own views alone (I54, I56, I57).
 package struct ModeChecks: Sendable {
     private struct Member: Equatable {
         let id: SessionID
@@ -57,10 +57,14 @@ package struct ModeChecks: Sendable {
         try require(
             readers == line.holders.count || readers == 0 && line.holders.count <= view.slotCount,
             "I54 readers and writers", "a writer is not alone: " + state)
+        try require(
+            view.pause == nil || view.ledgers.allSatisfy { $0.last?.began.index != view.index },
+            "I57 pauses", "a term begins in a pause: " + state)
         guard let first = line.waiters.first else { return }
         let isFull = readers > 0 ? !first.mode.isShared : line.holders.count == view.slotCount
         try require(
-            isFull || readers == 1_000, "I54 readers and writers", "the queue sleeps: " + state)
+            isFull || readers == 1_000 || view.pause != nil, "I54 readers and writers",
+            "the queue sleeps: " + state)
         // A group waits only for older groups, so groups cannot wait in a circle.
         let newest = line.holders.filter(\.isInGroup).map(\.id).max() ?? 0
         let order = [newest] + line.waiters.filter(\.isInGroup).map(\.id)

@@ -19,6 +19,7 @@ package struct StepMeter {
             (scale.limits.sessionsPerExpiry, scale.limits.contendersPerLatch) = (8, 32)
             (scale.limits.acquisitionsPerLease, scale.limits.sessions) = (400, 400)
             (scale.limits.keysPerLease, scale.limits.keysInAll) = (16, 400)
+            scale.limits.jobs = 400
             return scale
         }()
     }
@@ -161,6 +162,10 @@ package struct StepMeter {
         }
         if hasStream { apply(.openStream(name, session, requestID: 1, index: .max)) }
         return session
+    }
+
+    mutating func order(_ order: JobOrder, for latches: Range<Int>) {
+        for number in latches { apply(.job(Self.name(number), order)) }
     }
 
     /// Fills the keys of the cluster with full leases, which all wait in the returned latch.

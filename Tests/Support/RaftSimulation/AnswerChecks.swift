@@ -202,6 +202,9 @@ extension Simulation {
                         in: namespace, prefix: prefix, after: after, limit: limit, for: call.caller)
             }
             for row in rows { try truth.check(row, of: row.name, at: at) }
+        case (.jobs, .jobs(let rows)):
+            mark(.readOfJobs)
+            try expect { $0.lists(rows, for: call.caller) }
         case (.history(let name), .history(let view, let deleter)):
             try expect(at: view?.index) {
                 $0.deleters[name] == deleter && ($0.latches[name] == nil) == (view == nil)
@@ -220,8 +223,7 @@ extension Simulation {
         case (.access, .access(let access, let index)):
             try expect(at: index) { $0.rules.matches(access) }
         case (.keyed, _), (.watch, _), (.primitives, _), (.get, _), (.list, _), (.view, _),
-            (.history, _), (.access, _),
-            (.lease, _):
+            (.history, _), (.access, _), (.lease, _), (.jobs, _):
             throw Violation("I27 answers", "\(query) is answered with \(result)")
         }
     }

@@ -43,7 +43,7 @@ struct CommandCopies: Sendable {
         case .renew(let renewals):
             for renewal in renewals { try noteApplied(.renew([renewal]), record.origin) }
         case .openSession, .closeSession, .delete, .sequenced, .handOverByOperator, .evict,
-            .changeRules, .brief, .grantLease, .acquire, .release, .keyed, .drain:
+            .changeRules, .brief, .grantLease, .acquire, .release, .keyed, .drain, .job:
             try noteApplied(record.command, record.origin)
         }
     }
@@ -76,8 +76,8 @@ extension NodeFailure {
 }
 
 extension Command {
-    /// The command without its revision, its answer to a preemptor and a lease id that a node has
-    /// drawn, in the full form. A node chooses these.
+    /// The command without its revision, its answer to a preemptor, the mark of abandoned work and
+    /// a drawn lease id, in the full form. A node chooses these.
     var plain: Command {
         if case .keyed(.grant(let id, let seconds, let isLong)) = self, id >= 1 << 62 {
             return .keyed(.grant(0, seconds: seconds, isLong: isLong))
@@ -87,6 +87,7 @@ extension Command {
             request.isRevised = false
             return .acquire(request)
         }
+        if case .release(let key, let status, _) = self { return .release(key, exitStatus: status) }
         if case .drain(var order) = self {
             order.isRevised = false
             return .drain(order)
@@ -97,8 +98,9 @@ extension Command {
         return .sequenced(name, session, requestID: requestID, command)
     }
 
-    /// The latches for which a plain command uses a mode.
+    /// The latches for which a plain command uses a mode or a pause.
     var latchesInMode: [PrimitiveName] {
+        if case .job(let name, .pause) = self { return [name] }
         if case .drain(let order) = self { return [order.latch] }
         guard case .acquire(let request) = self, documentedLevel == 3 else { return [] }
         return request.latches

@@ -54,10 +54,14 @@ extension GivenCall {
         case .stuckDisk: return reaches(.refusedForDisk, if: canAskElsewhere && had(\.stuckDisk))
         case .denied(let denial): return mayDeny(denial)
         case .notUnderstood:
+            if case .request(.read(.jobs)) = purpose {
+                return simulation.members.configuration(at: applied).level < 4
+            }
             guard var command = purpose.command else { return false }
             // A node leaves out the brief form at level 1, but never a slot.
             if case .brief = command { command = command.plain }
             if case .acquire = command { command = command.plain }
+            if case .release = command { command = command.plain }
             var level = command == NextRelease.command ? NextRelease.level : command.documentedLevel
             if case .request(.command(_, 1..., _)) = purpose { level = 2 }
             return simulation.members.configuration(at: applied).level < level
@@ -164,6 +168,7 @@ extension GivenCall {
     private var isTooLarge: Bool {
         // A list may wait for others until its time is over.
         if case .request(.read(.list)) = purpose { return isOverdue }
+        if case .request(.read(.jobs)) = purpose { return isOverdue }
         if case .request(.read(.primitives)) = purpose, isOverdue { return true }
         if case .request(.read(.primitives(let namespace))) = purpose {
             let counts = window.map { log[$0].names(in: namespace, for: caller).count }

@@ -351,7 +351,8 @@ extension Command {
         case .acquire(let request): request.latches.map { (.hold, $0) }
         case .drain(let order): [(.operate, order.latch)]
         case .delete(let names, _): names.map { (.operate, $0) }
-        case .handOverByOperator(let name, _, _), .evict(let name, _, _, _): [(.operate, name)]
+        case .handOverByOperator(let name, _, _), .evict(let name, _, _, _), .job(let name, _):
+            [(.operate, name)]
         case .changeRules, .renew, .leaderElected, .restore, .closeGap, .expire, .withdraw,
             .sweep:
             [(.admin, nil)]
@@ -368,7 +369,7 @@ extension Command {
     fileprivate var hasAuthor: Bool {
         switch self {
         case .openSession, .grantLease, .delete, .handOverByOperator, .evict, .changeRules, .keyed,
-            .drain:
+            .drain, .job:
             true
         case .closeSession, .sequenced, .brief, .acquire, .release, .renew, .leaderElected,
             .restore, .closeGap, .expire, .withdraw, .sweep:

@@ -50,7 +50,7 @@ extension Command {
         case .sequenced(_, _, _, .openStream): true
         case .sequenced(_, _, let requestID, _), .brief(_, _, let requestID, _): requestID > 0
         case .acquire, .release, .withdraw, .sweep: true
-        case .openSession, .delete, .evict, .handOverByOperator, .grantLease, .keyed, .drain:
+        case .openSession, .delete, .evict, .handOverByOperator, .grantLease, .keyed, .drain, .job:
             false
         case .leaderElected, .restore, .renew, .closeSession, .closeGap, .expire, .changeRules: true
         }

@@ -176,9 +176,12 @@ extension History.Operation {
             .drain(
                 latch: "\(order.latch)", token: order.fencingToken, to: order.successor,
                 milliseconds: order.milliseconds)
+        case .job(let name, .pause(_, _, let time)):
+            .pause(latch: "\(name)", milliseconds: time > 0 ? time : nil)
+        case .job(let name, .resume): .resume(latch: "\(name)")
         case .leaderElected, .restore, .renew, .sequenced(_, _, _, .openStream), .closeGap, .expire,
             .changeRules, .brief, .grantLease, .acquire, .release, .withdraw, .keyed,
-            .sweep:
+            .sweep, .job(_, .expect):
             // Clients send none of these as a command.
             .read(latch: "none", session: nil)
         }
@@ -228,6 +231,7 @@ extension History.Operation {
         case .refused(.requestMismatch): .refused(reason: "mismatch")
         case .refused(.slotsMismatch): .refused(reason: "slots-mismatch")
         case .refused(.wrongMode): .refused(reason: "wrong-mode")
+        case .refused(.paused): .refused(reason: "paused")
         case .refused(.invalid): .refused(reason: "invalid")
         case .refused(.limit(let text)): .refused(reason: text)
         case .refused(.tooManyEarly): .refused(reason: "too many early")

@@ -68,6 +68,10 @@ final class JoinSink: PlaceSink, @unchecked Sendable {
         if shown != nil, case .queued(let position) = place.standing {
             simulation.mark(position == 1 ? .toldNext : .toldPosition)
         }
+        if let shown, shown.place.pause != place.pause {
+            if case .queued = place.standing { simulation.mark(.toldPause) }
+            if case .holding = place.standing { simulation.mark(.toldGrantAfterPause) }
+        }
         shown = (place, index)
         isEnded = isLast(place.standing)
         onPlace(place, index)
@@ -138,8 +142,25 @@ final class JoinSink: PlaceSink, @unchecked Sendable {
             "is gone at \(index) as \(String(describing: facts.ends[key])), and is shown \(place)")
     }
 
+    /// I57: a waiter hears of the beginning and the end of a pause as it does of its position.
+    private func expectPause(upTo applied: UInt64) {
+        guard interest.reportsPosition, let place = truePlace(at: applied), let last = shown,
+            case .queued = place.standing, last.index < applied, last.place.pause != place.pause
+        else { return }
+        simulation.after(Self.positionDelay, ifUndisturbed: process) { [self] in
+            guard !isEnded, let shown, shown.index < applied else { return }
+            let models = simulation.truth.models
+            expect(
+                models.newest.remains[interest.key.owner] != nil
+                    || (applied...models.lastIndex).contains {
+                        truePlace(at: $0)?.pause == shown.place.pause
+                    }, "has not heard that its pause changed by \(applied)")
+        }
+    }
+
     /// The node has applied `applied`. Checks later that it has told the participant what it must.
     private func expectNews(upTo applied: UInt64) {
+        if simulation.options.clients.hasJobs { expectPause(upTo: applied) }
         let standing = truePlace(at: applied)?.standing
         guard let last = shown, last.index < applied, last.place.standing != standing else {
             return

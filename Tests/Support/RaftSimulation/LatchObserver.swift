@@ -24,7 +24,7 @@ struct LatchObserver: Sendable {
             case .applied(let index): self = .state(nil, index: index)
             case .refused(let rejection):
                 switch rejection {
-                case .tokenMoved, .noSuchParticipant, .limit, .invalid, .slotsMismatch:
+                case .tokenMoved, .noSuchParticipant, .limit, .invalid, .slotsMismatch, .paused:
                     self = .denied(rejection)
                 case .unknownSession, .alreadyAcknowledged, .gap, .requestMismatch,
                     .tooManyEarly, .noSuchPrimitive, .rulesMoved, .onlyForKeys, .beingDeleted,
@@ -100,7 +100,7 @@ struct LatchObserver: Sendable {
             decidedUpTo[session] = max(decidedUpTo[session] ?? 0, requestID)
         case .sequenced(_, _, _, .openStream), .leaderElected, .openSession, .renew, .closeGap,
             .expire, .changeRules, .brief, .grantLease, .acquire, .release, .withdraw, .keyed,
-            .sweep, .drain:
+            .sweep, .drain, .job:
             break
         case .sequenced(let name, _, _, _), .closeSession(let name, _),
             .handOverByOperator(let name, _, _), .evict(let name, _, _, _):
@@ -192,7 +192,7 @@ struct LatchObserver: Sendable {
             (.delete, _), (.closeGap, _), (.expire, _), (.renew, _), (.handOverByOperator, _),
             (.evict, _), (.changeRules, _), (.brief, _), (.grantLease, _), (.acquire, _),
             (.release, _), (.withdraw, _), (.keyed, _), (.sweep, _),
-            (.drain, _):
+            (.drain, _), (.job, _):
             break
         }
     }
@@ -280,8 +280,9 @@ struct LatchObserver: Sendable {
         _ name: PrimitiveName, at index: UInt64, _ machine: LatchMachine
     ) throws(Violation) {
         guard let state = machine.latchState(name) else { return }
+        let isKeptVacant = state.holder == nil && machine.job(name)?.job.pause != nil
         try require(
-            state.holder == state.participants.first, "I13 one holder",
+            state.holder == state.participants.first || isKeptVacant, "I13 one holder",
             "\(name) at \(index): \(String(describing: state.holder)) holds, "
                 + "\(state.participants) take part")
         for participant in state.participants where !name.isOfEtcd {

@@ -178,8 +178,9 @@ extension LeaseClient {
         self[key]?.retryAt = nextRetry
         let operation = begin(.release(lease: key.owner, requestID: key.requestID))
         let status = simulation.options.clients.slots > 0 ? UInt8(clamping: key.requestID) : nil
-        send(.command(.release(key, exitStatus: status)), operations: [operation]) {
-            [self] result in
+        let isAbandoned = simulation.options.clients.hasJobs && key.requestID.isMultiple(of: 3)
+        let command = Command.release(key, exitStatus: status, isAbandoned: isAbandoned)
+        send(.command(command), operations: [operation]) { [self] result in
             guard case .answer(.closed, let index) = result else { return }
             end(operation, .done, index: index)
             finish(key)

@@ -20,8 +20,8 @@ struct LedgerChecks: Sendable {
     /// The lease of each acquisition, by the id that the ledger shows.
     private var leases: [SessionID: LeaseID] = [:]
     private(set) var isFull = false
-    /// The latches that have had several slots or a mode, show keys, or had a participant of an
-    /// ended lease. Only the model judges their ledgers.
+    /// The latches that have had several slots, a mode or a pause, show keys, or had a participant
+    /// of an ended lease. Only the model judges their ledgers.
     var semaphores: Set<PrimitiveName> = []
     /// All versions of each shown record, by latch and token: first open, then closed.
     private var shown: [PrimitiveName: [UInt64: [TermRecord]]] = [:]
@@ -150,7 +150,7 @@ struct LedgerChecks: Sendable {
         case .evict, .handOverByOperator: true
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
             .closeGap, .expire, .changeRules, .brief, .grantLease, .acquire, .release,
-            .withdraw, .keyed, .sweep, .drain:
+            .withdraw, .keyed, .sweep, .drain, .job:
             false
         }
     }
@@ -181,7 +181,7 @@ struct LedgerChecks: Sendable {
         case .restore: .restored
         case .delete: .deleted
         case .leaderElected, .openSession, .renew, .sequenced, .closeGap, .changeRules, .brief,
-            .grantLease, .acquire, .withdraw, .keyed, .sweep, .drain:
+            .grantLease, .acquire, .withdraw, .keyed, .sweep, .drain, .job:
             .resigned
         }
     }

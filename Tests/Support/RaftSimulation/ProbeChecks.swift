@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 import RaftCore
 
 // Some messages are dangerous only in a state that they seldom meet. So copies of servers get them

@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 package import RaftCore
 
 /// Watches all servers and knows the true history of the cluster (Figure 3).

@@ -52,7 +52,7 @@ extension SimulatedClient {
             return .command(command.briefly, showing: .latch(name))
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
             .closeGap, .expire, .changeRules, .brief, .grantLease, .acquire, .release,
-            .withdraw, .keyed, .sweep, .drain:
+            .withdraw, .keyed, .sweep, .drain, .job:
             return .command(command.briefly)
         }
     }

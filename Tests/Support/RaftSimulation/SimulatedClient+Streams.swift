@@ -145,7 +145,8 @@ extension SimulatedClient {
             simulation.note(failure)
             streams[id]?.retryAt = simulation.now + simulation.generator.draw(from: 0...20)
             if isStock { lose(id) }
-        case .answer, .renewed, .latch, .unknownSession, .history, .latches, .primitives, .access,
+        case .answer, .renewed, .latch, .unknownSession, .history, .latches, .jobs, .primitives,
+            .access,
             .view, .lease:
             break
         }

@@ -263,7 +263,7 @@ final class SimulatedClient {
         case .read(.view(let name)), .read(.history(let name)): kind = .get(name, nil)
         case .localView(let name): kind = .get(name, nil)
         case .read(.list), .read(.primitives), .read(.access), .read(.lease), .read(.keyed),
-            .read(.watch), .watch, .renewKeys, .watchKeys, .localKeys, .keyProgress:
+            .read(.jobs), .read(.watch), .watch, .renewKeys, .watchKeys, .localKeys, .keyProgress:
             kind = .get(name, nil)
         }
         return simulation.history.begin(number, kind, at: simulation.now)
@@ -373,7 +373,8 @@ final class SimulatedClient {
                 1_000 + number, .get(view.name, nil), at: attempt.sentAt)
             simulation.noteRead(result, read)
             take(.latched(view.state, index: index), of: open, attempt)
-        case .latch, .unknownSession, .history, .latches, .primitives, .access, .view, .lease:
+        case .latch, .unknownSession, .history, .latches, .jobs, .primitives, .access, .view,
+            .lease:
             simulation.noteRead(result, attempt.operation)
             if case .unknownSession = result { forgetSession() }
         case .failed:
@@ -427,7 +428,8 @@ final class SimulatedClient {
         case .refused(.alreadyAcknowledged), .refused(.gap), .refused(.requestMismatch),
             .refused(.limit), .refused(.tokenMoved), .refused(.noSuchParticipant),
             .refused(.noSuchPrimitive), .refused(.invalid), .refused(.rulesMoved),
-            .refused(.slotsMismatch), .refused(.onlyForKeys), .refused(.wrongMode):
+            .refused(.slotsMismatch), .refused(.onlyForKeys), .refused(.wrongMode),
+            .refused(.paused):
             noteAnswered(command.request?.stream)
         case .refused(.unknownSession):
             simulation.mark(.unknownSession)
@@ -450,7 +452,7 @@ extension Rejection {
         switch self {
         case .tokenMoved, .noSuchParticipant, .noSuchPrimitive: true
         case .unknownSession, .alreadyAcknowledged, .gap, .requestMismatch, .limit, .tooManyEarly,
-            .invalid, .rulesMoved, .slotsMismatch, .onlyForKeys, .beingDeleted, .wrongMode:
+            .invalid, .rulesMoved, .slotsMismatch, .onlyForKeys, .beingDeleted, .wrongMode, .paused:
             false
         }
     }

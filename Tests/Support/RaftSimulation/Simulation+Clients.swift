@@ -144,7 +144,7 @@ extension Simulation {
             history.end(operation, .unknownSession, index: nil, at: now)
         case .view(let view, let index):
             history.end(operation, .state(view?.state), index: index, at: now)
-        case .answer, .renewed, .history, .latches, .primitives, .access, .failed, .lease:
+        case .answer, .renewed, .history, .latches, .jobs, .primitives, .access, .failed, .lease:
             break
         }
     }
@@ -166,7 +166,7 @@ extension Simulation {
         case .sequenced, .handOverByOperator, .evict: noteMove(record.command, outcomes.last)
         case .changeRules: if case .answer(.done)? = outcomes.last { mark(.changedRules) }
         case .renew, .expire, .openSession, .closeSession, .restore, .brief, .grantLease,
-            .acquire, .release, .withdraw, .keyed, .sweep, .drain:
+            .acquire, .release, .withdraw, .keyed, .sweep, .drain, .job:
             break
         }
         if truth.ledgers.isFull { mark(.ledgerFull) }
@@ -182,7 +182,7 @@ extension Simulation {
         case .evict: mark(.evicted)
         case .leaderElected, .restore, .openSession, .renew, .closeSession, .delete, .sequenced,
             .closeGap, .expire, .changeRules, .brief, .grantLease, .acquire, .release,
-            .withdraw, .keyed, .sweep, .drain:
+            .withdraw, .keyed, .sweep, .drain, .job:
             break
         }
     }
@@ -229,7 +229,7 @@ extension Simulation {
         case .done, .sessionOpened, .renewed, .closed, .deleted, .streamOpened,
             .refused(.unknownSession), .refused(.requestMismatch), .refused(.invalid),
             .refused(.rulesMoved), .refused(.slotsMismatch), .refused(.onlyForKeys), .applied,
-            .refused(.beingDeleted), .refused(.wrongMode),
+            .refused(.beingDeleted), .refused(.wrongMode), .refused(.paused),
             .leaseGranted, .placed, .keyed:
             break
         }

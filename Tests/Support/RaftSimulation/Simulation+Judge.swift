@@ -89,6 +89,10 @@ extension Simulation {
             trace.note("the clients stop")
             judgement.quietSince = now
         }
+        if endMaintenance(at: leader) {
+            judgement.quietSince = now
+            return try require(elapsed < 2 * bound, "I20 liveness", "a job cannot be dropped")
+        }
         try judgeEnd(leader, bound: bound + (judgement.quietSince ?? now) - judgement.healedAt)
     }
 

@@ -1,4 +1,4 @@
-import BinaryCoding
+import LatchCoding
 import LatchMachine
 import LatchNode
 import RaftCore
@@ -83,10 +83,11 @@ extension Simulation {
         try run(&drill, entries: 16)
     }
 
-    /// Pauses and drains outlast most runs of a cluster, so a drill's marks of the modes count too.
+    /// Pauses and drains outlast most runs of a cluster, so these marks of a drill count too.
     func run(_ drill: inout MachineDrill, entries: Int) throws(Violation) {
+        let counted = Mark.ofModes + Mark.ofJobs
         try drill.run(entries: entries) { _, _, drill in
-            for reached in drill.model.marks where Mark.ofModes.contains(reached) { mark(reached) }
+            for reached in drill.model.marks where counted.contains(reached) { mark(reached) }
         }
         for reached in drill.marks { mark(reached) }
     }

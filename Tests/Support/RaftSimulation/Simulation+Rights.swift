@@ -144,6 +144,7 @@ extension Simulation {
             let order = DrainOrder(own, fencingToken: 1, successor: nil, milliseconds: 1)
             commands += [.acquire(group), .drain(order)]
         }
+        if options.clients.hasJobs { commands += [.job(own, .resume), .job(own, .expect(nil))] }
         if guestRight == .observe { commands.append(.grantLease(timeoutMilliseconds: 100)) }
         return commands.map { .command($0) } + [
             .renew(Renewal(primitive: unheld, session: 1, acknowledgedRequestID: 0, streams: [])),
@@ -246,7 +247,8 @@ extension NodeResult {
         switch self {
         case .unknownSession, .failed, .renewed(false, _, nil): true
         case .answer(.refused(.unknownSession), _), .answer(.closed, _): true
-        case .answer, .renewed, .latch, .view, .history, .latches, .primitives, .access: false
+        case .answer, .renewed, .latch, .view, .history, .latches, .jobs, .primitives, .access:
+            false
         case .lease(let report): report.losses == nil
         }
     }

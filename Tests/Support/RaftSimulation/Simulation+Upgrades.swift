@@ -155,7 +155,8 @@ extension SimulatedClient.Request {
         case .command(let command, _, let sight):
             command.plain.documentedLevel == 1 ? .command(command.plain, showing: sight) : nil
         case .renew(let renewal): renewal.primitive == .lease ? nil : self
-        case .watch, .renewKeys, .watchKeys, .localKeys, .keyProgress, .read(.keyed): nil
+        case .watch, .renewKeys, .watchKeys, .localKeys, .keyProgress, .read(.keyed), .read(.jobs):
+            nil
         case .read, .localView: self
         }
     }

@@ -155,6 +155,7 @@ package final class Simulation: @unchecked Sendable {
         scheduleLastUpgrade()
         scheduleBackup()
         scheduleCrowd()
+        if options.clients.hasJobs { scheduleMaintenance() }
         time.at(options.faultMilliseconds) { [self] in endFaults() }
         tickLinks()
         while violation == nil, !judgement.isDone, let event = time.next() {
@@ -172,6 +173,10 @@ package final class Simulation: @unchecked Sendable {
         var drill = MachineDrill(seed: seed)
         try run(&drill, entries: 240)
         if let reached = try BulkDrill.run(seed: seed) { mark(reached) }
+        try checkHistories()
+    }
+
+    private func checkHistories() throws(Violation) {
         for client in leaseClients { client.dropLostCalls() }
         // A lease of three seconds may end 5 % early, as below.
         let budget = Budget(expiryTolerance: options.areClocksDrifting ? 151_000_000 : 0)
@@ -182,7 +187,8 @@ package final class Simulation: @unchecked Sendable {
         // The leader's clock may be up to 5 % fast.
         let longest = max(
             options.clients.sessionTimeoutMilliseconds.upperBound,
-            options.clients.intervalMilliseconds, options.clients.themes.isEmpty ? 0 : 300)
+            options.clients.intervalMilliseconds,
+            options.clients.themes.isEmpty && !options.clients.hasJobs ? 0 : 300)
         try history.checkLinearizability(
             tolerance: options.areClocksDrifting ? longest / 20 + 1 : 0,
             until: truth.uses.explicableUntil, withdrawnAt: truth.leases.firstWithdrawal, &marks)

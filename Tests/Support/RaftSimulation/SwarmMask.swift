@@ -10,7 +10,7 @@ package struct SwarmMask: Sendable, Equatable, CustomStringConvertible {
         case lostReplies, reconnects, tinyLimits, tinyRaft, snapshots, tinyQueues, isolate
         case strand, hold, sticking, moves, observers
         case severalCalls, stockClients, sight, unsettle, backup, latecomer, members, rights
-        case upgrades, leases, echoes, sharing, keys, extremes, levelThree, modes
+        case upgrades, leases, echoes, sharing, keys, extremes, levelThree, modes, jobs
     }
 
     package var parts: Set<Part> = []
@@ -102,6 +102,7 @@ extension SwarmOptions {
         case .levelThree: members.knownLevel = 2
         case .leases: (clients.leases, clients.slots, clients.keyClients) = (0, 0, 0)
         case .modes: clients.themes = []
+        case .jobs: clients.hasJobs = false
         case .keys: clients.keyClients = 0
         // These are never drawn then.
         case .extremes: break

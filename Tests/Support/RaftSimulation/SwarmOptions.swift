@@ -97,6 +97,8 @@ package struct SwarmOptions: Sendable {
         var losesUsedRights: Bool = false
         /// The modes that the clients with leases use.
         package var themes: [Theme] = []
+        /// Whether an operator sets expectations and pauses.
+        package var hasJobs = false
     }
 
     /// The wishes of people about the members.
@@ -253,6 +255,8 @@ package struct SwarmOptions: Sendable {
         shrinkSizes(for: seed)
         shrinkKeyEffort(for: seed)
         drawModes(for: seed)
+        clients.hasJobs = clients.leases > 0 && seed.isMultiple(of: 5)
+        if clients.hasJobs, members.upgrade > 0, seed.isMultiple(of: 2) { members.olderLevel = 3 }
         let hasKeys = clients.keyClients > 0
         guard clients.leases > 0, generator.happens(permille: hasKeys ? 350 : 150) else { return }
         // A right can be lost only by a client that has come as far as using it.

@@ -26,6 +26,8 @@ struct Truth {
     private var seenIndexes: [StreamKey: UInt64] = [:]
     /// The view of each latch after each entry that changed it.
     private var views: [PrimitiveName: [(index: UInt64, view: LatchView?)]] = [:]
+    /// The latches that have had a job. Its changes are no news for a stream.
+    private var jobs: Set<PrimitiveName> = []
     private var outcomes: [Outcome] = []
 
     /// The facts about one entry that nodes may tell their clients.
@@ -88,6 +90,7 @@ struct Truth {
         let layout = whole.envelope.documentedLayout
         if firstIndexes[layout] == nil { firstIndexes[layout] = index }
         if case .sweep = whole.command { sweeps.append(index) }
+        if case .job(let name, _) = whole.command { jobs.insert(name) }
         try checkOwner(whole.envelope, at: index)
         noteTold(record, at: now)
         try copies.noteApplied(record)
@@ -159,10 +162,10 @@ struct Truth {
             session = id
         case .renew(let renewals): session = renewals.first?.session ?? 0
         case .acquire(let request): session = request.key.owner
-        case .release(let key, _): session = key.owner
+        case .release(let key, _, _): session = key.owner
         case .leaderElected, .restore, .openSession, .delete, .closeGap, .expire,
             .handOverByOperator, .evict, .changeRules, .grantLease, .withdraw, .keyed,
-            .sweep, .drain:
+            .sweep, .drain, .job:
             return
         }
         guard let owner = owners[session], owner != caller else { return }
@@ -202,7 +205,7 @@ struct Truth {
         // If the same entry changed the latch, the state at the opening is unknown.
         guard let name = machine.primitive(of: key.session), let history = views[name],
             let newest = history.last, let latch = newest.view, !outcomes.contains(.changed(name)),
-            latch.slotCount == 1, !latch.isShared
+            latch.slotCount == 1, !latch.isShared, !jobs.contains(name)
         else { return }
         let isCreation = history.dropLast().last?.view == nil && latch.state.holder == nil
         let isNews = !isCreation && newest.index > seenIndexes[key] ?? 0
@@ -375,7 +378,7 @@ struct Truth {
         let truth = self.view(of: name, at: index)
         let isSame =
             view?.state == truth?.state && view?.participantSessions == truth?.participantSessions
-            && view?.ledger == truth?.ledger
+            && view?.ledger == truth?.ledger && view?.pause == truth?.pause
         try require(
             isSame, "I25 observers",
             "\(name) at \(index) is shown as \(String(describing: view)), it was "

@@ -24,6 +24,7 @@ import calls
 import counts
 import cycles
 import golibrary
+import javalibrary
 import latency
 import leases
 import neighbours
@@ -37,7 +38,7 @@ PARTS: dict[str, Callable[[Run], None]] = {
     "overload": leases.overload, "held": leases.held, "backup": leases.backup, "reads": calls.reads,
     "failover": calls.failover, "latency": latency.measure, "restarts": recovery.restarts,
     "reconnect": recovery.reconnect, "python": pylibrary.measure, "go": golibrary.measure,
-    "neighbours": neighbours.measure, "counts": counts.measure,
+    "java": javalibrary.measure, "neighbours": neighbours.measure, "counts": counts.measure,
 }
 ON_REQUEST = ("restarts", "reconnect")
 

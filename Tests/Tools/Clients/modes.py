@@ -5,7 +5,7 @@ import pathlib
 
 import grpc
 from harness import PATIENCE, expect
-from harness.scripted import Node, holding, refuse, wire
+from harness.scripted import holding, refuse, wire
 from latchd.v1 import latch_pb2_grpc
 
 # Neither a renewal nor an expiry comes within a scenario, so only the watch and a release can explain an event.
@@ -169,12 +169,14 @@ def refused_preemption(stage, ttl=6):
 
 def modes_at_old_nodes(stage):
     """An old node, an old cluster version and an answer without all grants never give a plain lock."""
-    node = Node()
-    stage.stack.callback(node.server.stop, 0)
-    team = stage.team(node.address, is_known=False)
+    node = stage.scripted_node()
+    node.has_connect = False
+    team = stage.team(node.address_for, is_known=False)
     for number, options in enumerate(("shared", "priority=1", "preempt=1000", "also=@-2")):
         team.take(f"old{number}", ttl=TTL, options=options)
-        team.fails(f"old{number}", "refused", "cluster version 3")
+        for some, need in zip(team.by_protocol(), ("cluster version 3", "0.4")):
+            some.fails(f"old{number}", "refused", need)
+    node.has_connect = True
     node.on_mode = lambda _, context: refuse(context, grpc.StatusCode.FAILED_PRECONDITION, "upgrade-needed", "finish-it")
     team.send(f"elect election @ {TTL * 1000} priority=1")
     team.fails("election", "refused", "finish-it")

@@ -1,10 +1,10 @@
-"""The scenarios in which all libraries must treat a refusal alike. Clients/README.md has the reasons."""
+"""The scenarios in which all libraries must treat a refusal alike. Docs/Reference/Calls.md has the reasons."""
 import itertools
 import pathlib
 
 import grpc
 from harness import PATIENCE, expect
-from harness.scripted import Node, holding, refuse, wire
+from harness.scripted import holding, refuse, wire
 from latchd.v1 import latch_pb2_grpc
 
 # No renewal is due within a scenario.
@@ -65,14 +65,17 @@ class Script:
 
 def refusals(stage):
     """A call repeats its request only if that can help. An election outlasts a limit."""
-    node = Node()
-    stage.stack.callback(node.server.stop, 0)
-    team = stage.team(node.address, is_known=False)
+    node = stage.scripted_node()
+    team = stage.team(node.address_for, is_known=False)
     script = Script(node, team)
+
+    # A library that polls sends a copy beside a late call. Only a quiet machine shows that it sends no other.
+    racers = {} if stage.is_timed else team.by_protocol()[1].runners
 
     def check(what, calls, count, different):
         for latch, own in calls.items():
-            expect(f"{latch}: {what}, but the calls are {own}", (len(own), len(set(own))) == (count, different))
+            sent = min(len(own), count) if latch in racers else len(own)
+            expect(f"{latch}: {what}, but the calls are {own}", (sent, len(set(own))) == (count, different))
 
     for reason, kind in FINAL.items():
         check(f"{reason} is final", script.play(f"{reason},held", kind), 1, 1)
@@ -103,7 +106,8 @@ def refusals(stage):
     node.on_grant = lambda context: refuse_with("limit", context)
     team.take("lease", ttl=TTL + 1, wait=PATIENCE)
     team.fails("lease", "unavailable", "because-limit")
-    expect("each library asked for one lease", len(node.seen["grant"]) == len(team.runners))
+    asked = [fields for fields in node.seen["grant"] if not (racers and "latchd-identity" in fields)]
+    expect("each library asked for one lease", len(asked) == len(team.runners) - len(racers))
 
 
 def full_latch(stage):

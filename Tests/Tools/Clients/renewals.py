@@ -9,8 +9,9 @@ import time
 
 import grpc
 from harness import PATIENCE, Relay, expect, until
-from harness.scripted import Node, holding, wire
-from harness.team import Team
+from harness.scripted import holding, wire
+from harness.scripted_http import Call
+from harness.team import POLLERS
 
 # The first renewal is due after 3 s. The rest is too short to wait for each silent connection in turn.
 TTL = 9
@@ -66,12 +67,17 @@ def port_of(address):
 
 def team_behind(stage, balancers, tls):
     """Each library has a balancer of its own, so that each meets the same faults."""
-    team = Team({}, stage.name, "", tls)
-    stage.teams.append(team)
-    for name, balancer in balancers.items():
+    for balancer in balancers.values():
         stage.stack.callback(balancer.close)
-        team.runners |= Team({name: stage.commands[name]}, stage.name, balancer.endpoints, tls).runners
-    return team
+    return stage.team(lambda name: balancers[name].endpoints, is_known=bool(tls))
+
+
+def relayed_team(stage, node, count):
+    """Returns a team and its relay, which has so many addresses for each library."""
+    relay = Relay([port_of(node.address_for(name)) for name in stage.commands for _ in range(count)])
+    stage.stack.callback(relay.close)
+    addresses = iter(relay.endpoints.split(","))
+    return stage.team(lambda _: ",".join(next(addresses) for _ in range(count)), is_known=False), relay
 
 
 def balanced_team(stage, unlucky=0):
@@ -83,10 +89,9 @@ def balanced_team(stage, unlucky=0):
 
 def scripted_members(stage, count):
     """Each library gets a scripted node, whose members are so many ports of a balancer."""
-    nodes = {name: Node() for name in stage.commands}
-    balancers = {name: Balancer([port_of(node.address)] * count) for name, node in nodes.items()}
+    nodes = {name: stage.scripted_node() for name in stage.commands}
+    balancers = {name: Balancer([port_of(node.address_for(name))] * count) for name, node in nodes.items()}
     for name, node in nodes.items():
-        stage.stack.callback(node.server.stop, 0)
         node.members = balancers[name].endpoints.split(",")
     return nodes, balancers
 
@@ -199,19 +204,22 @@ def slow_members(stage):
         gates.update(dict.fromkeys(nodes, overtaken))
         team.renewed("a", TTL)
         overtaken.set()
-    expect_dials(stage, balancers, 0)
+    # HTTP/1.1 carries one call at a time. So a library that polls connects its three lanes again after each move.
+    for name, balancer in balancers.items():
+        expect_dials(stage, {name: balancer}, 2 * 3 if name in POLLERS else 0)
 
 
 def queue_waiters(node, team, ttl, then):
     """Queues `b` of each library, and returns their streams. `then` goes on with each."""
     def answer(request, context):
         streams.append(context)
+        latches.add(request.latch.name)
         yield wire.AcquireResponse(state=wire.ACQUIRE_STATE_QUEUED, index=2)
         yield from then(context)
 
-    streams, node.on_acquire = [], answer
+    streams, latches, node.on_acquire = [], set(), answer
     team.take("b", latch="@-busy", ttl=ttl)
-    until("the waiters", PATIENCE, lambda: len(streams) >= len(team.runners))
+    until("the waiters", PATIENCE, lambda: len(latches) == len(team.runners))
     return streams
 
 
@@ -224,12 +232,9 @@ def slow_node(stage, ttl=15, delay=2.5):
         time.sleep(delay)
         return [holding(3)]
 
-    node = Node()
-    stage.stack.callback(node.server.stop, 0)
+    node = stage.scripted_node()
     node.on_beat = lambda request: time.sleep(delay)
-    relay = Relay([port_of(node.address)])
-    stage.stack.callback(relay.close)
-    team = stage.team(relay.endpoints, is_known=False)
+    team, relay = relayed_team(stage, node, 1)
     team.take("a", ttl=ttl)
     team.held("a")
     streams = queue_waiters(node, team, ttl, node.stay)
@@ -261,16 +266,23 @@ def late_answer(stage, has_leases=True):
         asked = time.monotonic()
         return all(asked + int(words[0]) / 1000 > first[latch] for latch, words in team.check("a", "valid").items())
 
-    node, lock, repetitions = Node(), threading.Lock(), collections.defaultdict(threading.Event)
-    stage.stack.callback(node.server.stop, 0)
+    node, lock, repetitions = stage.scripted_node(), threading.Lock(), collections.defaultdict(threading.Event)
     node.has_leases, node.on_beat = has_leases, answer
-    team = stage.team(node.address, is_known=False)
+    team = stage.team(node.address_for, is_known=False)
+    if not has_leases:
+        # A library that polls has no sessions.
+        team, pollers = team.by_protocol()
+        pollers.take("a", ttl=TTL)
+        pollers.fails("a", "refused")
     team.take("a", ttl=TTL)
     team.held("a")
     streams = queue_waiters(node, team, TTL, node.stay) if has_leases else []
     # No first deadline is as late as this.
     first = {latch: runner.heard_at["a"] + TTL for latch, runner in team.runners.items()}
     until("the effect of the late answer", PATIENCE, is_renewed)
+    if not stage.is_timed:
+        # A short stall of the machine makes a poll late, and it is then sent again.
+        team, streams = team.by_protocol()[0], [one for one in streams if not isinstance(one, Call)]
     expect("no waiter has left its stream", all(stream.is_active() for stream in streams))
     expect("no waiter has asked again", len(streams) <= len(team.runners))
 
@@ -281,11 +293,7 @@ def late_answer_for_a_session(stage):
 
 def forgotten_connections(stage, outage=0, ttl=TTL):
     """The connections to all four addresses fall silent, but new ones work. That costs no latch."""
-    node = Node()
-    stage.stack.callback(node.server.stop, 0)
-    relay = Relay([port_of(node.address)] * 4)
-    stage.stack.callback(relay.close)
-    team = stage.team(relay.endpoints, is_known=False)
+    team, relay = relayed_team(stage, stage.scripted_node(), 4)
     if outage:
         relay.answers.clear()
         team.take("early")
@@ -306,10 +314,9 @@ def forgotten_after_an_outage(stage):
 
 def proxied_team(stage):
     """Each library holds `a`, and has renewed it. Also returns the streams of the renewals."""
-    node, streams = Node(), []
-    stage.stack.callback(node.server.stop, 0)
+    node, streams = stage.scripted_node(), []
     node.on_stream = streams.append
-    team = stage.team(node.address, is_known=False)
+    team = stage.team(node.address_for, is_known=False)
     team.take("a", ttl=TTL)
     team.held("a")
     team.renewed("a", TTL)
@@ -317,7 +324,10 @@ def proxied_team(stage):
 
 
 def jeopardy_in_a_full_proxy(stage):
-    """The node cannot renew for a moment, and only the open streams still reach it."""
+    """The node cannot renew for a moment, and only the open streams still reach it.
+
+    A library that polls has no stream to keep its place in a proxy. So it meets only the node's refusals.
+    """
     def refuse(context):
         context.abort(grpc.StatusCode.UNAVAILABLE, "full")
 
@@ -335,12 +345,13 @@ def jeopardy_in_a_full_proxy(stage):
 
 
 def idle_stream_ends(stage):
-    """A proxy ends the stream between two renewals. That moves no waiter."""
+    """A proxy ends the stream, or the idle connections, between two renewals. That moves no waiter."""
     node, team, streams = proxied_team(stage)
     waiters = queue_waiters(node, team, TTL, node.stay)
     team.renewed("a", TTL)
     for stream in streams.copy():
         stream.cancel()
+    node.end_idle_connections()
     for _ in range(2):
         team.renewed("a", TTL)
     expect("no waiter has left its stream", all(waiter.is_active() for waiter in waiters))
@@ -354,9 +365,8 @@ def hung_disk_behind_a_balancer(stage):
             context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, "the disk of this node does not answer")
         return [holding(3)]
 
-    node, hung = Node(), {}
-    stage.stack.callback(node.server.stop, 0)
+    node, hung = stage.scripted_node(), {}
     node.on_acquire = answer
-    team = stage.team(node.address, is_known=False)
+    team = stage.team(node.address_for, is_known=False)
     team.take("a", ttl=600, wait=0)
     team.held("a")

@@ -4,7 +4,7 @@
     scenarios.py --bin .build/debug --runner NAME=COMMAND [--runner …] [--main | SCENARIO …]
 
 All libraries go through each fault together. Every scenario leaves the cluster healthy for the next one. The
-interpreter needs the package `latchd`, for its stubs.
+interpreter needs the package `latchd`, for its stubs. A scripted node speaks Connect to the runner `java`.
 """
 import argparse
 import json
@@ -27,6 +27,7 @@ from harness import (
     get,
     until,
 )
+from harness.scripted_http import Node
 from harness.team import LONG, Team
 from modes import (
     asked_holder,
@@ -71,6 +72,11 @@ class Stage:
         self.teams.append(Team(
             self.commands, self.name, endpoints or self.nodes.endpoints, self.nodes.tls if is_known else None))
         return self.teams[-1]
+
+    def scripted_node(self):
+        node = Node()
+        self.stack.callback(node.close)
+        return node
 
     def queue_is(self, latches, *names):
         for latch in latches:
@@ -299,16 +305,23 @@ def blind_site(stage):
 
 
 def returned_right(stage):
-    """A right that returns before the deadline costs no latch."""
-    team = stage.team()
-    team.take("a", ttl=9)
-    team.held("a")
+    """A right that returns before the deadline costs no latch.
+
+    But `Renew` says that such a grant is gone. So a library that polls loses it, and takes the latch again.
+    """
+    everybody = stage.team()
+    team, pollers = everybody.by_protocol()
+    everybody.take("a", ttl=9)
+    tokens = everybody.held("a")
     stage.nodes.latchctl("access", "drop", "app")
     # Only a renewal without the right starts the withdrawal.
     until("a renewal without the right", PATIENCE, lambda: all(
         int(words[0]) < 5500 for words in team.check("a", "valid").values()))
+    pollers.lost("a", "denied")
     stage.nodes.allow()
     team.renewed("a", 9)
+    pollers.take("b", ttl=9)
+    pollers.held("b", above={latch: tokens[latch] for latch in pollers})
 
 
 def rotated_certificate(stage):
@@ -345,11 +358,17 @@ def two_clusters(stage):
 
 
 def level_1(stage):
-    """A cluster without leases serves by sessions, and refuses what they cannot do until the upgrade is finished."""
+    """A cluster without leases serves by sessions, and refuses what they cannot do until the upgrade is finished.
+
+    A library that polls has no sessions. It names the remedy, and works after the upgrade.
+    """
     nodes = stage.nodes
     nodes.restore(RELEASED_BACKUP)
     nodes.allow()
-    team = stage.team()
+    everybody = stage.team()
+    team, pollers = everybody.by_protocol()
+    pollers.take("a")
+    pollers.fails("a", "refused", "upgrade")
     team.take("a")
     tokens = team.held("a")
     team.publish("a", "old")
@@ -374,8 +393,8 @@ def level_1(stage):
     # A library may remember for 5 s that there are no leases.
     for _ in range(2):
         team.renewed("b", LONG)
-    team.take("now", latch="@-new", slots=2)
-    team.held("now")
+    everybody.take("now", latch="@-new", slots=2)
+    everybody.held("now")
 
 
 MAIN = (basics, slots_and_interval, refusals, late_answer, unlucky_balancer, killed_leader, no_quorum, paused_client,

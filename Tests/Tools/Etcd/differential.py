@@ -2,6 +2,8 @@
 
 A seed gives a transcript. It has the revisions as ordinals: #3 is the third revision in which a key changed. So two
 transcripts are equal if the servers differ only in the numbering. The calls go to the three nodes in turn.
+
+To show that it can fail, it also withholds a field from latchd, and must notice that.
 """
 import bisect
 import functools

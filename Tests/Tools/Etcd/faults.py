@@ -2,6 +2,10 @@
 
 latchd may break only the rules that a scenario excuses, and etcd must break those too. What else etcd breaks is
 printed, and excuses nothing. So etcd's luck in a run decides nothing.
+
+Each scenario gets a new cluster. `etcdctl`, Go's `concurrency` package and callers of the Lock and Election services
+stand in the same queues. The seed chooses the victim, the order of the clients, and whether they use TLS. It does not
+fix the timing, so a failure prints its whole story.
 """
 import random
 import time

@@ -46,40 +46,45 @@ let package = Package(
         .package(url: "https://github.com/jpsim/Yams.git", from: "6.2.2"),
     ],
     targets: [
-        .target(name: "BinaryCoding", swiftSettings: watched),
-        .target(name: "PlainText", swiftSettings: watched),
-        .target(name: "RaftCore", dependencies: ["BinaryCoding"], swiftSettings: watched),
+        .target(name: "LatchCoding", swiftSettings: watched),
+        .target(name: "LatchText", swiftSettings: watched),
+        .target(name: "RaftCore", dependencies: ["LatchCoding"], swiftSettings: watched),
         .target(
-            name: "LatchMachine", dependencies: ["BinaryCoding", deque, persistentMaps],
+            name: "LatchMachine",
+            dependencies: ["LatchCoding", "LatchText", deque, persistentMaps],
             swiftSettings: watched),
-        .systemLibrary(name: "CSQLite", pkgConfig: "sqlite3"),
+        .systemLibrary(name: "CLatchSQLite", pkgConfig: "sqlite3"),
         .target(
             name: "RaftStorage",
-            dependencies: ["BinaryCoding", "RaftCore", "CSQLite", "PlainText"],
+            dependencies: ["LatchCoding", "RaftCore", "CLatchSQLite", "LatchText"],
             swiftSettings: watched),
-        .systemLibrary(name: "COpenSSL", pkgConfig: "openssl"),
+        .systemLibrary(name: "CLatchOpenSSL", pkgConfig: "openssl"),
         .target(
-            name: "Sockets", dependencies: ["Files", "COpenSSL", "PlainText", nioCore, nioPosix],
+            name: "Sockets",
+            dependencies: ["LatchFiles", "CLatchOpenSSL", "LatchText", nioCore, nioPosix],
             swiftSettings: watched),
-        .target(name: "Files", dependencies: ["PlainText"], swiftSettings: watched),
-        .target(name: "Meters", dependencies: [nioCore], swiftSettings: watched),
+        .target(name: "LatchFiles", dependencies: ["LatchText"], swiftSettings: watched),
+        .target(name: "LatchMeters", dependencies: [nioCore], swiftSettings: watched),
         .target(
-            name: "CertificateAuthority", dependencies: ["COpenSSL", "Sockets"],
+            name: "LatchCertificates", dependencies: ["CLatchOpenSSL", "Sockets"],
             swiftSettings: watched),
         .target(
             name: "PeerTransport",
-            dependencies: ["Meters", "BinaryCoding", "RaftCore", "Sockets", nioCore, nioPosix],
+            dependencies: ["LatchMeters", "LatchCoding", "RaftCore", "Sockets", nioCore, nioPosix],
             swiftSettings: watched),
-        .systemLibrary(name: "CNGHTTP2", pkgConfig: "libnghttp2"),
-        .systemLibrary(name: "CZlib"),
+        .systemLibrary(name: "CLatchNGHTTP2", pkgConfig: "libnghttp2"),
+        .systemLibrary(name: "CLatchZlib"),
         .target(
             name: "GRPCEdge",
-            dependencies: ["Meters", "CNGHTTP2", "CZlib", "Sockets", nioCore, nioPosix, nioHTTP1],
+            dependencies: [
+                "LatchMeters", "CLatchNGHTTP2", "CLatchZlib", "Sockets", nioCore, nioPosix,
+                nioHTTP1,
+            ],
             swiftSettings: watched),
         .target(
             name: "LatchNode",
             dependencies: [
-                "Meters", "BinaryCoding", "RaftCore", "LatchMachine", "RaftStorage",
+                "LatchMeters", "LatchCoding", "RaftCore", "LatchMachine", "RaftStorage",
                 "PeerTransport",
                 "Sockets",
                 nioCore, nioPosix, logging, deque, heap,
@@ -90,27 +95,28 @@ let package = Package(
             swiftSettings: watched),
         .target(name: "AtomixAPI", dependencies: [protobuf], swiftSettings: watched),
         .target(
-            name: "ServiceSupport",
+            name: "LatchServiceSupport",
             dependencies: ["LatchNode", "LatchMachine", "GRPCEdge", nioCore, protobuf],
             swiftSettings: watched),
         .target(
             name: "LatchService",
             dependencies: [
                 "AtomixAPI", "LatchAPI", "LatchNode", "LatchMachine", "RaftCore", "GRPCEdge",
-                "ServiceSupport", "Sockets", nioCore, protobuf,
+                "LatchServiceSupport", "Sockets", nioCore, protobuf,
             ],
             swiftSettings: watched),
         .target(
             name: "EtcdService",
             dependencies: [
-                "LatchNode", "LatchMachine", "RaftCore", "GRPCEdge", "ServiceSupport", "Sockets",
+                "LatchNode", "LatchMachine", "RaftCore", "GRPCEdge", "LatchServiceSupport",
+                "Sockets",
                 nioCore, protobuf,
             ],
             swiftSettings: watched),
         // Only the configuration of latchd, under the name that the entry points import.
         .target(
             name: "latchd",
-            dependencies: ["Files", "GRPCEdge", "Sockets", product("Yams", "Yams"), logging],
+            dependencies: ["LatchFiles", "GRPCEdge", "Sockets", product("Yams", "Yams"), logging],
             sources: ["Configuration", "LogFormat.swift"],
             swiftSettings: watched),
         .target(
@@ -119,7 +125,7 @@ let package = Package(
         .target(
             name: "FuzzEntries",
             dependencies: [
-                "CertificateAuthority", "BinaryCoding", "RaftCore", "LatchMachine", "RaftStorage",
+                "LatchCertificates", "LatchCoding", "RaftCore", "LatchMachine", "RaftStorage",
                 "PeerTransport",
                 "LatchNode", "GRPCEdge", "AtomixAPI", "LatchAPI", "LatchService", "latchd",
                 "EtcdService", "Stage", "Sockets", nioCore, nioEmbedded, protobuf, logging,

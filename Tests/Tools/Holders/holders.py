@@ -101,6 +101,10 @@ def main():
     else:
         options.go = f"{ROOT}/.build-go/holder"
         subprocess.run([f"{options.clients}/go/debian-go", "build", "-o", options.go, f"{WORKERS}/worker.go"], check=True)
+    # Java needs nodes of 0.4.
+    options.kinds = [kind for kind in options.kinds if kind != "java" or not options.is_released]
+    if "java" in options.kinds:
+        subprocess.run([f"{ROOT}/Tests/Tools/Clients/java/build"], check=True)
     # Both end the workers and nodes. A handler also keeps latchctl from inheriting an ignored SIGINT.
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.default_int_handler)

@@ -16,7 +16,7 @@ from stories import ENDLESS, Mix
 from workers import Runs, Worker
 
 PYTHON = ("threads", "asyncio")
-LIBRARIES = (*PYTHON, "go", "swift")
+LIBRARIES = (*PYTHON, "go", "swift", "java")
 KINDS = (*LIBRARIES, "run")
 OWN_FAULTS = ("pause", "stop", "kill", "cancel", "close", "pipe", "handler", "fork", "burst", "preempt")
 OUTER_FAULTS = ("node_kill", "node_restart", "node_stop", "quorum", "cut", "silence", "black_hole")
@@ -96,7 +96,7 @@ class Round:
             ("one", 1, ["also=book"]), (RANKED, 1, ["priority=-1"]), (RANKED, 1, ["priority=1", "preempt=100"])]
 
     def plain(self, worker):
-        return ["latch", "lock"] if worker.kind in (*PYTHON, "swift") else ["latch"]
+        return ["latch", "lock"] if worker.kind in (*PYTHON, "swift", "java") else ["latch"]
 
     def cancel(self, *jobs):
         for job in jobs:
@@ -320,6 +320,8 @@ class Round:
         self.expect("begin or done", preemptors)
 
     def provoke_log(self, victims, fault):
+        if not victims:
+            return
         for victim in (one for one in victims if one.kind in PYTHON):
             # An observer logs each outage.
             victim.send("observe", f"{victim.name}.{next(self.numbers)}", BAIT)

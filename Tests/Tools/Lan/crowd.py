@@ -8,6 +8,7 @@ import time
 
 from harness import expect
 from harness.servers import CLIENT_PORT
+from harness.team import POLLERS
 from jobs import COMMANDS, Job
 from scene import expect_health, start, verdict
 from stage import RENEWAL, Stage
@@ -19,7 +20,7 @@ ARRIVALS = 100
 # More clients would wait for each other in one interpreter of Python.
 IN_A_PROCESS = 50
 # The shares of the crowd. One core stands for a thousand machines, and Go needs the least of it for a connection.
-SHARES = {"go": 8}
+SHARES = {"go": 7}
 
 
 @contextlib.contextmanager
@@ -69,11 +70,12 @@ LIMITS = {healthy: (1.05, 0), paused: (2, 1), slow: (2, 1), overloaded: (2, 1)}
 
 
 def counts(stage):
-    """A node may merge two renewals of a lease. But each further try is a new stream, so none is missed."""
+    """A node may merge two renewals of a lease. But each further try is a new stream or a call of Renew, so none is missed."""
     nodes = stage.nodes
     renewals, at = stage.total([1], "latchd_renewals_total"), time.monotonic()
     streams = stage.total(nodes.ids, f"latchd_grpc_open_calls{{{RENEWAL}", f"latchd_grpc_calls_total{{{RENEWAL}")
-    return at, renewals, streams, sum(machine.packets("dials") for machine in nodes.machines.values())
+    calls = stage.total(nodes.ids, 'latchd_grpc_calls_total{method="/latchd.v1.LatchService/Renew"')
+    return at, renewals, streams, calls, sum(machine.packets("dials") for machine in nodes.machines.values())
 
 
 def play(options, way):
@@ -106,11 +108,15 @@ def play(options, way):
             with phase(stage, PERIODS * period):
                 before = counts(stage)
                 time.sleep(PERIODS * period)
-                seconds, renewals, streams, dials = (new - old for new, old in zip(counts(stage), before))
+                seconds, renewals, streams, calls, dials = (new - old for new, old in zip(counts(stage), before))
             due = round(len(holders) * seconds / period)
+            # Each further call of a library that polls counts as a new stream.
+            pollers = sum(job.program.kind in POLLERS for job in holders)
+            calls_due = pollers * seconds / period
+            streams += max(0, calls - math.ceil(LIMITS[healthy][0] * calls_due))
             if renewals > most_renewals * due or max(streams, dials) > most_tries * due:
                 failures.append(f"the {phase.__name__} cluster gets too much")
-            if renewals < due / 2:
+            if renewals < due / 2 or calls < calls_due / 2:
                 failures.append(f"the {phase.__name__} cluster has counted too few renewals")
             # A loss may come late, and the clients forget the slow round trips.
             time.sleep(0 if phase in (healthy, paused) else stage.ttl)

@@ -25,7 +25,7 @@ from stage import WAYS
 TOOLS = ROOT / "Tests" / "Tools"
 DEFAULT_TTL = 10
 CHOICES = {"parts": ("table", "crowd", "runbooks"), "ways": WAYS, "faults": tuple(FAULTS), "roles": ("leader", "follower"),
-           "sizes": ("3", "5"), "kinds": ("run", "swift", "python", "go")}
+           "sizes": ("3", "5"), "kinds": ("run", "swift", "python", "go", "java")}
 # This way leaves nothing to chance, and with this TTL a stall of some seconds costs no latch.
 SHORT = {"parts": ["table"], "ways": ["name"], "faults": ["frozen"], "roles": ["follower"], "sizes": ["3"],
          "holders": 1, "ttl": 21}
@@ -56,7 +56,7 @@ def parse_options():
     add("--seed", type=int, default=random.randrange(10**9))
     add("--holders", type=positive, default=3, help="of each kind and way in a scene (default %(default)s)")
     add("--crowd", type=positive, default=1000, help="the clients of that part (default %(default)s)")
-    add("--width", type=positive, default=len(os.sched_getaffinity(0)), help="scenes at once (default %(default)s)")
+    add("--width", type=positive, default=len(os.sched_getaffinity(0)) // 2 or 1, help="scenes at once (default %(default)s)")
     add("--release", metavar="COMMIT", help="take the packages for Python and Go from there, 0.3 or later")
     add("--client-bin", type=os.path.abspath, help="another folder for the clients' latchctl and latchworker")
     add("--etcd", action="store_true", help="the table for `etcdctl lock` on etcd; losses are only reported")
@@ -74,6 +74,8 @@ def parse_options():
         options.parts = ["runbooks"]
     elif options.release:
         options.parts = [part for part in options.parts if part != "runbooks"]
+        # 0.3 has no library for Java.
+        options.kinds = [kind for kind in options.kinds if kind != "java"]
     return options
 
 
@@ -89,11 +91,15 @@ def prepare_clients(options):
     worker = f"{tree}/.build-go/runner"
     commands = team.commands(options.client_bin or options.bin, worker) | {"etcdctl": ["etcdctl"]}
     commands["python"] = ["env", f"PYTHONPATH={tree}/Clients/python/src", *commands["threads"]]
+    # By default the JVM keeps a name's addresses for 30 s. A new client behind `moving` would know only the victims.
+    commands["java"].append("-Dsun.net.inetaddr.ttl=5")
     if "go" in options.kinds:
         if options.release:
             must(f"{tree}/Clients/go/debian-go", "build", "-o", worker, f"{TOOLS}/Workers/worker.go")
         else:
             must(f"{TOOLS}/Clients/go/build", worker)
+    if "java" in options.kinds:
+        must(f"{TOOLS}/Clients/java/build")
     needed = [commands[kind][0] for kind in options.kinds] + [way for way in options.ways if way in ("haproxy", "nginx")]
     for program in ["etcd" if options.etcd else f"{options.bin}/latchd", f"{options.bin}/latchctl", *needed]:
         expect(f"the program {program} is missing", shutil.which(program, path=PATH))
@@ -152,11 +158,9 @@ def main():
 
     # The scenes end with this process.
     signal.signal(signal.SIGINT, signal.SIG_DFL)
-    # All clients of a rolling restart make new connections all the time, which takes two cores.
-    alone = [title for title in table if title.startswith("restart")] + crowds
     with ThreadPoolExecutor(options.width) as pool:
-        results = dict(pool.map(play, [title for title in table if title not in alone]))
-    results.update(map(play, alone))
+        results = dict(pool.map(play, table))
+    results.update(map(play, crowds))
     report.print_tables(results)
     for title in books:
         results[title] = {"verdicts": [], "failure": not installed.play(options, f"{folder}/{title}")}

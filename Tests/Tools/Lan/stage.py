@@ -29,8 +29,9 @@ class Stage(contextlib.ExitStack):
         machines = [Machine(self.network, f"10.0.0.{11 + number}") for number in range(size)] if self.network else []
         for machine in machines if has_faulty_disks else ():
             machine.add_faulty_disk()
-        # On machines of their own, clients could not take the nodes' processors.
-        self.client_share = [] if options.short else ["nice", "-n", "5"]
+        # On machines of their own, clients could not take the processors of nodes and balancers.
+        # Each of their hundreds of threads has its own weight, so that weight must be small.
+        self.client_share = [] if options.short else ["nice", "-n", "15"]
         aliases = [*NAMES.values(), *BALANCERS.values()]
         if options.etcd:
             self.nodes = Etcd(on=machines, certified_by=options.bin, aliases=aliases)

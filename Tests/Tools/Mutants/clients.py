@@ -2,8 +2,8 @@
 """Proves that `make test` finds real bugs in the clients, and in the waits that a node runs for etcd's clients: each
 mutant of clients.toml has to be killed.
 
-It works in a copy of the tree. Swift is built once, with its mutants as switches. A mutant of Python or Go is written
-into its file for its own run. The checks of its client then run, the quickest first, until one fails. That check must
+It works in a copy of the tree. Swift is built once, with its mutants as switches. A mutant of another language is
+written into its file for its own run. The checks of its client then run, the quickest first, until one fails. That check must
 pass without the mutant. Exit status: 0 all killed, 1 not, 2 the catalogue or the build is broken.
 """
 import argparse
@@ -25,6 +25,7 @@ TOOLS = "Tests/Tools/Clients"
 HISTORIES = f'"$python" {TOOLS}/histories/judge.py'
 SCENARIOS = f'"$python" {TOOLS}/scenarios.py --main --bin "$bin"'
 SWIFT = '"$bin/latchdPackageTests.xctest" --testing-library swift-testing --filter'
+BUILDS = {".go": f"{TOOLS}/go/build .build-go/runner", ".java": f"{TOOLS}/java/build"}
 # By the beginning of a mutant's file.
 CHECKS = {
     "Clients/python": {
@@ -40,6 +41,10 @@ CHECKS = {
         "histories": f"{HISTORIES} --player go=.build-go/runner-player",
         "go test": f'{TOOLS}/go/test "$bin"',
         "scenarios": f"{SCENARIOS} --runner go=.build-go/runner",
+    },
+    "Clients/java": {
+        "Maven's tests": f'{TOOLS}/java/test "$bin"',
+        "scenarios": f"{SCENARIOS} --runner java=Tests/Tools/Workers/java-worker",
     },
     "Sources/LatchClient": {
         "histories": f'{HISTORIES} --player "swift=$bin/latchbench play"',
@@ -91,7 +96,7 @@ class Copy:
         self.passes_alone = functools.cache(lambda file, command: self.prepare(file) or self.passes(command, 0))
 
     def prepare(self, file):
-        if file.endswith(".go") and not self.passes(f"{TOOLS}/go/build .build-go/runner", 0):
+        if any(file.endswith(ending) and not self.passes(command, 0) for ending, command in BUILDS.items()):
             mutants.fail(f"{file} does not build")
 
     def passes(self, command, number):

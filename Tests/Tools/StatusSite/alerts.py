@@ -5,6 +5,7 @@
 
 Every expression of every alert and panel must give numbers, no alert may fire on a cluster that is well,
 and the alerts on leaders, quorum and nodes must fire when nodes are killed, and end when they are back.
+The alert on jobs must fire once for each violation, stay while nodes are killed, and end with the violation.
 Only in a copy, scrapes come every second and `for` is short.
 """
 import argparse, json, os, re, shutil, subprocess, tempfile, urllib.parse
@@ -13,6 +14,8 @@ from harness import Latchd, expect, get, until
 from harness import free_ports
 
 MONITORING = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../Config/monitoring")
+MISSED = 'report "a\\b",x="1"} {{ . }} ü'
+VIOLATIONS = [("backup", "hung"), (MISSED, "late"), ("scheduler", "vacant")]
 
 
 def text_of(name):
@@ -71,6 +74,12 @@ class Prometheus:
         return {(alert["labels"]["alertname"], alert["labels"].get("instance") or alert["labels"].get("peer"))
                 for alert in self.ask("alerts")["alerts"] if alert["state"] == "firing"}
 
+    def violations(self):
+        """Returns the latch, the kind and the beginning of each firing alert on jobs."""
+        return sorted((alert["labels"].get("latch", ""), alert["labels"]["kind"], alert["activeAt"])
+                      for alert in self.ask("alerts")["alerts"]
+                      if alert["state"] == "firing" and alert["labels"]["alertname"] == "LatchdJobViolated")
+
 
 def expressions(prometheus):
     """Returns the expressions of the alerts and of the panels."""
@@ -112,6 +121,31 @@ def provoke_everything(cluster):
     subprocess.run([*tool, "get", "no-such"], env=cluster.environment(), capture_output=True)
 
 
+def violate_jobs(cluster):
+    """Causes a missed job, a hung job and a vacant election, beside a paused election."""
+    cluster.latchctl("expect", MISSED, "--success-every", "8s")
+    cluster.latchctl("expect", "backup", "--max-held", "1s")
+    cluster.run("latchctl", "run", "backup", "--", "true")
+    # It outlasts the time without a quorum.
+    cluster.clients["hung"] = subprocess.Popen(
+        ["latchctl", "run", "--quiet", "--ttl", "5m", "backup", "--", "cat"], stdin=subprocess.PIPE, env=cluster.environment())
+    cluster.latchctl("pause", "resting", "--reason", "migration")
+    for name in ("scheduler", "resting"):
+        cluster.latchctl("expect", name, "--held", "--grace", "1s")
+
+
+def mend_jobs(cluster, prometheus):
+    cluster.clients["hung"].stdin.close()
+    cluster.hold("scheduler", "elected")
+
+    def is_well():
+        cluster.run("latchctl", "run", MISSED, "--", "true")
+        return not prometheus.violations()
+
+    until("the end of the alerts on jobs", 30, is_well)
+    print("ends:  LatchdJobViolated")
+
+
 def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--bin", required=True)
@@ -122,17 +156,12 @@ def main():
     # Only a node with certificates has metrics about them.
     cluster.is_secure = True
     with cluster, Prometheus(cluster) as prometheus:
-        for n in cluster.ids:
-            promtool("check", "metrics", input=get(cluster.url(n, "metrics"))[1])
         until("scrapes", 20, lambda: prometheus.values('up{job="latchd"}') == ["1"] * 3)
         provoke_everything(cluster)
         until("the alert for no backup", 30, lambda: ("LatchdBackupOld", None) in prometheus.firing())
         subprocess.run([f"{cluster.programs}/latchctl", "backup", "-", "--endpoints", cluster.endpoints],
                        env=cluster.environment(), stdout=subprocess.DEVNULL, check=True)
         until("its end", 30, lambda: ("LatchdBackupOld", None) not in prometheus.firing())
-        for expression, name in expressions(prometheus).items():
-            until(f"a number for {name}: {expression}", 40, lambda: prometheus.values(expression))
-        print(f"{len(expressions(prometheus))} expressions of alerts and panels give numbers.")
         expect(f"no alert on a cluster that is well: {prometheus.firing()}", not prometheus.firing())
 
         def fires(*alerts):
@@ -145,10 +174,20 @@ def main():
 
         first = until("a leader", 10, cluster.leader)
         second, last = [n for n in cluster.ids if n != first]
+        violate_jobs(cluster)
         cluster.kill(first)
         fires(("LatchdNodeDown", str(first)))
         ends("LatchdNoLeader", "LatchdNoQuorum", "LatchdNodeNotReady")
+        until(f"{VIOLATIONS}", 60, lambda: [one[:2] for one in prometheus.violations()] == VIOLATIONS)
+        violations = prometheus.violations()
+        print("fires: LatchdJobViolated", *VIOLATIONS)
+        for n in (second, last):
+            promtool("check", "metrics", input=cluster.page(n, "metrics"))
+        for expression, name in expressions(prometheus).items():
+            until(f"a number for {name}: {expression}", 40, lambda: prometheus.values(expression))
+        print(f"{len(expressions(prometheus))} expressions of alerts and panels give numbers.")
         cluster.kill(second)
+        until("no verdict of a node that is alone", 30, lambda: not prometheus.values("latchd_job_violated"))
         fires(("LatchdNoLeader", None), ("LatchdNoQuorum", None), ("LatchdNodeNotReady", cluster.site[last]),
               ("LatchdNodeDown", str(first)), ("LatchdNodeDown", str(second)))
         cluster.kill(last)
@@ -163,6 +202,10 @@ def main():
             cluster.start(gone)
             until("its return", 20, lambda: cluster.is_ready(gone))
         fires(("LatchdFlappingLeader", None))
+        expect(f"no alert on jobs ended, began anew or came twice: {violations} {prometheus.violations()}",
+               prometheus.violations() == violations)
+        cluster.kill(until("a leader", 20, cluster.leader))
+        mend_jobs(cluster, prometheus)
     print("Alerts and dashboard are fit for what the nodes tell.")
 
 

@@ -192,6 +192,34 @@ class Story:
         expect("the time without a quorum is marked", count(self.tabs[1], "#leaders .gap") >= 1)
         self.photograph("sameness")
 
+    def jobs(self):
+        """Checks that violations stand first, and that a pause tells who, why and since when."""
+        expect("no list without jobs", count(self.dark, "#attention[hidden]") == 1)
+        self.cluster.clients["hung"] = subprocess.Popen(
+            ["latchctl", "run", "--quiet", "--participant", "cron-2", "vacuum", "--", "cat"], stdin=subprocess.PIPE, env=self.cluster.environment())
+        self.latchctl("expect", "vacuum", "--max-held", "1s")
+        self.latchctl("run", "--slots", "2", "pool", "--", "sh", "-c", "exit 118", code=118)
+        self.latchctl("expect", "pool", "--success-every", "1s")
+        self.latchctl("expect", "scheduler", "--held", "--grace", "1s")
+        self.latchctl("pause", "import", "--reason", EVIL, "--for", "2h")
+        self.cluster.hold("import", "patient")
+        for tab in self.all():
+            until("the jobs", 30, lambda: tab.texts("#jobs .latch") == ["pool", "scheduler", "vacuum", "import"])
+            for words in ("3 violated, 1 paused", "late: no success for .*118 .--max-time", "vacant: no holder for", "hung: held for",
+                          rf"paused by \S+ since .+ until .+: “{re.escape(EVIL)}”"):
+                expect(f"the page begins with {words}: {tab.text('main > *')}", re.search(words, tab.text("main > *")))
+            until("a waiter without a holder", 20, lambda: re.fullmatch(r"no holder\s+· paused\s+· 1 waiting", tab.text(lane("import") + " .now")))
+            expect("a pause is no term", count(tab, lane("import") + " .halt") == 1 and count(tab, lane("import") + " .term") == 0)
+            expect("violated lanes come first", self.names(tab)[:2] == ["pool", "vacuum"])
+        self.photograph("jobs")
+        self.visit(2, "#latch=scheduler", lambda other: re.search(r"(?s)vacant: .*at most 1.0 s.*does not exist", other.text("#facts")))
+        self.visit(2, "#latch=import", lambda other: re.search(r"(?s)since .*<img.*held by\s+nobody\s+in line\s+patient", other.text("#facts")))
+        self.latchctl("resume", "import")
+        self.cluster.clients["hung"].stdin.close()
+        until("the end of two", 30, lambda: self.dark.texts("#jobs .latch") == ["pool", "scheduler"])
+        expect("the waiter holds", self.dark.text(lane("import") + " .now") == "patient")
+        self.cluster.leave("patient")
+
     def selection(self):
         """Checks that the page redraws only changes, so that selected text stays selected."""
         tab = self.tabs[1]
@@ -259,6 +287,7 @@ class Story:
         for tab in self.tabs.values():
             until("nobody is missing", 10, lambda: tab.text("#others") == "")
         self.sameness()
+        self.jobs()
         for n in self.cluster.ids:
             code, complaints = self.cluster.stop(n)
             expect(f"node {n} stops cleanly, its page open: {code} {complaints}", (code, complaints) == (0, []))

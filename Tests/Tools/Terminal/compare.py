@@ -33,6 +33,7 @@ class Latchctl:
         run = "latchctl run --timeout 30s --kill-grace 200ms"
         self.variables = {
             "LOCK": f"{run} --ttl 10m {name} --", "BRIEF": f"{run} --ttl {brief}s {name} --",
+            "LIMITED": f"{run} --ttl 10m --max-time {brief}s {name} --",
             "OTHER": f"{run} --ttl 10m {name}b --", "PATIENT": f"latchctl run --timeout 30s --kill-grace 2m --ttl 10m {name} --"}
 
     def queue(self, name):
@@ -55,8 +56,8 @@ def play(scene, nodes, tool):
         except Failure as failure:
             raise Failure(f"{type(tool).__name__}: {failure}; {terminal.lines('notes')}; {terminal.screen[-600:]}") from None
         finally:
-            if {"121", "122"} & set(terminal.lines("prompts")[1:1 + scene.timely]):
-                raise TooSlow(f"the lease ran out too early; {terminal.screen[-600:]}")
+            if {"118", "121", "122"} & set(terminal.lines("prompts")[1:1 + scene.timely]):
+                raise TooSlow(f"the lease or the limit ran out too early; {terminal.screen[-600:]}")
         return " ".join(terminal.lines("prompts")[1:terminal.prompts]), ",".join(sorted(terminal.lines("notes")))
 
 

@@ -195,5 +195,7 @@ SCENES = [
         (137, "latchctl", "lease-guard")]),
     *(Scene("$BRIEF flock proof tough", [ready, step, prompt, "$LOCK flock -n proof note alone; fg\n", prompt],
             f"{code} 121", "alone,ready", timely=1) for step, code in [(CTRL_Z, 148), (to_job(SIGSTOP), 147)]),
+    Scene("$LIMITED flock proof tough", [ready, CTRL_Z, prompt, "flock proof note alone; fg\n", prompt],
+          "148 118", "alone,ready", timely=1),
     Scene("sh -c '$LOCK bash --norc -i; ask'", ["kill -9 $$\n", ready, "a\n", prompt], "0", "got a,ready"),
 ]

@@ -65,15 +65,19 @@ def test_a_wrong_program_is_named():
         Server(sys.executable)
 
 
-def test_the_node_leaves_no_file_and_ends_with_its_input(tmp_path):
-    with subprocess.Popen([LATCHD, "--dev", "--free-ports", "--json", "--until-eof"], stdin=subprocess.PIPE,
-                          stdout=subprocess.PIPE, env=dict(os.environ, TMPDIR=str(tmp_path))) as node:
+@pytest.mark.parametrize("blocks", [True, False])
+def test_the_node_leaves_no_file_and_ends_with_its_input(tmp_path, blocks):
+    source, sink = os.pipe()
+    os.set_blocking(source, blocks)
+    with subprocess.Popen([LATCHD, "--dev", "--free-ports", "--json", "--until-eof"], stdin=source,
+                          stdout=subprocess.PIPE, env=dict(os.environ, TMPDIR=str(tmp_path))) as node, open(sink, "wb") as pipe:
+        os.close(source)
         told = json.loads(node.stdout.readline())
         assert (told["pid"], told["version"]) == (node.pid, latchd.__version__)
         # Its first call may need the newest cluster version.
         with latchd.Client(told["endpoint"], tls="") as client, client.latch("a", shared=True):
             assert list(tmp_path.iterdir()) == []
-        node.stdin.close()
+        pipe.close()
         assert node.wait(60) == 0
 
 

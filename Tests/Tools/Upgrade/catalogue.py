@@ -45,7 +45,7 @@ def build_swift(folder, products):
     words = next(one["otherArguments"] for one in json.loads(plan.read_text())["swiftCommands"].values()
                  if one["moduleName"] == "ReleasedAPI")
     flags = [word for before, word in zip(["", *words], words) if word == "-static-stdlib" or "-Xcc" in (before, word)]
-    (folder / "objects").write_text(re.sub(r".*/(latchctl|CProgram)\.build/.*\n", "", objects.read_text()))
+    (folder / "objects").write_text(re.sub(r".*/(latchctl|C(Latch)?Program)\.build/.*\n", "", objects.read_text()))
     run("swiftc", "-swift-version", "6", "-wmo", "-I", products / "Modules", *flags, *folder.glob("*.swift"),
         WORK / "Work.swift", "@objects", "-Xlinker", "--strip-debug", "-o", "program", folder=folder)
 

@@ -3,6 +3,10 @@
 
 They meet readers, a drain, a preemptor, and each layout of certificates. They name fixed addresses, so they run in
 network namespaces that have only those. That needs no root.
+
+No program may work beside another, or speed up. Among readers it waits as a writer, a try gives up, and a semaphore is
+refused. At a drain or a preemption an election steps down and comes back, `run` ends its command, and all others finish
+their work. A program must work with each layout that Docs/Security.md promises for its language.
 """
 import argparse
 import concurrent.futures

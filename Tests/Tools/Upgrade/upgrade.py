@@ -3,6 +3,9 @@
 
 Old and new clients hold latches and take turns all the time: latchctl, and the packages for Python and Go. After each
 step every holder must still have its token. The nodes tell which levels they know.
+
+No two turns may overlap. latchctl stands for the Swift library. Snapshots go both ways between old and new nodes. If
+the upgrade raises the cluster version, the old latchd must be refused. At the end the new one restores an old backup.
 """
 import argparse
 import os
@@ -72,6 +75,7 @@ class Story:
         cluster = self.cluster
         for pair in self.pairs.items():
             use_calls(cluster, *pair, stage, self.level)
+        cluster.latchctl("new", "run", "hung", "--max-time", "50ms", "--", "sleep", "600", code=118)
         for verb in ("get", "queue", "history"):
             old, new = (keys(cluster.ask(kind, verb, self.holders[-1].name)) for kind in KINDS)
             expect(f"the new {verb} --json has all keys of the old one: {old - new}", old <= new)
@@ -151,6 +155,33 @@ class Story:
         cluster.send_snapshot("new", to=2)
         self.passed("a snapshot with leases is installed")
 
+    def pause(self):
+        cluster = self.cluster
+        holder = Holder(cluster, "new", "hold", "paused")
+        name = holder.name
+        cluster.latchctl("new", "pause", name, "--reason", "migration")
+        holder.holder.terminate()
+        expect("the holder leaves", holder.holder.wait(PATIENCE) == 0)
+        run = holder.begin("old", "run", "job", ["--", "true"])
+        until("the place of the job", PATIENCE, lambda: "waiting" in holder.output("job"))
+        cluster.latchctl("old", "run", name, "--if-free", "--", "true", code=123)
+        tags = {}
+        for package in self.pairs:
+            package.says(package.take(name, wait_ms=0), "error", "busy")
+            package.says(package.begin("get", name), "state", "-")
+            tag = tags[package] = package.take(name)
+            until(f"the place of {tag}", PATIENCE, lambda tag=tag: tag in cluster.ask("old", "get", name)["participants"])
+        expect("the old get names no holder", not cluster.ask("old", "get", name).get("holder"))
+        expect("all wait", not holder.granted("waiter") and run.poll() is None
+               and all(package.is_quiet(tag) for package, tag in tags.items()))
+        cluster.latchctl("new", "resume", name)
+        holder.pass_on()
+        expect("the job runs", run.wait(PATIENCE) == 0)
+        for package, tag in tags.items():
+            package.token(tag)
+            package.release(tag)
+        self.passed("old and new clients wait through a pause, and keep their order")
+
     def no_way_back(self):
         cluster = self.cluster
         cluster.halt(3)
@@ -194,6 +225,7 @@ class Story:
             self.mixed_nodes()
             self.way_back()
             self.finish()
+            self.pause()
             if self.level > self.old_level:
                 self.no_way_back()
             else:

@@ -143,7 +143,7 @@ class AsyncLock(BaseLock[AsyncGrant]):
         entry = self._find(frame)
         error, is_own = entry and entry.loss(), entry and entry.guard and entry.guard.end(kind)
         grants = self._leave(entry)
-        if entry and entry.grant in grants:
+        if frame and entry and entry.grant in grants:
             entry.grant._one.note_exit(raised)
         # A cancellation may come during the wait, so the others go first.
         for grant in grants[1:]:

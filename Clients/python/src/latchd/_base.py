@@ -4,6 +4,7 @@ import asyncio
 import copy
 import logging
 import os
+import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -102,6 +103,7 @@ class BaseClient:
 class BaseGrant:
     def __init__(self, core: Core, one: Participant) -> None:
         self._core, self._one = core, one
+        one.handled = sys.exception()
 
     @property
     def token(self) -> int:
@@ -174,6 +176,7 @@ class BaseGrant:
         return self._core.job(one.lease.publish, one, value)
 
     def _releasing(self) -> Job[None] | None:
+        self._one.note_release()
         return finale(self._core.runtime, self._give_back)
 
     def _give_back(self) -> asyncio.Future[None]:

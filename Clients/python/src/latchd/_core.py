@@ -133,7 +133,7 @@ class Core:
             self.runtime.loop.call_later(60, self._logged_waits.discard, key)
             cause = f"{wish.holder!r} holds it" if wish.holder else "no node has named its holder"
             text = "%s has waited %g s for the latch %r, and has no timeout: %s"
-            self.runtime.log.log(level, text, wish.site, LONG_WAIT, wish.awaited, cause)
+            self.runtime.log.log(level, text, wish.site, LONG_WAIT, wish.awaited, wish.pause or cause)
 
     async def _take(self, wish: Wish, on_wait: Callable[[], None]) -> Participant:
         """Joins again if the place is lost before the grant."""

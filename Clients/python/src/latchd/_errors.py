@@ -11,7 +11,7 @@ class LatchError(Exception):
 
 
 class Busy(LatchError, TimeoutError):
-    """Others held the latch for all of the `timeout`."""
+    """The latch was held or paused for all of the `timeout`."""
 
 
 class Skipped(LatchError):

@@ -183,6 +183,9 @@ class Lease:
                     patience = PATIENCE
             except Failure as failure:
                 return self._fail(one, retry, call, failure)
+        if member.end:
+            # The wait may have ended before any answer. Its error then names the failures so far.
+            return
         retry.note_answer()
         if member.must_ask:
             # The reported grant may be over already.
@@ -360,23 +363,28 @@ class Lease:
             return
         everyone, era = self.participants.values(), self.nodes.era
         done = [one for one in everyone if one.member.must_release or not one.member.has_begun]
-        # Only a Release can carry an exit status.
-        may_revoke = len(done) == len(everyone) and not any(one.exit_status for one in done)
-        goodbyes = [self._goodbye(None)] if may_revoke else [self._goodbye(one) for one in done]
+        may_revoke = len(done) == len(everyone)
+        # Only a Release can tell how the work has ended.
+        releases: list[Participant] = [one for one in done if one.is_finished or one.exit_status or not may_revoke]
+        if may_revoke and releases:
+            timeout /= 2
         self.finish(loss("closed"))
 
         def check() -> None:
             if self.nodes.era != era:
                 raise loss("ended")
 
-        async def say(goodbye: tuple[Method[Any], Message]) -> None:
+        async def say(one: Participant | None) -> None:
             with contextlib.suppress(LatchError):
-                await self._retry(self.nodes.releases, timeout, check).ask(*goodbye)
+                await self._retry(self.nodes.releases, timeout, check).ask(*self._goodbye(one))
 
-        await asyncio.gather(*(self.runtime.spawn(say(one), self.runtime.loop.releases) for one in goodbyes))
+        await asyncio.gather(*(self.runtime.spawn(say(one), self.runtime.loop.releases) for one in releases))
+        if may_revoke:
+            await self.runtime.spawn(say(None), self.runtime.loop.releases)
 
     def _goodbye(self, one: Participant | None) -> tuple[Method[Any], Message]:
         if one:
             request = wire.ReleaseRequest(lease_id=self.id, request_id=one.member.number, exit_status=one.exit_status)
+            request.abandoned = not one.is_finished
             return _calls.RELEASE, request
         return _calls.REVOKE_LEASE, wire.RevokeLeaseRequest(lease_id=self.id)

@@ -2,6 +2,8 @@
 
 import asyncio
 import copy
+import sys
+import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
@@ -38,7 +40,14 @@ def loss(reason: str) -> GrantLost:
 
 
 def busy(wish: Wish) -> Busy:
+    if wish.pause:
+        return Busy(f"{wish.awaited!r} is {wish.pause}")
     return Busy(f"{wish.awaited!r} is held" + (f" by {wish.holder!r}" if wish.holder else ""))
+
+
+def _words(pause: wire.PauseState) -> str:
+    since: str = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(pause.since_ms // 1000))
+    return f"paused by {pause.by!r} since {since}: {pause.reason!r}"
 
 
 class Participant:
@@ -57,6 +66,10 @@ class Participant:
         self.is_drain_over = False
         #: What the Release reports about the work.
         self.exit_status: int | None = None
+        #: Whether the work has come to its own end under a valid grant. None until the program has ended it.
+        self.is_finished: bool | None = None
+        #: The exception that the program was handling when it got the grant.
+        self.handled: BaseException | None = None
         # Only the package's thread uses the rest.
         self.is_told = self.is_logged = self.is_asked = False
         #: The task that asks for the place or for its confirmation, and its wait for a renewal.
@@ -97,6 +110,16 @@ class Participant:
         has_failed = raised.code not in (None, 0) if isinstance(raised, SystemExit) else isinstance(raised, Exception)
         if has_failed and self.wish.is_ranked and not self.fault() and not self.must_step_down:
             self.exit_status = 1
+        self._judge(raised)
+
+    def note_release(self) -> None:
+        """A release in `finally` or `except` may follow work that has raised."""
+        self._judge(None if sys.exception() is self.handled else sys.exception())
+
+    def _judge(self, raised: object) -> None:
+        if self.is_finished is None:
+            is_well: bool = raised.code in (None, 0) if isinstance(raised, SystemExit) else raised is None
+            self.is_finished, self.handled = is_well and not self.fault() and not self.must_step_down, None
 
     def note(self, told: wire.AcquireResponse) -> None:
         """Keeps what the rules do not need of an answer."""
@@ -107,6 +130,7 @@ class Participant:
             self.slot, self.others = told.slot, [(one.fencing_token, one.slot) for one in told.grants[1:]]
             awaited = wish.names[told.waits_for % len(wish.names)]
             wish.awaited, wish.holder = awaited, told.holder or (wish.holder if awaited == wish.awaited else "")
+            wish.pause = _words(told.pauses[0]) if told.pauses else ""
 
     def signal_drain(self) -> None:
         if self.member.drain and not self.is_asked:

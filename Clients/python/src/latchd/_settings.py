@@ -193,6 +193,8 @@ class Wish:
         self.is_ranked = bool(mode.priority or mode.preempt)
         drain = seconds("drain", 30 if mode.drain is None else mode.drain, 0.001, _DAY)
         self.drain_ms = math.ceil(drain * 1000) if mode.preempt else None
+        #: The pause in the newest answer, in words.
+        self.pause: str = ""
         #: The latch that `holder` holds, and whether a drain ends the work, as in an election.
         self.awaited, self.steps_down = latch.name, False
         if self.has_mode:

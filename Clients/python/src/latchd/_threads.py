@@ -101,6 +101,7 @@ class Grant(BaseGrant):
 
     def __call__(self, function: object) -> NoReturn:
         if self._entry and callable(function):
+            self._one.is_finished = False
             self.release()
         raise TypeError("latch() takes the latch at once, so it is no decorator; use @client.lock(…)")
 
@@ -167,7 +168,7 @@ class Lock(BaseLock[Grant]):
             entry = self._find(frame)
             error = entry and entry.loss()
             for grant in self._leave(entry):
-                if entry and grant is entry.grant:
+                if frame and entry and grant is entry.grant:
                     grant._one.note_exit(raised)
                 grant.release()
         except BaseException:
@@ -218,6 +219,7 @@ class Election:
                 grant = self._grant = Grant(core, one)
                 if not self._is_closed:
                     return grant
+                one.is_finished = False
                 grant.release()
         except Closed:
             if not self._is_closed:

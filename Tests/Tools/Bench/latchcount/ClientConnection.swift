@@ -1,8 +1,8 @@
 import GRPCEdge
 import LatchMachine
+import LatchServiceSupport
 import NIOCore
 import NIOEmbedded
-import ServiceSupport
 
 /// Clients that acquire and release without a pause. Their work is counted too, so they speak only
 /// as much HTTP/2 and protobuf as they need.

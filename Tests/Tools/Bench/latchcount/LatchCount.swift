@@ -1,5 +1,5 @@
-import BinaryCoding
 import GRPCEdge
+import LatchCoding
 import LatchMachine
 import LatchNode
 import LatchService

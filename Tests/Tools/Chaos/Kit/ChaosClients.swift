@@ -82,7 +82,10 @@ package final class ChaosClients: Sendable {
                 group.addTask { await self.runJob(client: 7_000 + worker) }
                 group.addTask { await self.contendInMode(client: 8_000 + worker) }
             }
-            if mix.sharers > 0 { group.addTask { await self.stepDown(client: 9_000) } }
+            if mix.sharers > 0 {
+                group.addTask { await self.stepDown(client: 9_000) }
+                group.addTask { await self.maintain(client: 9_001) }
+            }
             for number in 0..<mix.sharedLatches {
                 for contender in 0..<mix.leaseContendersPerLatch {
                     let client = 5_000 + number * 100 + contender

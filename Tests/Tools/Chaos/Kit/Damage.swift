@@ -29,6 +29,7 @@ package enum Damage: String, CaseIterable, Sendable {
     case runsTwice = "twice within the interval"
     /// A reader gets a slot of its own while a writer holds.
     case readsBesideWriter = "a reader beside a writer"
+    case grantedInPause = "a grant in a pause"
 
     /// Returns the operations of one latch and its leases with this damage, or nil if the history
     /// does not allow it.
@@ -39,6 +40,7 @@ package enum Damage: String, CaseIterable, Sendable {
         for latch in latches.keys.sorted().reversed() {
             // After a delete the terms start again, so some of these errors could be true.
             guard let own = latches[latch], !own.contains(where: \.isDelete) else { continue }
+            guard own.contains(where: \.isPause) == (self == .grantedInPause) else { continue }
             let needsSharing = [.slotGivenTwice, .runsTwice, .readsBesideWriter].contains(self)
             guard own.contains(where: \.isSharing) == needsSharing else { continue }
             let ids = Set(own.compactMap(\.call.lease)).sorted()
@@ -61,6 +63,7 @@ package enum Damage: String, CaseIterable, Sendable {
         case .holdsAfterRelease: holdsAfterRelease(operations)
         case .concealedLoss: concealedLoss(operations)
         case .outlivesLease: outlivesLease(operations)
+        case .grantedInPause: grantedInPause(operations)
         case .slotGivenTwice: grantAgain(operations, isReleased: false) { $0.slots > 1 }
         case .runsTwice: grantAgain(operations, isReleased: true) { $0.intervalMilliseconds > 100 }
         case .readsBesideWriter:
@@ -242,6 +245,17 @@ package enum Damage: String, CaseIterable, Sendable {
         return nil
     }
 
+    /// Takes the end from an answered pause, and leaves its resume out.
+    private func grantedInPause(_ operations: [ClientOperation]) -> [ClientOperation]? {
+        guard var pause = operations.first(where: { $0.isPause && $0.outcome == .done }),
+            operations.contains(where: {
+                if case .acquired(.holding) = $0.outcome { true } else { false }
+            })
+        else { return nil }
+        pause.call = .pause(latch: pause.call.latch, milliseconds: nil)
+        return operations.filter { $0.lease != nil } + [pause]
+    }
+
     // MARK: Tools
 
     /// Changes the last view that fulfils `isFit`.
@@ -288,6 +302,10 @@ extension ClientOperation {
         } else {
             false
         }
+    }
+
+    fileprivate var isPause: Bool {
+        if case .pause = call { true } else { false }
     }
 
     fileprivate var isDelete: Bool {

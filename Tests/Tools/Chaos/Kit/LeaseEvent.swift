@@ -28,4 +28,5 @@ package enum LeaseEvent: String, CaseIterable, Sendable {
     case group
     /// A renewal that reports the request of an operator, or of a waiter.
     case drain, preemption
+    case grantAfterPause = "grant after a pause"
 }

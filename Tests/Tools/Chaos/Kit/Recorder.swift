@@ -239,6 +239,8 @@ extension Call {
         case .handOverUnderLease: "lease's hand-over"
         case .publishUnderLease: "lease's publish"
         case .drain: "drain"
+        case .pause: "pause"
+        case .resume: "resume"
         case .keyed: "etcd's call"
         }
     }

@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import latchd
+from harness import until
 from harness.scripted import PATIENCE, Node, holding, wire
 from patient import RENEWED
 
@@ -311,6 +312,16 @@ class Modes(unittest.IsolatedAsyncioTestCase):
             with self.assertRaises(type(error)):
                 await self.tasks.elect("a", work, **options)
             self.assertEqual(statuses, [status] * 5, (options, error))
+
+    def test_close_reports_a_success_before_it_revokes(self):
+        revoked = []
+        self.node.on_release = lambda context: (revoked.append(None), self.node.stay(context))
+        with mock.patch.multiple(latchd._core, _RELEASE_TIME=0, _CLOSE_TIME=PATIENCE):
+            self.client.latch("a").release()
+            until("the first release", PATIENCE, lambda: revoked)
+            self.node.on_release = lambda _: revoked.append(len(self.node.seen["revoke"]))
+            self.client.close()
+        self.assertEqual((revoked[-1], len(self.node.seen["revoke"])), (0, 1))
 
     def test_a_step_down_or_a_caught_error_is_no_failure(self):
         self.node.on_mode = grant_all

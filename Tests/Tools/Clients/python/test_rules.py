@@ -147,9 +147,17 @@ class Rules(unittest.TestCase):
                 yield wire.AcquireResponse(state=wire.ACQUIRE_STATE_QUEUED)
             refuse(context, grpc.StatusCode.UNAVAILABLE, "no-leader")
 
+        # The wait ends between two tries, and the next try notices that before the timer does.
+        async def pause(retry, usual=latchd._retry.Retry.pause):
+            await usual(retry)
+            if self.node.seen["acquire"]:
+                clock.side_effect = lambda: latchd._retry.now() + 101
+
+        clock = self.enterContext(mock.patch.object(latchd._lease, "now", side_effect=latchd._retry.now))
+        self.enterContext(mock.patch.object(latchd._retry.Retry, "pause", pause))
         self.node.on_acquire = answer
         with self.assertRaises(latchd.Unavailable) as caught:
-            self.client.latch("a", timeout=0.5)
+            self.client.latch("a", timeout=100)
         self.assertEqual(caught.exception.reason, "no-leader")
         until("the release", lambda: self.node.seen["release"] == [1])
 

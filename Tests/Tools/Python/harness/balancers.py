@@ -31,7 +31,10 @@ def haproxy(machine: Machine, nodes: Servers) -> None:
 
 
 def nginx(machine: Machine, nodes: Servers) -> None:
-    """Ends TLS, and balances each call by itself. The nodes see it as the client `app`."""
+    """Ends TLS, and balances each call by itself. The nodes see it as the client `app`.
+
+    `grpc_pass` also carries Connect: it takes a call in HTTP/1.1, and passes it on in HTTP/2.
+    """
     # By default nginx shuns a node for 10 s after one refusal. A quick rolling restart would leave it none.
     servers = " ".join(f"server {address} max_fails=0;" for address in nodes.addresses.values())
     folders = " ".join(f"{kind}_temp_path temp;" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
@@ -49,7 +52,7 @@ def nginx(machine: Machine, nodes: Servers) -> None:
                 ssl_verify_client on; ssl_client_certificate {front}/ca.crt;
                 grpc_ssl_protocols TLSv1.2 TLSv1.3;
                 grpc_ssl_certificate {back}/tls.crt; grpc_ssl_certificate_key {back}/tls.key;
-                location ~ /(GrantLease|Acquire) {{ grpc_pass grpcs://nodes; grpc_connect_timeout 500ms; }}
+                location ~ /(Identify|GrantLease|Acquire|PollAcquire) {{ grpc_pass grpcs://nodes; grpc_connect_timeout 500ms; }}
                 location / {{ grpc_pass grpcs://nodes; }}
             }}
         }}""")

@@ -14,12 +14,15 @@ from .waiting import PATIENCE, expect, until
 # The TTL of a grant that must not run out.
 LONG = 30
 WORKERS = f"{ROOT}/Tests/Tools/Workers"
+# These libraries speak Connect in HTTP/1.1. They poll where the others have streams, and they have no sessions.
+POLLERS = ("java",)
 
 
 def commands(programs, go):
     """The command line of each kind of worker. `programs` is the folder of latchctl, and `go` the built worker."""
     python = {way: [sys.executable, f"{WORKERS}/worker.py", way] for way in ("threads", "asyncio")}
-    return python | {"go": [go], "swift": [f"{programs}/latchworker"], "run": [f"{programs}/latchctl", "run"]}
+    return python | {"go": [go], "swift": [f"{programs}/latchworker"], "java": [f"{WORKERS}/java-worker"],
+                     "run": [f"{programs}/latchctl", "run"]}
 
 
 class Runner:
@@ -69,9 +72,20 @@ class Team:
     """In a command, `@` stands for the latch of each library. Results are dictionaries by that latch."""
 
     def __init__(self, commands, prefix, endpoints, tls):
+        """`endpoints` is a text, or a function that gives one for the name of a library."""
         environment = {key: value for key, value in os.environ.items() if not key.startswith("LATCHCTL_")}
-        environment |= {"LATCHCTL_ENDPOINTS": endpoints} | ({"LATCHCTL_TLS": tls} if tls else {})
-        self.runners = {f"{prefix}-{name}": Runner(name, command, environment) for name, command in commands.items()}
+        environment |= {"LATCHCTL_TLS": tls} if tls else {}
+        self.runners = {}
+        for name, command in commands.items():
+            own = {"LATCHCTL_ENDPOINTS": endpoints(name) if callable(endpoints) else endpoints}
+            self.runners[f"{prefix}-{name}"] = Runner(name, command, environment | own)
+
+    def by_protocol(self):
+        """Returns two teams of the same workers: those with streams, and those that poll."""
+        teams = Team({}, "", "", None), Team({}, "", "", None)
+        for latch, runner in self.runners.items():
+            teams[runner.name in POLLERS].runners[latch] = runner
+        return teams
 
     def __iter__(self):
         return iter(self.runners)
@@ -148,8 +162,8 @@ class Team:
         def is_moved():
             asked = time.monotonic()
             left = [int(words[0]) / 1000 for words in self.check(tag, "valid").values()]
-            expect(f"no deadline is more than the TTL away: {left}", max(left) <= ttl)
-            return asked + min(left) > goal
+            expect(f"no deadline is more than the TTL away: {left}", all(one <= ttl for one in left))
+            return all(asked + one > goal for one in left)
 
         until(f"a renewal of {tag}", PATIENCE, is_moved)
         self.quiet(tag)

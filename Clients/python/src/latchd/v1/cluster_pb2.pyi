@@ -117,6 +117,24 @@ class ChangeMembersResponse(_message.Message):
     refusal: str
     def __init__(self, refusal: _Optional[str] = ...) -> None: ...
 
+class ExpectRequest(_message.Message):
+    __slots__ = ["expectation", "latch"]
+    EXPECTATION_FIELD_NUMBER: _ClassVar[int]
+    LATCH_FIELD_NUMBER: _ClassVar[int]
+    expectation: Expectation
+    latch: _latch_pb2.LatchName
+    def __init__(self, latch: _Optional[_Union[_latch_pb2.LatchName, _Mapping]] = ..., expectation: _Optional[_Union[Expectation, _Mapping]] = ...) -> None: ...
+
+class Expectation(_message.Message):
+    __slots__ = ["max_held_ms", "max_vacant_ms", "success_every_ms"]
+    MAX_HELD_MS_FIELD_NUMBER: _ClassVar[int]
+    MAX_VACANT_MS_FIELD_NUMBER: _ClassVar[int]
+    SUCCESS_EVERY_MS_FIELD_NUMBER: _ClassVar[int]
+    max_held_ms: int
+    max_vacant_ms: int
+    success_every_ms: int
+    def __init__(self, success_every_ms: _Optional[int] = ..., max_held_ms: _Optional[int] = ..., max_vacant_ms: _Optional[int] = ...) -> None: ...
+
 class GetAccessRequest(_message.Message):
     __slots__ = ["question"]
     QUESTION_FIELD_NUMBER: _ClassVar[int]
@@ -180,15 +198,55 @@ class Identity(_message.Message):
     stands_back: bool
     def __init__(self, life: _Optional[int] = ..., disks: _Optional[_Mapping[int, int]] = ..., processes: _Optional[_Iterable[_Union[ServerProcess, _Mapping]]] = ..., rivals: _Optional[_Iterable[str]] = ..., stands_back: bool = ...) -> None: ...
 
+class Job(_message.Message):
+    __slots__ = ["expectation", "held_since_ms", "holders", "last_exit_status", "last_success_ms", "latch", "pause", "violations", "waiters"]
+    EXPECTATION_FIELD_NUMBER: _ClassVar[int]
+    HELD_SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    HOLDERS_FIELD_NUMBER: _ClassVar[int]
+    LAST_EXIT_STATUS_FIELD_NUMBER: _ClassVar[int]
+    LAST_SUCCESS_MS_FIELD_NUMBER: _ClassVar[int]
+    LATCH_FIELD_NUMBER: _ClassVar[int]
+    PAUSE_FIELD_NUMBER: _ClassVar[int]
+    VIOLATIONS_FIELD_NUMBER: _ClassVar[int]
+    WAITERS_FIELD_NUMBER: _ClassVar[int]
+    expectation: Expectation
+    held_since_ms: int
+    holders: int
+    last_exit_status: int
+    last_success_ms: int
+    latch: _latch_pb2.LatchName
+    pause: _latch_pb2.PauseState
+    violations: _containers.RepeatedCompositeFieldContainer[Violation]
+    waiters: int
+    def __init__(self, latch: _Optional[_Union[_latch_pb2.LatchName, _Mapping]] = ..., expectation: _Optional[_Union[Expectation, _Mapping]] = ..., pause: _Optional[_Union[_latch_pb2.PauseState, _Mapping]] = ..., holders: _Optional[int] = ..., waiters: _Optional[int] = ..., held_since_ms: _Optional[int] = ..., last_success_ms: _Optional[int] = ..., last_exit_status: _Optional[int] = ..., violations: _Optional[_Iterable[_Union[Violation, _Mapping]]] = ...) -> None: ...
+
+class JobChange(_message.Message):
+    __slots__ = ["index"]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    index: int
+    def __init__(self, index: _Optional[int] = ...) -> None: ...
+
 class LatchEntry(_message.Message):
-    __slots__ = ["name", "namespace", "state"]
+    __slots__ = ["held_ms", "name", "namespace", "state"]
+    HELD_MS_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
+    held_ms: int
     name: str
     namespace: str
     state: _latch_pb2.LatchState
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., state: _Optional[_Union[_latch_pb2.LatchState, _Mapping]] = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., state: _Optional[_Union[_latch_pb2.LatchState, _Mapping]] = ..., held_ms: _Optional[int] = ...) -> None: ...
+
+class ListJobsResponse(_message.Message):
+    __slots__ = ["jobs", "next_page_token", "now_ms"]
+    JOBS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    NOW_MS_FIELD_NUMBER: _ClassVar[int]
+    jobs: _containers.RepeatedCompositeFieldContainer[Job]
+    next_page_token: str
+    now_ms: int
+    def __init__(self, jobs: _Optional[_Iterable[_Union[Job, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., now_ms: _Optional[int] = ...) -> None: ...
 
 class ListLatchesRequest(_message.Message):
     __slots__ = ["namespace", "page_size", "page_token", "prefix"]
@@ -293,6 +351,18 @@ class NodeStatus(_message.Message):
     version: str
     def __init__(self, id: _Optional[int] = ..., version: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., ready: bool = ..., uptime_ms: _Optional[int] = ..., level: _Optional[int] = ..., known_level: _Optional[int] = ..., current_term: _Optional[int] = ..., leader_id: _Optional[int] = ..., commit_index: _Optional[int] = ..., last_applied: _Optional[int] = ..., last_log_index: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., problems: _Optional[_Mapping[str, str]] = ..., durable_index: _Optional[int] = ..., sessions: _Optional[int] = ..., latches: _Optional[int] = ..., state_digest: _Optional[int] = ..., certificate_seconds: _Optional[int] = ..., certificate_warnings: _Optional[_Iterable[str]] = ..., authority: _Optional[int] = ..., outdated_clients: _Optional[_Iterable[str]] = ..., certificate_problem: _Optional[str] = ..., insecure: bool = ..., configuration_age_ms: _Optional[int] = ..., configuration_problem: _Optional[str] = ...) -> None: ...
 
+class PauseRequest(_message.Message):
+    __slots__ = ["by", "for_ms", "latch", "reason"]
+    BY_FIELD_NUMBER: _ClassVar[int]
+    FOR_MS_FIELD_NUMBER: _ClassVar[int]
+    LATCH_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    by: str
+    for_ms: int
+    latch: _latch_pb2.LatchName
+    reason: str
+    def __init__(self, latch: _Optional[_Union[_latch_pb2.LatchName, _Mapping]] = ..., reason: _Optional[str] = ..., for_ms: _Optional[int] = ..., by: _Optional[str] = ...) -> None: ...
+
 class Replication(_message.Message):
     __slots__ = ["last_heard_ms", "match_index", "next_index", "state"]
     LAST_HEARD_MS_FIELD_NUMBER: _ClassVar[int]
@@ -304,6 +374,12 @@ class Replication(_message.Message):
     next_index: int
     state: ReplicationState
     def __init__(self, match_index: _Optional[int] = ..., next_index: _Optional[int] = ..., state: _Optional[_Union[ReplicationState, str]] = ..., last_heard_ms: _Optional[int] = ...) -> None: ...
+
+class ResumeRequest(_message.Message):
+    __slots__ = ["latch"]
+    LATCH_FIELD_NUMBER: _ClassVar[int]
+    latch: _latch_pb2.LatchName
+    def __init__(self, latch: _Optional[_Union[_latch_pb2.LatchName, _Mapping]] = ...) -> None: ...
 
 class ServerProcess(_message.Message):
     __slots__ = ["age_ms", "number", "server", "silence_ms"]
@@ -338,6 +414,14 @@ class StatusResponse(_message.Message):
     replaced: _containers.RepeatedCompositeFieldContainer[MemberStatus]
     size: int
     def __init__(self, cluster: _Optional[str] = ..., node: _Optional[_Union[NodeStatus, _Mapping]] = ..., members: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ..., identity: _Optional[_Union[Identity, _Mapping]] = ..., size: _Optional[int] = ..., replaced: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ...) -> None: ...
+
+class Violation(_message.Message):
+    __slots__ = ["kind", "text"]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    text: str
+    def __init__(self, kind: _Optional[str] = ..., text: _Optional[str] = ...) -> None: ...
 
 class Role(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = []

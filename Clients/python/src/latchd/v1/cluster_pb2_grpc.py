@@ -52,6 +52,26 @@ class ClusterStub(object):
                 request_serializer=latchd_dot_v1_dot_cluster__pb2.ChangeMembersRequest.SerializeToString,
                 response_deserializer=latchd_dot_v1_dot_cluster__pb2.ChangeMembersResponse.FromString,
                 )
+        self.Expect = channel.unary_unary(
+                '/latchd.v1.Cluster/Expect',
+                request_serializer=latchd_dot_v1_dot_cluster__pb2.ExpectRequest.SerializeToString,
+                response_deserializer=latchd_dot_v1_dot_cluster__pb2.JobChange.FromString,
+                )
+        self.Pause = channel.unary_unary(
+                '/latchd.v1.Cluster/Pause',
+                request_serializer=latchd_dot_v1_dot_cluster__pb2.PauseRequest.SerializeToString,
+                response_deserializer=latchd_dot_v1_dot_cluster__pb2.JobChange.FromString,
+                )
+        self.Resume = channel.unary_unary(
+                '/latchd.v1.Cluster/Resume',
+                request_serializer=latchd_dot_v1_dot_cluster__pb2.ResumeRequest.SerializeToString,
+                response_deserializer=latchd_dot_v1_dot_cluster__pb2.JobChange.FromString,
+                )
+        self.ListJobs = channel.unary_unary(
+                '/latchd.v1.Cluster/ListJobs',
+                request_serializer=latchd_dot_v1_dot_cluster__pb2.ListLatchesRequest.SerializeToString,
+                response_deserializer=latchd_dot_v1_dot_cluster__pb2.ListJobsResponse.FromString,
+                )
 
 
 class ClusterServicer(object):
@@ -115,6 +135,38 @@ class ClusterServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Expect(self, request, context):
+        """The next four calls need cluster version 4. The changes need the right to operate, and may be repeated. Their latch
+        need not exist, and its deletion ends neither an expectation nor a pause.
+
+        Sets, replaces or drops the expectation of a latch. It never changes a grant. A cluster takes 10,000.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Pause(self, request, context):
+        """Stops new grants of a latch. Its holders go on, and its waiters keep their places. A try is BUSY, nobody preempts,
+        and a hand-over fails with `paused`. A further call replaces the reason and the end. A cluster takes 10,000.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Resume(self, request, context):
+        """Ends a pause. Succeeds if there is none.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListJobs(self, request, context):
+        """Lists the latches with an expectation or a pause, as ListLatches does. The answering node judges them.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ClusterServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -152,6 +204,26 @@ def add_ClusterServicer_to_server(servicer, server):
                     servicer.ChangeMembers,
                     request_deserializer=latchd_dot_v1_dot_cluster__pb2.ChangeMembersRequest.FromString,
                     response_serializer=latchd_dot_v1_dot_cluster__pb2.ChangeMembersResponse.SerializeToString,
+            ),
+            'Expect': grpc.unary_unary_rpc_method_handler(
+                    servicer.Expect,
+                    request_deserializer=latchd_dot_v1_dot_cluster__pb2.ExpectRequest.FromString,
+                    response_serializer=latchd_dot_v1_dot_cluster__pb2.JobChange.SerializeToString,
+            ),
+            'Pause': grpc.unary_unary_rpc_method_handler(
+                    servicer.Pause,
+                    request_deserializer=latchd_dot_v1_dot_cluster__pb2.PauseRequest.FromString,
+                    response_serializer=latchd_dot_v1_dot_cluster__pb2.JobChange.SerializeToString,
+            ),
+            'Resume': grpc.unary_unary_rpc_method_handler(
+                    servicer.Resume,
+                    request_deserializer=latchd_dot_v1_dot_cluster__pb2.ResumeRequest.FromString,
+                    response_serializer=latchd_dot_v1_dot_cluster__pb2.JobChange.SerializeToString,
+            ),
+            'ListJobs': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListJobs,
+                    request_deserializer=latchd_dot_v1_dot_cluster__pb2.ListLatchesRequest.FromString,
+                    response_serializer=latchd_dot_v1_dot_cluster__pb2.ListJobsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -282,5 +354,73 @@ class Cluster(object):
         return grpc.experimental.unary_unary(request, target, '/latchd.v1.Cluster/ChangeMembers',
             latchd_dot_v1_dot_cluster__pb2.ChangeMembersRequest.SerializeToString,
             latchd_dot_v1_dot_cluster__pb2.ChangeMembersResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def Expect(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/latchd.v1.Cluster/Expect',
+            latchd_dot_v1_dot_cluster__pb2.ExpectRequest.SerializeToString,
+            latchd_dot_v1_dot_cluster__pb2.JobChange.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def Pause(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/latchd.v1.Cluster/Pause',
+            latchd_dot_v1_dot_cluster__pb2.PauseRequest.SerializeToString,
+            latchd_dot_v1_dot_cluster__pb2.JobChange.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def Resume(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/latchd.v1.Cluster/Resume',
+            latchd_dot_v1_dot_cluster__pb2.ResumeRequest.SerializeToString,
+            latchd_dot_v1_dot_cluster__pb2.JobChange.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def ListJobs(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/latchd.v1.Cluster/ListJobs',
+            latchd_dot_v1_dot_cluster__pb2.ListLatchesRequest.SerializeToString,
+            latchd_dot_v1_dot_cluster__pb2.ListJobsResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)

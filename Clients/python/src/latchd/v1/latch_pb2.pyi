@@ -31,6 +31,10 @@ DRAIN_KIND_EVICTION: DrainKind
 DRAIN_KIND_HAND_OVER: DrainKind
 DRAIN_KIND_PREEMPTION: DrainKind
 DRAIN_KIND_UNSPECIFIED: DrainKind
+GRANT_STATE_DRAINING: GrantState
+GRANT_STATE_GONE: GrantState
+GRANT_STATE_UNSPECIFIED: GrantState
+GRANT_STATE_VALID: GrantState
 JOIN_STATE_HOLDING: JoinState
 JOIN_STATE_OUT: JoinState
 JOIN_STATE_QUEUED: JoinState
@@ -79,13 +83,14 @@ class AcquireRequest(_message.Message):
     def __init__(self, lease_id: _Optional[int] = ..., request_id: _Optional[int] = ..., latch: _Optional[_Union[LatchName, _Mapping]] = ..., participant: _Optional[str] = ..., value: _Optional[str] = ..., wait_ms: _Optional[int] = ..., report_position: bool = ..., slots: _Optional[int] = ..., min_interval_ms: _Optional[int] = ..., shared: bool = ..., priority: _Optional[int] = ..., preempt_drain_ms: _Optional[int] = ..., also: _Optional[_Iterable[_Union[LatchName, _Mapping]]] = ..., hears_drain: bool = ..., keeps_grant: bool = ...) -> None: ...
 
 class AcquireResponse(_message.Message):
-    __slots__ = ["cause", "fencing_token", "grants", "heartbeat", "holder", "index", "position", "session_id", "since_last_term_ms", "slot", "state", "term", "waits_for"]
+    __slots__ = ["cause", "fencing_token", "grants", "heartbeat", "holder", "index", "pauses", "position", "session_id", "since_last_term_ms", "slot", "state", "term", "waits_for"]
     CAUSE_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     GRANTS_FIELD_NUMBER: _ClassVar[int]
     HEARTBEAT_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
+    PAUSES_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     SINCE_LAST_TERM_MS_FIELD_NUMBER: _ClassVar[int]
@@ -99,6 +104,7 @@ class AcquireResponse(_message.Message):
     heartbeat: bool
     holder: str
     index: int
+    pauses: _containers.RepeatedCompositeFieldContainer[PauseState]
     position: int
     session_id: int
     since_last_term_ms: int
@@ -106,7 +112,7 @@ class AcquireResponse(_message.Message):
     state: AcquireState
     term: int
     waits_for: int
-    def __init__(self, state: _Optional[_Union[AcquireState, str]] = ..., fencing_token: _Optional[int] = ..., term: _Optional[int] = ..., session_id: _Optional[int] = ..., position: _Optional[int] = ..., holder: _Optional[str] = ..., index: _Optional[int] = ..., cause: _Optional[_Union[Cause, str]] = ..., heartbeat: bool = ..., slot: _Optional[int] = ..., since_last_term_ms: _Optional[int] = ..., grants: _Optional[_Iterable[_Union[GroupGrant, _Mapping]]] = ..., waits_for: _Optional[int] = ...) -> None: ...
+    def __init__(self, state: _Optional[_Union[AcquireState, str]] = ..., fencing_token: _Optional[int] = ..., term: _Optional[int] = ..., session_id: _Optional[int] = ..., position: _Optional[int] = ..., holder: _Optional[str] = ..., index: _Optional[int] = ..., cause: _Optional[_Union[Cause, str]] = ..., heartbeat: bool = ..., slot: _Optional[int] = ..., since_last_term_ms: _Optional[int] = ..., grants: _Optional[_Iterable[_Union[GroupGrant, _Mapping]]] = ..., waits_for: _Optional[int] = ..., pauses: _Optional[_Iterable[_Union[PauseState, _Mapping]]] = ...) -> None: ...
 
 class CheckTokenRequest(_message.Message):
     __slots__ = ["fencing_token", "latch", "slot"]
@@ -228,6 +234,22 @@ class EvictResponse(_message.Message):
     state: LatchState
     def __init__(self, state: _Optional[_Union[LatchState, _Mapping]] = ..., index: _Optional[int] = ...) -> None: ...
 
+class Failure(_message.Message):
+    __slots__ = ["reason", "retry_after_ms"]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    RETRY_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
+    reason: str
+    retry_after_ms: int
+    def __init__(self, reason: _Optional[str] = ..., retry_after_ms: _Optional[int] = ...) -> None: ...
+
+class GrantClaim(_message.Message):
+    __slots__ = ["fencing_token", "request_id"]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    fencing_token: int
+    request_id: int
+    def __init__(self, request_id: _Optional[int] = ..., fencing_token: _Optional[int] = ...) -> None: ...
+
 class GrantLeaseRequest(_message.Message):
     __slots__ = ["ttl_ms"]
     TTL_MS_FIELD_NUMBER: _ClassVar[int]
@@ -241,6 +263,20 @@ class GrantLeaseResponse(_message.Message):
     lease_id: int
     valid_for_ms: int
     def __init__(self, lease_id: _Optional[int] = ..., valid_for_ms: _Optional[int] = ...) -> None: ...
+
+class GrantVerdict(_message.Message):
+    __slots__ = ["drain", "reason", "rejoin_after_ms", "request_id", "state"]
+    DRAIN_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    REJOIN_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    drain: DrainState
+    reason: str
+    rejoin_after_ms: int
+    request_id: int
+    state: GrantState
+    def __init__(self, request_id: _Optional[int] = ..., state: _Optional[_Union[GrantState, str]] = ..., reason: _Optional[str] = ..., drain: _Optional[_Union[DrainState, _Mapping]] = ..., rejoin_after_ms: _Optional[int] = ...) -> None: ...
 
 class GroupGrant(_message.Message):
     __slots__ = ["fencing_token", "slot", "term"]
@@ -316,6 +352,26 @@ class Holder(_message.Message):
     value: str
     def __init__(self, slot: _Optional[int] = ..., name: _Optional[str] = ..., session_id: _Optional[int] = ..., fencing_token: _Optional[int] = ..., term: _Optional[int] = ..., value: _Optional[str] = ...) -> None: ...
 
+class IdentifyRequest(_message.Message):
+    __slots__ = ["identity", "within_ms"]
+    IDENTITY_FIELD_NUMBER: _ClassVar[int]
+    WITHIN_MS_FIELD_NUMBER: _ClassVar[int]
+    identity: str
+    within_ms: int
+    def __init__(self, identity: _Optional[str] = ..., within_ms: _Optional[int] = ...) -> None: ...
+
+class IdentifyResponse(_message.Message):
+    __slots__ = ["cluster", "endpoints", "identity", "leader"]
+    CLUSTER_FIELD_NUMBER: _ClassVar[int]
+    ENDPOINTS_FIELD_NUMBER: _ClassVar[int]
+    IDENTITY_FIELD_NUMBER: _ClassVar[int]
+    LEADER_FIELD_NUMBER: _ClassVar[int]
+    cluster: str
+    endpoints: _containers.RepeatedScalarFieldContainer[str]
+    identity: str
+    leader: bool
+    def __init__(self, identity: _Optional[str] = ..., cluster: _Optional[str] = ..., endpoints: _Optional[_Iterable[str]] = ..., leader: bool = ...) -> None: ...
+
 class JoinRequest(_message.Message):
     __slots__ = ["no_wait", "participant", "request_id", "session"]
     NO_WAIT_FIELD_NUMBER: _ClassVar[int]
@@ -379,13 +435,14 @@ class LatchName(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
 
 class LatchState(_message.Message):
-    __slots__ = ["drains", "fencing_token", "holder", "holders", "modes", "participants", "priority_pause_ms", "session_ids", "shared", "slots", "term", "value"]
+    __slots__ = ["drains", "fencing_token", "holder", "holders", "modes", "participants", "pause", "priority_pause_ms", "session_ids", "shared", "slots", "term", "value"]
     DRAINS_FIELD_NUMBER: _ClassVar[int]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     HOLDERS_FIELD_NUMBER: _ClassVar[int]
     HOLDER_FIELD_NUMBER: _ClassVar[int]
     MODES_FIELD_NUMBER: _ClassVar[int]
     PARTICIPANTS_FIELD_NUMBER: _ClassVar[int]
+    PAUSE_FIELD_NUMBER: _ClassVar[int]
     PRIORITY_PAUSE_MS_FIELD_NUMBER: _ClassVar[int]
     SESSION_IDS_FIELD_NUMBER: _ClassVar[int]
     SHARED_FIELD_NUMBER: _ClassVar[int]
@@ -398,13 +455,14 @@ class LatchState(_message.Message):
     holders: _containers.RepeatedCompositeFieldContainer[Holder]
     modes: _containers.RepeatedCompositeFieldContainer[ParticipantMode]
     participants: _containers.RepeatedScalarFieldContainer[str]
+    pause: PauseState
     priority_pause_ms: int
     session_ids: _containers.RepeatedScalarFieldContainer[int]
     shared: bool
     slots: int
     term: int
     value: str
-    def __init__(self, term: _Optional[int] = ..., holder: _Optional[str] = ..., participants: _Optional[_Iterable[str]] = ..., fencing_token: _Optional[int] = ..., value: _Optional[str] = ..., session_ids: _Optional[_Iterable[int]] = ..., slots: _Optional[int] = ..., holders: _Optional[_Iterable[_Union[Holder, _Mapping]]] = ..., shared: bool = ..., modes: _Optional[_Iterable[_Union[ParticipantMode, _Mapping]]] = ..., drains: _Optional[_Iterable[_Union[DrainState, _Mapping]]] = ..., priority_pause_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, term: _Optional[int] = ..., holder: _Optional[str] = ..., participants: _Optional[_Iterable[str]] = ..., fencing_token: _Optional[int] = ..., value: _Optional[str] = ..., session_ids: _Optional[_Iterable[int]] = ..., slots: _Optional[int] = ..., holders: _Optional[_Iterable[_Union[Holder, _Mapping]]] = ..., shared: bool = ..., modes: _Optional[_Iterable[_Union[ParticipantMode, _Mapping]]] = ..., drains: _Optional[_Iterable[_Union[DrainState, _Mapping]]] = ..., priority_pause_ms: _Optional[int] = ..., pause: _Optional[_Union[PauseState, _Mapping]] = ...) -> None: ...
 
 class LeaseRenewal(_message.Message):
     __slots__ = ["known_losses", "lease_id"]
@@ -530,6 +588,66 @@ class ParticipantMode(_message.Message):
     waits_for: LatchName
     def __init__(self, position: _Optional[int] = ..., shared: bool = ..., priority: _Optional[int] = ..., preempts: bool = ..., group_size: _Optional[int] = ..., hears_drain: bool = ..., keeps_grant: bool = ..., incomplete: bool = ..., waits_for: _Optional[_Union[LatchName, _Mapping]] = ...) -> None: ...
 
+class PauseState(_message.Message):
+    __slots__ = ["by", "reason", "since_ms", "until_ms"]
+    BY_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_MS_FIELD_NUMBER: _ClassVar[int]
+    by: str
+    reason: str
+    since_ms: int
+    until_ms: int
+    def __init__(self, by: _Optional[str] = ..., reason: _Optional[str] = ..., since_ms: _Optional[int] = ..., until_ms: _Optional[int] = ...) -> None: ...
+
+class PollAcquireRequest(_message.Message):
+    __slots__ = ["acquire", "poll_ms"]
+    ACQUIRE_FIELD_NUMBER: _ClassVar[int]
+    POLL_MS_FIELD_NUMBER: _ClassVar[int]
+    acquire: AcquireRequest
+    poll_ms: int
+    def __init__(self, acquire: _Optional[_Union[AcquireRequest, _Mapping]] = ..., poll_ms: _Optional[int] = ...) -> None: ...
+
+class PollLatchRequest(_message.Message):
+    __slots__ = ["latch", "poll_ms", "version"]
+    LATCH_FIELD_NUMBER: _ClassVar[int]
+    POLL_MS_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    latch: LatchName
+    poll_ms: int
+    version: str
+    def __init__(self, latch: _Optional[_Union[LatchName, _Mapping]] = ..., version: _Optional[str] = ..., poll_ms: _Optional[int] = ...) -> None: ...
+
+class PollLatchResponse(_message.Message):
+    __slots__ = ["changed", "index", "state", "version"]
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    changed: bool
+    index: int
+    state: LatchState
+    version: str
+    def __init__(self, changed: bool = ..., version: _Optional[str] = ..., state: _Optional[_Union[LatchState, _Mapping]] = ..., index: _Optional[int] = ...) -> None: ...
+
+class PollLeaseRequest(_message.Message):
+    __slots__ = ["lease_id", "poll_ms", "version"]
+    LEASE_ID_FIELD_NUMBER: _ClassVar[int]
+    POLL_MS_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    lease_id: int
+    poll_ms: int
+    version: str
+    def __init__(self, lease_id: _Optional[int] = ..., version: _Optional[str] = ..., poll_ms: _Optional[int] = ...) -> None: ...
+
+class PollLeaseResponse(_message.Message):
+    __slots__ = ["changed", "version"]
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    changed: bool
+    version: str
+    def __init__(self, changed: bool = ..., version: _Optional[str] = ...) -> None: ...
+
 class PublishRequest(_message.Message):
     __slots__ = ["fencing_token", "latch", "lease_id", "request_id", "session", "slot", "value"]
     FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
@@ -555,20 +673,40 @@ class PublishResponse(_message.Message):
     def __init__(self, index: _Optional[int] = ...) -> None: ...
 
 class ReleaseRequest(_message.Message):
-    __slots__ = ["exit_status", "lease_id", "request_id"]
+    __slots__ = ["abandoned", "exit_status", "lease_id", "request_id"]
+    ABANDONED_FIELD_NUMBER: _ClassVar[int]
     EXIT_STATUS_FIELD_NUMBER: _ClassVar[int]
     LEASE_ID_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    abandoned: bool
     exit_status: int
     lease_id: int
     request_id: int
-    def __init__(self, lease_id: _Optional[int] = ..., request_id: _Optional[int] = ..., exit_status: _Optional[int] = ...) -> None: ...
+    def __init__(self, lease_id: _Optional[int] = ..., request_id: _Optional[int] = ..., exit_status: _Optional[int] = ..., abandoned: bool = ...) -> None: ...
 
 class ReleaseResponse(_message.Message):
     __slots__ = ["index"]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     index: int
     def __init__(self, index: _Optional[int] = ...) -> None: ...
+
+class RenewRequest(_message.Message):
+    __slots__ = ["grants", "lease_id"]
+    GRANTS_FIELD_NUMBER: _ClassVar[int]
+    LEASE_ID_FIELD_NUMBER: _ClassVar[int]
+    grants: _containers.RepeatedCompositeFieldContainer[GrantClaim]
+    lease_id: int
+    def __init__(self, lease_id: _Optional[int] = ..., grants: _Optional[_Iterable[_Union[GrantClaim, _Mapping]]] = ...) -> None: ...
+
+class RenewResponse(_message.Message):
+    __slots__ = ["grants", "identity", "valid_for_ms"]
+    GRANTS_FIELD_NUMBER: _ClassVar[int]
+    IDENTITY_FIELD_NUMBER: _ClassVar[int]
+    VALID_FOR_MS_FIELD_NUMBER: _ClassVar[int]
+    grants: _containers.RepeatedCompositeFieldContainer[GrantVerdict]
+    identity: str
+    valid_for_ms: int
+    def __init__(self, valid_for_ms: _Optional[int] = ..., grants: _Optional[_Iterable[_Union[GrantVerdict, _Mapping]]] = ..., identity: _Optional[str] = ...) -> None: ...
 
 class RevokeLeaseRequest(_message.Message):
     __slots__ = ["lease_id"]
@@ -609,7 +747,8 @@ class SessionLife(_message.Message):
     def __init__(self, session_id: _Optional[int] = ..., state: _Optional[_Union[SessionState, str]] = ..., valid_for_ms: _Optional[int] = ..., fencing_token: _Optional[int] = ..., term: _Optional[int] = ..., index: _Optional[int] = ..., cause: _Optional[_Union[Cause, str]] = ..., denied: bool = ...) -> None: ...
 
 class Term(_message.Message):
-    __slots__ = ["began", "chain", "drain_end", "drains", "ended", "ended_by", "exit_status", "fencing_token", "gap_ms", "holder", "incomplete", "overlap_bound_ms", "preempted", "session_id", "shared", "slot", "term"]
+    __slots__ = ["abandoned", "began", "chain", "drain_end", "drains", "ended", "ended_by", "exit_status", "fencing_token", "gap_ms", "holder", "incomplete", "overlap_bound_ms", "preempted", "session_id", "shared", "slot", "term"]
+    ABANDONED_FIELD_NUMBER: _ClassVar[int]
     BEGAN_FIELD_NUMBER: _ClassVar[int]
     CHAIN_FIELD_NUMBER: _ClassVar[int]
     DRAINS_FIELD_NUMBER: _ClassVar[int]
@@ -627,6 +766,7 @@ class Term(_message.Message):
     SHARED_FIELD_NUMBER: _ClassVar[int]
     SLOT_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
+    abandoned: bool
     began: TermEdge
     chain: int
     drain_end: DrainEnd
@@ -644,7 +784,7 @@ class Term(_message.Message):
     shared: bool
     slot: int
     term: int
-    def __init__(self, term: _Optional[int] = ..., fencing_token: _Optional[int] = ..., holder: _Optional[str] = ..., session_id: _Optional[int] = ..., began: _Optional[_Union[TermEdge, _Mapping]] = ..., ended: _Optional[_Union[TermEdge, _Mapping]] = ..., gap_ms: _Optional[int] = ..., overlap_bound_ms: _Optional[int] = ..., chain: _Optional[int] = ..., ended_by: _Optional[str] = ..., slot: _Optional[int] = ..., exit_status: _Optional[int] = ..., shared: bool = ..., drain_end: _Optional[_Union[DrainEnd, str]] = ..., preempted: bool = ..., drains: _Optional[_Iterable[_Union[DrainRecord, _Mapping]]] = ..., incomplete: bool = ...) -> None: ...
+    def __init__(self, term: _Optional[int] = ..., fencing_token: _Optional[int] = ..., holder: _Optional[str] = ..., session_id: _Optional[int] = ..., began: _Optional[_Union[TermEdge, _Mapping]] = ..., ended: _Optional[_Union[TermEdge, _Mapping]] = ..., gap_ms: _Optional[int] = ..., overlap_bound_ms: _Optional[int] = ..., chain: _Optional[int] = ..., ended_by: _Optional[str] = ..., slot: _Optional[int] = ..., exit_status: _Optional[int] = ..., shared: bool = ..., drain_end: _Optional[_Union[DrainEnd, str]] = ..., preempted: bool = ..., drains: _Optional[_Iterable[_Union[DrainRecord, _Mapping]]] = ..., incomplete: bool = ..., abandoned: bool = ...) -> None: ...
 
 class TermEdge(_message.Message):
     __slots__ = ["cause", "index", "log_time_ms", "raft_term", "wall_time_ms"]
@@ -675,6 +815,9 @@ class DrainKind(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = []
 
 class AcquireState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = []
+
+class GrantState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = []
 
 class JoinState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):

@@ -12,7 +12,8 @@ class LatchServiceStub(object):
     A program may also open a session on one latch, and join it. Both kinds of participant stand in one queue.
 
     A call that fails has a gRPC status and two fields in its trailing metadata. `latchd-reason` is a word for programs
-    (see Docs/ClientAPI.md), and `latchd-message` is a text for people. Important reasons are:
+    (see Clients/README.md), and `latchd-message` is a text for people. A third field, `latchd-retry-after-ms`, is
+    present if the same request may be repeated after that time. Important reasons are:
     - UNAVAILABLE with `no-leader`: the cluster has no leader now, and did nothing.
     - UNAVAILABLE with `outcome-unknown`: the call may or may not have been executed. Repeat it with the same
     request_id to find out.
@@ -60,6 +61,31 @@ class LatchServiceStub(object):
                 '/latchd.v1.LatchService/Release',
                 request_serializer=latchd_dot_v1_dot_latch__pb2.ReleaseRequest.SerializeToString,
                 response_deserializer=latchd_dot_v1_dot_latch__pb2.ReleaseResponse.FromString,
+                )
+        self.Identify = channel.unary_unary(
+                '/latchd.v1.LatchService/Identify',
+                request_serializer=latchd_dot_v1_dot_latch__pb2.IdentifyRequest.SerializeToString,
+                response_deserializer=latchd_dot_v1_dot_latch__pb2.IdentifyResponse.FromString,
+                )
+        self.Renew = channel.unary_unary(
+                '/latchd.v1.LatchService/Renew',
+                request_serializer=latchd_dot_v1_dot_latch__pb2.RenewRequest.SerializeToString,
+                response_deserializer=latchd_dot_v1_dot_latch__pb2.RenewResponse.FromString,
+                )
+        self.PollAcquire = channel.unary_unary(
+                '/latchd.v1.LatchService/PollAcquire',
+                request_serializer=latchd_dot_v1_dot_latch__pb2.PollAcquireRequest.SerializeToString,
+                response_deserializer=latchd_dot_v1_dot_latch__pb2.AcquireResponse.FromString,
+                )
+        self.PollLease = channel.unary_unary(
+                '/latchd.v1.LatchService/PollLease',
+                request_serializer=latchd_dot_v1_dot_latch__pb2.PollLeaseRequest.SerializeToString,
+                response_deserializer=latchd_dot_v1_dot_latch__pb2.PollLeaseResponse.FromString,
+                )
+        self.PollLatch = channel.unary_unary(
+                '/latchd.v1.LatchService/PollLatch',
+                request_serializer=latchd_dot_v1_dot_latch__pb2.PollLatchRequest.SerializeToString,
+                response_deserializer=latchd_dot_v1_dot_latch__pb2.PollLatchResponse.FromString,
                 )
         self.OpenSession = channel.unary_unary(
                 '/latchd.v1.LatchService/OpenSession',
@@ -135,7 +161,8 @@ class LatchServiceServicer(object):
     A program may also open a session on one latch, and join it. Both kinds of participant stand in one queue.
 
     A call that fails has a gRPC status and two fields in its trailing metadata. `latchd-reason` is a word for programs
-    (see Docs/ClientAPI.md), and `latchd-message` is a text for people. Important reasons are:
+    (see Clients/README.md), and `latchd-message` is a text for people. A third field, `latchd-retry-after-ms`, is
+    present if the same request may be repeated after that time. Important reasons are:
     - UNAVAILABLE with `no-leader`: the cluster has no leader now, and did nothing.
     - UNAVAILABLE with `outcome-unknown`: the call may or may not have been executed. Repeat it with the same
     request_id to find out.
@@ -189,6 +216,46 @@ class LatchServiceServicer(object):
     def Release(self, request, context):
         """Gives a latch back, or leaves its queue. Succeeds if there is nothing to release. An Acquire with this request_id
         has no effect afterwards, even if it arrives later. Any request_id of a group releases all its latches.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Identify(self, request, context):
+        """With the next five calls a client needs no stream: see Clients/README.md. Nodes before 0.4 do not have them.
+
+        Returns the identity of this node's cluster, and compares it with that of another endpoint. It fails with
+        `other-cluster` if they differ, and with `no-leader` if the node is not ready.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Renew(self, request, context):
+        """Renews a lease, and judges the grants that the request names. It fails with `unknown-session` if the lease is over.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PollAcquire(self, request, context):
+        """AcquireInMode with one answer: the first that is not QUEUED, or else QUEUED after `poll_ms`. The participant keeps
+        its place, so repeat the call, on any node, or call Release. A wait that has ended between two calls gives OUT.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PollLease(self, request, context):
+        """Waits until a lease has lost a grant, or its drains have changed. Renew then tells which. It fails with
+        `unknown-session` when the lease ends. It renews nothing.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PollLatch(self, request, context):
+        """Waits until the state of a latch differs from the one that the caller knows. History has the terms in between.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -330,6 +397,31 @@ def add_LatchServiceServicer_to_server(servicer, server):
                     request_deserializer=latchd_dot_v1_dot_latch__pb2.ReleaseRequest.FromString,
                     response_serializer=latchd_dot_v1_dot_latch__pb2.ReleaseResponse.SerializeToString,
             ),
+            'Identify': grpc.unary_unary_rpc_method_handler(
+                    servicer.Identify,
+                    request_deserializer=latchd_dot_v1_dot_latch__pb2.IdentifyRequest.FromString,
+                    response_serializer=latchd_dot_v1_dot_latch__pb2.IdentifyResponse.SerializeToString,
+            ),
+            'Renew': grpc.unary_unary_rpc_method_handler(
+                    servicer.Renew,
+                    request_deserializer=latchd_dot_v1_dot_latch__pb2.RenewRequest.FromString,
+                    response_serializer=latchd_dot_v1_dot_latch__pb2.RenewResponse.SerializeToString,
+            ),
+            'PollAcquire': grpc.unary_unary_rpc_method_handler(
+                    servicer.PollAcquire,
+                    request_deserializer=latchd_dot_v1_dot_latch__pb2.PollAcquireRequest.FromString,
+                    response_serializer=latchd_dot_v1_dot_latch__pb2.AcquireResponse.SerializeToString,
+            ),
+            'PollLease': grpc.unary_unary_rpc_method_handler(
+                    servicer.PollLease,
+                    request_deserializer=latchd_dot_v1_dot_latch__pb2.PollLeaseRequest.FromString,
+                    response_serializer=latchd_dot_v1_dot_latch__pb2.PollLeaseResponse.SerializeToString,
+            ),
+            'PollLatch': grpc.unary_unary_rpc_method_handler(
+                    servicer.PollLatch,
+                    request_deserializer=latchd_dot_v1_dot_latch__pb2.PollLatchRequest.FromString,
+                    response_serializer=latchd_dot_v1_dot_latch__pb2.PollLatchResponse.SerializeToString,
+            ),
             'OpenSession': grpc.unary_unary_rpc_method_handler(
                     servicer.OpenSession,
                     request_deserializer=latchd_dot_v1_dot_latch__pb2.OpenSessionRequest.FromString,
@@ -409,7 +501,8 @@ class LatchService(object):
     A program may also open a session on one latch, and join it. Both kinds of participant stand in one queue.
 
     A call that fails has a gRPC status and two fields in its trailing metadata. `latchd-reason` is a word for programs
-    (see Docs/ClientAPI.md), and `latchd-message` is a text for people. Important reasons are:
+    (see Clients/README.md), and `latchd-message` is a text for people. A third field, `latchd-retry-after-ms`, is
+    present if the same request may be repeated after that time. Important reasons are:
     - UNAVAILABLE with `no-leader`: the cluster has no leader now, and did nothing.
     - UNAVAILABLE with `outcome-unknown`: the call may or may not have been executed. Repeat it with the same
     request_id to find out.
@@ -521,6 +614,91 @@ class LatchService(object):
         return grpc.experimental.unary_unary(request, target, '/latchd.v1.LatchService/Release',
             latchd_dot_v1_dot_latch__pb2.ReleaseRequest.SerializeToString,
             latchd_dot_v1_dot_latch__pb2.ReleaseResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def Identify(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/latchd.v1.LatchService/Identify',
+            latchd_dot_v1_dot_latch__pb2.IdentifyRequest.SerializeToString,
+            latchd_dot_v1_dot_latch__pb2.IdentifyResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def Renew(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/latchd.v1.LatchService/Renew',
+            latchd_dot_v1_dot_latch__pb2.RenewRequest.SerializeToString,
+            latchd_dot_v1_dot_latch__pb2.RenewResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def PollAcquire(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/latchd.v1.LatchService/PollAcquire',
+            latchd_dot_v1_dot_latch__pb2.PollAcquireRequest.SerializeToString,
+            latchd_dot_v1_dot_latch__pb2.AcquireResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def PollLease(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/latchd.v1.LatchService/PollLease',
+            latchd_dot_v1_dot_latch__pb2.PollLeaseRequest.SerializeToString,
+            latchd_dot_v1_dot_latch__pb2.PollLeaseResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def PollLatch(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/latchd.v1.LatchService/PollLatch',
+            latchd_dot_v1_dot_latch__pb2.PollLatchRequest.SerializeToString,
+            latchd_dot_v1_dot_latch__pb2.PollLatchResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
 

@@ -1,0 +1,118 @@
+/// The jobs by name, with what follows from them.
+struct Jobs: Sendable {
+    private(set) var rows: SortedTable<PrimitiveName, Job> = SortedTable()
+    private(set) var expectations: Int = 0
+    private(set) var pauses: Int = 0
+    private(set) var pauseEnds: SortedChunks<Alarm> = SortedChunks()
+
+    /// A job with neither an expectation nor a pause is not kept.
+    subscript(name: PrimitiveName) -> Job? {
+        get { rows[name] }
+        set {
+            if let old: Job = rows.remove(name) { count(old, name, by: -1) }
+            guard let new: Job = newValue, new.expectation != nil || new.pause != nil else {
+                return
+            }
+            rows.insert(new, for: name)
+            count(new, name, by: 1)
+        }
+    }
+
+    private mutating func count(_ job: Job, _ name: PrimitiveName, by change: Int) {
+        if job.expectation != nil { expectations += change }
+        if job.pause != nil { pauses += change }
+        guard let end: Stamp = job.pause?.end else { return }
+        let alarm: Alarm = Alarm(milliseconds: end.logMilliseconds, name: name, slot: 0)
+        if change > 0 { pauseEnds.insert(alarm) } else { pauseEnds.remove(alarm) }
+    }
+}
+
+/// Expectations and pauses (Docs/Internals/Decisions/0021-jobs.md).
+extension LatchMachine {
+    mutating func order(_ order: JobOrder, for name: PrimitiveName, _ step: inout Step) -> Answer {
+        let now: Stamp = stamp(of: step)
+        var job: Job = state.jobs.value[name] ?? newJob(name, at: now)
+        switch order {
+        case .expect(let expectation):
+            guard expectation?.isValid != false else { return .refused(.invalid) }
+            if job.expectation == nil, expectation != nil {
+                guard state.jobs.value.expectations < limits.jobs else {
+                    return .refused(
+                        .limit("expectations: \(limits.jobs) exist, which is the limit; drop some"))
+                }
+                job.expectedSince = now
+            }
+            job.expectation = expectation
+        case .pause(let reason, let author, let time):
+            guard time <= Limits.maximumIntervalMilliseconds else { return .refused(.invalid) }
+            // The clients of etcd's API work out for themselves who holds.
+            guard !name.isInKeyNamespace else { return .refused(.onlyForKeys) }
+            guard job.pause != nil || state.jobs.value.pauses < limits.jobs else {
+                return .refused(
+                    .limit("pauses: \(limits.jobs) exist, which is the limit; resume some latches"))
+            }
+            let end: Stamp = Stamp(
+                log: state.time.deadline(timeout: time),
+                wall: now.wallMilliseconds.addingSaturated(time))
+            job.pause = Pause(
+                author: step.caller.isEmpty ? author : step.caller, reason: reason,
+                since: job.pause?.since ?? now, end: time == 0 ? nil : end)
+        case .resume:
+            if job.pause.take() != nil { job.idleSince = now }
+        }
+        state.jobs.value[name] = job
+        applyJob(to: name, &step)
+        return .applied(index: step.index)
+    }
+
+    /// Ends the pauses whose time is over, up to the limit for one entry. Their latches have
+    /// granted nothing in this entry.
+    mutating func endOverduePauses(_ step: inout Step) {
+        var portion: Portion = Portion(size: limits.workPerEntry)
+        while let end: Alarm = state.jobs.value.pauseEnds.first,
+            end.milliseconds < logTimeMilliseconds,
+            portion.admit(
+                crowd: state.primitives[end.name].map {
+                    $0.value.queue.count + $0.value.cursors.count
+                } ?? 0)
+        {
+            _ = order(.resume, for: end.name, &step)
+        }
+    }
+
+    func stamp(of step: Step) -> Stamp {
+        Stamp(log: logTimeMilliseconds, wall: step.wallTimeMilliseconds)
+    }
+
+    /// A job that knows the history of its latch.
+    private func newJob(_ name: PrimitiveName, at now: Stamp) -> Job {
+        var job: Job = Job(at: now)
+        let terms: [TermRecord] = view(name)?.ledger ?? []
+        for term in terms.sorted(by: { $0.ended?.index ?? 0 < $1.ended?.index ?? 0 }) {
+            job.note(term)
+        }
+        return job
+    }
+
+    private mutating func applyJob(to name: PrimitiveName, _ step: inout Step) {
+        guard state.primitives[name] != nil else { return }
+        let job: Job? = state.jobs.value[name]
+        if job != nil { beginUse(of: name) }
+        step.latchChanged(name)
+        changeLatch(name, &step) { latch, turnover in
+            turnover.concernsPreemption = latch.pause != job?.pause
+            latch.mirror(job)
+            return latch.nextInTurn(isRevised: true) == nil ? .unchanged : .changed
+        }
+    }
+}
+
+extension Primitive {
+    var pause: Pause? { hasJob ? extras?.value.pause : nil }
+
+    /// Copies what grants need to know, so that no other latch pays for a search among the jobs.
+    mutating func mirror(_ job: Job?) {
+        if pause != job?.pause { changeExtras { $0.pause = job?.pause } }
+        hasJob = job != nil
+    }
+}

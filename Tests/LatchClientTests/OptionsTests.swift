@@ -1,0 +1,59 @@
+import LatchAPI
+import LocalMachine
+import Testing
+
+@testable import LatchClient
+
+@Suite("One value has all options for taking a latch")
+struct OptionsTests {
+    @Test(
+        "every form sends every option",
+        arguments: [
+            LatchOptions(namespace: "n", participant: "p", ttl: long, minimumInterval: .seconds(7)),
+            LatchOptions(participant: "q", ttl: long * 2, shared: true, preemptible: false),
+            LatchOptions(
+                participant: "r", ttl: long, slots: 3, priority: 4, preempt: true,
+                drain: .seconds(5)),
+        ])
+    func forms(options: LatchOptions) async throws {
+        try await ScriptedLeases.with { leases, _, cluster in
+            try await cluster.withLatch("a", options: options) { _ in }
+            try await cluster.withLatches(["a"], options: options) { _ in }
+            try await cluster.hold("a", options: options).leave()
+            try await cluster.withLatch(
+                "a", namespace: options.namespace, participant: options.participant,
+                ttl: options.ttl, slots: options.slots, minimumInterval: options.minimumInterval,
+                shared: options.shared, priority: options.priority, preempt: options.preempt,
+                drain: options.drain, preemptible: options.preemptible
+            ) { _ in }
+            let latch = try Latch("a", on: cluster, configuration: .init(options: options))
+            let running = Task { try await latch.run() }
+            try await until("the grant") { latch.grant != nil }
+            running.cancel()
+            try await running.value
+
+            #expect(Set(leases.seen.ttls) == [UInt64(milliseconds(options.ttl))])
+            #expect(leases.seen.acquires.count == 5)
+            for sent in leases.seen.acquires {
+                #expect(sent.latch.namespace == options.namespace)
+                #expect(sent.participant == options.participant)
+                #expect(max(Int(sent.slots), 1) == options.slots)
+                #expect(Duration.milliseconds(sent.minIntervalMs) == options.minimumInterval)
+                #expect(sent.shared == options.shared && Int(sent.priority) == options.priority)
+                #expect(sent.preemptDrainMs == (options.preempt ? 5_000 : 0))
+                #expect((sent.hearsDrain || sent.keepsGrant) == options.preemptible)
+            }
+        }
+    }
+
+    @Test("an option that a group cannot have is refused before any call")
+    func group() async throws {
+        try await ScriptedLeases.with { leases, _, cluster in
+            let error = await #expect(throws: LatchError.self) {
+                try await cluster.withLatches(["a", "b"], options: LatchOptions(slots: 2)) { _ in }
+            }
+            #expect(error?.message == "a group of latches can have no slots")
+            #expect(leases.seen.grantCalls == 0)
+        }
+    }
+}

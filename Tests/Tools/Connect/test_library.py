@@ -1,0 +1,94 @@
+"""The client of PyPI's connectrpc, with its defaults (protobuf, gzip) and with JSON."""
+import base64
+import json
+import os
+import unittest
+from pathlib import Path
+from typing import Any
+
+from connectrpc.client import ConnectClientSync
+from connectrpc.code import Code
+from connectrpc.codec import proto_json_codec
+from connectrpc.errors import ConnectError
+from connectrpc.method import IdempotencyLevel, MethodInfo, StreamType
+from harness import PATIENCE, ROOT, Latchd, calm_nodes
+from protobuf.wkt import FileDescriptorSet
+from pyqwest import HTTPVersion, SyncClient, SyncHTTPTransport
+
+# The methods come from the .proto files, so a new one is judged too.
+DESCRIPTORS: str = (ROOT / "Sources/AtomixAPI/Generated/DescriptorSet.swift").read_text().split('"""')[1]
+REGISTRY = FileDescriptorSet.from_binary(base64.b64decode(DESCRIPTORS)).to_registry()
+METHODS: dict[str, MethodInfo] = {
+    method.name: MethodInfo(
+        name=method.name, service_name=service, input=method.input.type, output=method.output.type,
+        idempotency_level=IdempotencyLevel.UNKNOWN,
+        stream_type=StreamType.UNARY if method.method_kind == "unary" else StreamType.SERVER_STREAM)
+    for service in ("latchd.v1.LatchService", "latchd.v1.Cluster") for method in REGISTRY.service(service).methods
+}
+
+
+def call(client: ConnectClientSync, name: str, /, **fields: object) -> Any:
+    method = METHODS[name]
+    return client.execute_unary(request=method.input.from_json(json.dumps(fields)), method=method, timeout_ms=1000 * PATIENCE)
+
+
+def outcome(client: ConnectClientSync, name: str, /, **fields: object) -> tuple[Code, dict[str, object]] | None:
+    """The code and the detail of a failure. None after a success."""
+    try:
+        call(client, name, **fields)
+    except ConnectError as error:
+        if not error.details:
+            raise
+        return error.code, json.loads(error.details[0].value(REGISTRY).to_json())
+    return None
+
+
+class Library(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls) -> None:
+        plain, secure = (cls.enterClassContext(calm_nodes(os.environ["LATCHD_PROGRAMS"], tls, 1)) for tls in (False, True))
+        files = Path(secure.folder, "admin")
+        tls = {"tls_ca_cert": "ca.crt", "tls_cert": "tls.crt", "tls_key": "tls.key"}
+        ways = [
+            (plain, None), (plain, SyncClient(SyncHTTPTransport(http_version=HTTPVersion.HTTP2))),
+            (secure, SyncClient(SyncHTTPTransport(**{key: (files / name).read_bytes() for key, name in tls.items()}))),
+        ]
+        cls.clients = [
+            ConnectClientSync(f"{nodes.scheme}://{nodes.endpoints}", codec=codec, http_client=http)
+            for nodes, http in ways for codec in (None, proto_json_codec())
+        ]
+
+    def test_every_unary_method_is_served_alike_in_all_forms(self) -> None:
+        for name in (name for name, method in METHODS.items() if method.stream_type == StreamType.UNARY):
+            with self.subTest(name):
+                first, *others = (outcome(client, name) for client in self.clients)
+                self.assertIn(first and first[0], (None, Code.INVALID_ARGUMENT, Code.NOT_FOUND, Code.FAILED_PRECONDITION))
+                # Only the secure node has had a change of its rules.
+                if name != "ChangeAccess":
+                    self.assertEqual(others, [first] * len(others))
+
+    def test_a_lock_cycle_keeps_names_and_large_numbers(self) -> None:
+        text = 'a\r\n"\\ é\U0001f512='
+        for client in self.clients:
+            lease = str(call(client, "GrantLease", ttlMs=600_000).lease_id)
+            call(client, "PollAcquire", acquire={"leaseId": lease, "requestId": 1, "latch": {"name": text}, "participant": text})
+            self.assertEqual(call(client, "GetLatch", name=text).latch.name, text)
+            self.assertTrue(call(client, "PollLatch", latch={"name": text}).changed)
+            self.assertFalse(call(client, "PollLease", leaseId=lease, pollMs=1).changed)
+            self.assertGreater(call(client, "Renew", leaseId=lease).valid_for_ms, 0)
+            call(client, "Release", leaseId=lease, requestId=1)
+            call(client, "RevokeLease", leaseId=lease)
+            self.assertEqual(outcome(client, "Renew", leaseId=lease), (Code.FAILED_PRECONDITION, {"reason": "unknown-session"}))
+
+    def test_a_stream_names_its_unary_twin(self) -> None:
+        for client in self.clients:
+            with self.assertRaisesRegex(ConnectError, "call PollLatch") as caught:
+                list(client.execute_server_stream(request=METHODS["Observe"].input(), method=METHODS["Observe"]))
+            self.assertEqual(caught.exception.code, Code.UNIMPLEMENTED)
+
+    def test_a_node_without_a_quorum_invites_a_repetition(self) -> None:
+        with Latchd(os.environ["LATCHD_PROGRAMS"]) as nodes:
+            nodes.kill(2)
+            nodes.kill(3)
+            code, detail = outcome(ConnectClientSync(f"http://{nodes.addresses[1]}"), "GrantLease")
+        self.assertEqual((code, detail["retryAfterMs"]), (Code.UNAVAILABLE, 50))

@@ -1,0 +1,244 @@
+#!/usr/bin/env python3
+"""The calls of Clients/README.md against real nodes, and Examples/node, which is written by that page.
+
+    test_polls.py FOLDER [TEST…]      FOLDER has latchd and latchctl
+"""
+import http.client
+import json
+import shutil
+import subprocess
+import sys
+import time
+import unittest
+from pathlib import Path
+
+from harness import PATIENCE, ROOT, Latchd, Relay, calm_nodes, steady_nodes, until
+
+PROGRAMS = sys.argv.pop(1)
+LONG = 600_000
+
+
+class Call:
+    """It is sent at once. A failure answers with its reason."""
+
+    def __init__(self, address, method, headers=(), **body):
+        self.connection = http.client.HTTPConnection(address, timeout=PATIENCE * 3 / 4)
+        self.connection.request("POST", f"/latchd.v1.LatchService/{method}", json.dumps(body),
+                                {"content-type": "application/json", **dict(headers)})
+
+    def answer(self):
+        with self.connection.getresponse() as response:
+            body = json.load(response)
+        self.connection.close()
+        return body if response.status == 200 else response.headers["trailer-latchd-reason"] or body["code"]
+
+
+def ask(address, method, headers=(), **body):
+    return Call(address, method, headers, **body).answer()
+
+
+class Calls(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.nodes = cls.enterClassContext(steady_nodes(PROGRAMS, is_secure=False))
+
+    def setUp(self):
+        self.name, self.turn = self.id(), 0
+        self.lease = self.ask("GrantLease", ttlMs=LONG)["leaseId"]
+
+    @property
+    def latch(self):
+        return {"namespace": "default", "name": self.name}
+
+    def send(self, method, **body):
+        """Each call goes to another node."""
+        self.turn += 1
+        return Call(self.nodes.addresses[1 + self.turn % len(self.nodes.ids)], method, **body)
+
+    def ask(self, method, **body):
+        return self.send(method, **body).answer()
+
+    def poll(self, number, poll=0, **more):
+        acquire = {"leaseId": self.lease, "requestId": number, "latch": self.latch, "participant": f"p{number}"}
+        return self.send("PollAcquire", acquire=acquire | more, pollMs=poll)
+
+    def state(self, *words, **more):
+        return self.poll(*words, **more).answer()["state"].removeprefix("ACQUIRE_STATE_")
+
+    def hold(self, number, **more):
+        return {"requestId": number, "fencingToken": self.poll(number, **more).answer()["fencingToken"]}
+
+    def verdicts(self, *grants):
+        answer = self.ask("Renew", leaseId=self.lease, grants=grants)
+        self.assertLess(int(answer["validForMs"]), LONG)
+        return [(one["state"].removeprefix("GRANT_STATE_"), one.get("reason"), one.get("rejoinAfterMs"))
+                for one in answer["grants"]]
+
+    def release(self, number):
+        self.assertIn("index", self.ask("Release", leaseId=self.lease, requestId=number))
+
+    def await_queue(self, *names):
+        until(f"the queue {names}", PATIENCE, lambda: self.nodes.participants(self.name) == list(names))
+
+    def test_a_repeated_poll_keeps_its_place_and_a_grant_ends_its_wait(self):
+        self.hold(1)
+        self.assertEqual(self.state(2, 50), "QUEUED")
+        third = self.poll(3, LONG)
+        self.await_queue("p1", "p2", "p3")
+        self.poll(2, LONG).connection.close()
+        self.release(1)
+        self.assertEqual(self.state(2), "HOLDING")
+        self.release(2)
+        self.assertEqual(third.answer()["state"], "ACQUIRE_STATE_HOLDING")
+        self.assertEqual(self.state(2), "OUT")
+
+    def test_all_modes_work(self):
+        self.assertEqual([self.state(1, shared=True), self.state(2, shared=True)], ["HOLDING"] * 2)
+        self.assertEqual([self.state(3, LONG, waitMs=0), self.state(4, LONG, waitMs=20)], ["BUSY"] * 2)
+        self.assertEqual(self.state(5, minIntervalMs=LONG), "SKIPPED")
+        self.assertEqual(self.poll(6, slots=2).answer(), "slots-mismatch")
+        self.assertEqual(len(self.poll(7, shared=True, also=[{"name": "second"}]).answer()["grants"]), 2)
+        self.name += "-slots"
+        self.assertEqual([self.poll(n, slots=2).answer().get("slot", 0) for n in (10, 11)], [0, 1])
+
+    def test_a_renewal_tells_of_each_grant_and_a_poll_of_the_lease_tells_when(self):
+        calm, asked = self.hold(1, latch={"name": "calm"}), self.hold(2, hearsDrain=True)
+        self.assertEqual(self.ask("PollLease", leaseId=self.lease, pollMs=20), {})
+        poll = self.send("PollLease", leaseId=self.lease, pollMs=LONG)
+        self.state(3, priority=1, preemptDrainMs=LONG)
+        version = poll.answer()["version"]
+        self.assertEqual(self.verdicts(calm, asked), [("VALID", None, None), ("DRAINING", None, 100)])
+        self.assertEqual(self.ask("PollLease", leaseId=self.lease, version=version, pollMs=0), {"version": version})
+        self.ask("Evict", latch=self.latch, participant="p2")
+        self.assertTrue(self.ask("PollLease", leaseId=self.lease, version=version, pollMs=LONG)["changed"])
+        self.assertEqual(self.verdicts(asked, calm), [("GONE", "evicted", 2500), ("VALID", None, None)])
+
+    def test_the_end_of_a_lease_ends_its_calls(self):
+        self.hold(1, leaseId=self.ask("GrantLease", ttlMs=LONG)["leaseId"])
+        calls = [self.send("PollLease", leaseId=self.lease, pollMs=LONG), self.poll(2, LONG)]
+        self.await_queue("p1", "p2")
+        self.ask("RevokeLease", leaseId=self.lease)
+        calls += [self.send("Renew", leaseId=self.lease), self.send("PollLease", leaseId=self.lease), self.poll(2)]
+        self.assertEqual([call.answer() for call in calls], ["unknown-session"] * 5)
+
+    def test_a_poll_of_a_latch_misses_no_change(self):
+        def after(last, poll=LONG):
+            return self.send("PollLatch", latch=self.latch, version=last.get("version", ""), pollMs=poll)
+
+        missing = after({}).answer()
+        self.assertNotIn("state", missing)
+        poll = after(missing)
+        self.hold(1)
+        held = poll.answer()
+        self.assertEqual((held["changed"], held["state"]["holder"]), (True, "p1"))
+        self.assertNotIn("changed", after(held, 20).answer())
+        self.release(1)
+        self.hold(2, participant="p1")
+        self.assertEqual(int(after(held).answer()["state"]["term"]), int(held["state"]["term"]) + 1)
+
+    def test_bad_requests_are_refused(self):
+        grant = {"requestId": 1, "fencingToken": 1}
+        calls = [self.send(method) for method in ("Renew", "PollAcquire", "PollLease", "PollLatch")]
+        calls += [self.send("Renew", leaseId=self.lease, grants=grants) for grants in ([{"requestId": 1}], [grant] * 1001)]
+        calls += [self.send("Identify", identity="payments")]
+        self.assertEqual([call.answer() for call in calls], ["invalid"] * 7)
+
+
+class Identity(unittest.TestCase):
+    def setUp(self):
+        self.nodes = self.enterContext(Latchd(PROGRAMS, 1))
+        self.address = self.nodes.addresses[1]
+        self.identity = ask(self.address, "Identify")["identity"]
+
+    def refusals(self):
+        answers = [ask(self.address, "Identify", identity=self.identity, withinMs=LONG),
+                   ask(self.address, "GrantLease", {"latchd-identity": self.identity})]
+        return [answer for answer in answers if isinstance(answer, str)]
+
+    def test_it_outlasts_a_restart_but_no_new_bootstrap(self):
+        self.nodes.restart()
+        self.assertEqual(self.refusals(), [])
+        self.nodes.kill(1)
+        self.nodes.wipe(1)
+        self.nodes.begin()
+        self.assertEqual(self.refusals(), ["other-cluster"] * 2)
+
+    def test_it_ends_with_a_restore(self):
+        self.nodes.latchctl("backup", "copy.latch")
+        self.nodes.restore("copy.latch")
+        self.assertEqual(self.refusals(), ["other-cluster"] * 2)
+
+    def test_a_cloned_machine_is_another_cluster(self):
+        clone = self.enterContext(Latchd(PROGRAMS, 1))
+        for nodes in (self.nodes, clone):
+            nodes.kill(1)
+        clone.wipe(1)
+        shutil.copytree(self.nodes.data(1), clone.data(1))
+        for nodes in (self.nodes, clone):
+            nodes.resume(1)
+
+        def compared():
+            sent, identity = time.monotonic(), ask(self.address, "Identify")["identity"]
+            return ask(clone.addresses[1], "Identify", identity=identity,
+                       withinMs=int(1000 * (time.monotonic() - sent)) + 500)
+
+        until("the refusal", PATIENCE, lambda: compared() == "other-cluster")
+
+
+class NodeWorker(unittest.TestCase):
+    SCRIPT = f"{ROOT}/Examples/node/worker.mjs"
+
+    def start(self, name, endpoints, ttl):
+        self.log = Path(self.nodes.folder, "workers.log")
+        with self.log.open("ab") as log:
+            self.nodes.clients[name] = subprocess.Popen(
+                [self.SCRIPT, "--name", name, "--endpoints", endpoints, "--ttl", str(ttl), "--tls", self.nodes.tls or ""],
+                stdout=log, stderr=log)
+
+    def read(self, text):
+        until(f"the line {text!r}", PATIENCE, lambda: text in self.log.read_text())
+        return self.log.read_text()
+
+    def test_it_has_at_most_150_lines(self):
+        self.assertLessEqual(len(Path(self.SCRIPT).read_text().splitlines()), 150)
+
+    def test_a_holder_and_a_waiter_outlast_their_node(self):
+        self.nodes = self.enterContext(calm_nodes(PROGRAMS))
+        self.start("ada", self.nodes.endpoints_from_leader(), 600)
+        self.read("ada works")
+        self.start("bob", self.nodes.endpoints_from_leader(), 600)
+        until("the waiter", PATIENCE, lambda: self.nodes.participants("node-worker") == ["ada", "bob"])
+        self.nodes.kill(self.nodes.await_leader())
+        self.nodes.await_leader()
+        self.assertNotIn("stops", self.log.read_text())
+        self.nodes.leave("ada")
+        self.assertRegex(self.read("bob works"), r"\A(\d+ ada works\n)+\d+ ada stops\n\d+ bob works")
+
+    def test_a_holder_that_is_cut_off_stops_by_its_own_clock(self):
+        self.nodes = self.enterContext(Latchd(PROGRAMS, 1))
+        relay = Relay(self.nodes.client.values())
+        self.addCleanup(relay.close)
+        self.start("ada", relay.endpoints, 3)
+        self.read("ada works")
+        relay.answers.clear()
+        relay.requests.clear()
+        self.start("bob", self.nodes.endpoints, 600)
+        self.read("ada stops")
+        self.assertNotIn("ada works", self.read("bob works").split("bob works", 1)[1])
+
+    def test_it_takes_no_latch_from_two_clusters(self):
+        self.nodes, other = (self.enterContext(Latchd(PROGRAMS, 1)) for _ in range(2))
+        self.start("ada", f"{self.nodes.endpoints},{other.endpoints}", 600)
+        self.assertNotIn("works", self.read("two clusters"))
+
+    def test_it_stops_when_a_silent_endpoint_turns_out_to_be_another_cluster(self):
+        self.nodes, other = (self.enterContext(Latchd(PROGRAMS, 1)) for _ in range(2))
+        other.freeze(1)
+        self.start("ada", f"{self.nodes.endpoints},{other.endpoints}", 3)
+        self.read("ada works")
+        other.thaw(1)
+        self.assertIn("ada stops", self.read("two clusters"))
+
+
+if __name__ == "__main__":
+    unittest.main()
