@@ -49,7 +49,7 @@ verify: setup lint ## The gate: linters, no warnings, long tests, 10,000 seeds, 
 	@.ci/setup counts
 	@LATCH_LONG=1 .ci/test --seeds 10000 $(STRICT)
 
-lint: ## Run the linters only: Swift, Python, Go and shell
+lint: ## Run the linters only: Swift, Python, Go, Java and shell
 	@.ci/setup lint
 	@.ci/lint
 
@@ -81,6 +81,7 @@ fuzz: setup ## Coverage-guided fuzzing of every decoder for MINUTES=10 together
 mutants: setup ## Prove the tests: every deliberate bug must be noticed
 	python3 Tests/Tools/Mutants/mutants.py
 	@.ci/setup clients
+	@.ci/setup java
 	python3 Tests/Tools/Mutants/clients.py
 
 chaos: release ## Real nodes and clients, real faults, checked histories, for MINUTES=10
@@ -103,8 +104,9 @@ upgrade: release ## From each release to this tree and back, and its programs on
 	done
 	Tests/Tools/Upgrade/old_programs.py --bin .build/release $(FROM)
 
-clients: build ## The libraries for Swift, Go and Python in every scenario, with real nodes
+clients: build ## The libraries for Swift, Go, Python and Java in every scenario, with real nodes
 	Tests/Tools/Clients/run .build/debug
+	Tests/Tools/Clients/java/test .build/debug
 	Tests/Tools/Testing/run .build/debug
 
 etcd: setup ## etcd's real clients against etcd and latchd; ETCD='failover --system latchd' selects
@@ -153,4 +155,4 @@ service: package ## Install the package under a real systemd, and try every serv
 	@[ "$$(id -u)" -eq 0 ] || sudo=sudo; $$sudo Tests/Tools/Service/service.sh
 
 clean: ## Remove what was built
-	rm -rf .build $(RELEASES:%=.build-%) .build-released .build-lint .build-go
+	rm -rf .build $(RELEASES:%=.build-%) .build-released .build-api .build-lint-conda .build-lint .build-go .build-java Clients/java/target

@@ -1,0 +1,183 @@
+package latchd;
+
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
+import latchd.LatchException.Kind;
+import latchd.Routes.Lane;
+
+/** Makes sure that all endpoints belong to one cluster, because two would grant the same latch twice. */
+final class Cluster {
+    /** The time between two comparisons. Newer JDKs close a connection that was idle for 30 s. */
+    static final long PERIOD = 25_000;
+    /** The time that an endpoint has for its answer. */
+    private static final long WITHIN = 10_000;
+
+    /** The addresses at which this client's cluster has ever answered. */
+    final Set<String> confirmed = ConcurrentHashMap.newKeySet();
+    private final LatchClient client;
+    private final Routes routes;
+    private final Map<String, LatchException> strangers = new ConcurrentHashMap<>();
+    private volatile String identity = "";
+    private volatile String name;
+    private FutureTask<Void> survey;
+
+    Cluster(LatchClient client) {
+        this.client = client;
+        routes = client.routes;
+    }
+
+    /** Returns the identity for a call. Throws while the endpoints differ. */
+    String identity(long until) throws InterruptedException {
+        client.threads.checkOpen();
+        if (identity.isEmpty() || !strangers.isEmpty()) {
+            // The survey ends a moment after its first caller's time, and knows the cause.
+            Threads.join(survey(), until + 500);
+        }
+        return identity;
+    }
+
+    boolean isKnown() {
+        return !identity.isEmpty();
+    }
+
+    /** Starts a comparison, unless one is under way. */
+    synchronized Future<Void> survey() {
+        if (survey == null) {
+            client.threads.start(() -> {
+                while (client.threads.sleep(PERIOD)) {
+                    survey();
+                }
+            });
+        }
+        if (survey == null || survey.isDone()) {
+            survey = new FutureTask<>(() -> {
+                compareAll();
+                return null;
+            });
+            client.threads.start(survey::run);
+        }
+        return survey;
+    }
+
+    private void compareAll() throws InterruptedException {
+        routes.refresh();
+        Route.Reply first;
+        boolean isOwn = true;
+        try {
+            first = identify(identity);
+        } catch (LatchException failure) {
+            if (identity.isEmpty() || !failure.is("other-cluster")) {
+                throw failure;
+            }
+            first = identify("");
+            isOwn = false;
+        }
+        String told = first.body().text("cluster");
+        if (!isOwn && (!told.equals(name) || !routes.endpoints.isListed(first.route().address))) {
+            throw new LatchException(Kind.MIXED_CLUSTERS, "other-cluster",
+                "only the cluster " + Json.quote(told) + " answers");
+        }
+        compareWith(first, isOwn);
+        for (LatchException mixture : strangers.values()) {
+            throw mixture;
+        }
+        name = told;
+        identity = first.body().text("identity");
+        if (!isOwn) {
+            client.endLeases("ended", "the cluster was restored, or founded anew");
+        }
+    }
+
+    private Route.Reply identify(String known) throws InterruptedException {
+        return new Race(routes, Lane.CALL, new Route.Call("Identify", new Json().put("identity", known), "")) {
+            private final Set<String> failed = new HashSet<>();
+            private int refusals;
+
+            /**
+             * At the first contact, an old node or a wrong certificate is told quickly, unless another node may serve.
+             */
+            @Override
+            boolean isHopeless(Route.Reply reply) {
+                boolean refuses = reply.failure().kind() != Kind.UNAVAILABLE;
+                if (refuses || reply.failure().is("unreachable")) {
+                    failed.add(reply.route().address);
+                }
+                return identity.isEmpty() && refuses && ++refusals > 3 && failed.containsAll(routes.endpoints.all(1));
+            }
+        }.run(Clock.now() + (known.isEmpty() ? client.timeout : 2000 + 3 * routes.patience()));
+    }
+
+    /** Waits only a little for a silent endpoint, whose answer still counts later. A new cluster must wait for all. */
+    private void compareWith(Route.Reply first, boolean isOwn) throws InterruptedException {
+        long began = Clock.now();
+        long took = began - first.sentAt();
+        if (isOwn) {
+            accept(first);
+        }
+        List<String> others = new ArrayList<>(routes.endpoints.all(2));
+        others.remove(first.route().address);
+        strangers.keySet().retainAll(others);
+        Json question = new Json().put("identity", first.body().text("identity")).put("withinMs", took + WITHIN);
+        Map<String, CountDownLatch> answers = new HashMap<>();
+        List<Future<?>> tries = new ArrayList<>();
+        for (String address : others) {
+            CountDownLatch answered = new CountDownLatch(1);
+            answers.put(address, answered);
+            tries.add(routes.spareOrFresh(address).start(new Route.Call("Identify", question, ""), reply -> {
+                if (reply.failure() == null) {
+                    routes.putBack(reply.route());
+                } else {
+                    reply.route().retire();
+                }
+                judge(first, reply, isOwn, Clock.now() - began <= WITHIN);
+                answered.countDown();
+            }));
+        }
+        client.threads.start(() -> {
+            client.threads.sleep(WITHIN);
+            tries.forEach(task -> task.cancel(true));
+        });
+        for (String address : others) {
+            long least = routes.endpoints.isMember(address) ? 100 : 1000;
+            long patience = isOwn ? least + Math.min(2 * took, 2000) : WITHIN;
+            answers.get(address).await(began + patience - Clock.now(), TimeUnit.MILLISECONDS);
+        }
+    }
+
+    /** After {@code withinMs} a node may take its own restart for a copy, so a later refusal proves nothing. */
+    private void judge(Route.Reply first, Route.Reply reply, boolean isOwn, boolean isInTime) {
+        String address = reply.route().address;
+        boolean differs = isInTime && reply.failure() != null && reply.failure().is("other-cluster");
+        if (differs && (!isOwn || routes.endpoints.isListed(address))) {
+            String text = first.route().address + " is not of one cluster with " + reply.failure().getMessage();
+            strangers.put(address, new LatchException(reply.failure().kind(), "other-cluster", text, 500));
+            // Another client with these endpoints may hold the same latches there.
+            if (isOwn && reply.failure().kind() == Kind.MIXED_CLUSTERS && !confirmed.contains(address)) {
+                client.endLeases("mixed", text);
+            }
+            return;
+        }
+        strangers.remove(address);
+        if (isOwn && reply.failure() == null) {
+            accept(reply);
+        }
+    }
+
+    private void accept(Route.Reply reply) {
+        String address = reply.route().address;
+        confirmed.add(address);
+        routes.endpoints.learn(address, reply.body().texts("endpoints"));
+        if (reply.body().flag("leader") && routes.endpoints.isMember(address)) {
+            routes.moveTo(address);
+        }
+    }
+}

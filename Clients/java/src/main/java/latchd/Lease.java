@@ -1,0 +1,289 @@
+package latchd;
+
+import java.util.HashSet;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
+import latchd.LatchException.Kind;
+import latchd.Routes.Lane;
+
+/** The lease that all participants with one TTL share. Its monitor guards its own state and that of its places. */
+final class Lease {
+    private static final long IDLE = 30_000;
+    private static final int MOST_CLAIMS = 1000;
+
+    final LatchClient client;
+    final long ttl;
+    final CompletableFuture<Void> granted = new CompletableFuture<>();
+    /** The requests that may be in the cluster. */
+    private final Set<Place> places = new HashSet<>();
+    private final Semaphore renewNow = new Semaphore(0);
+    private volatile long id;
+    private volatile String identity;
+    private volatile long deadline;
+    /** How often the cluster has reported a loss or a drain. */
+    private volatile long changes;
+    private volatile LatchException end;
+    private long nextRequest = 1;
+    private long usedAt = Clock.now();
+
+    Lease(LatchClient client, long ttl) {
+        this.client = client;
+        this.ttl = ttl;
+    }
+
+    Route.Call call(String method, Json body) {
+        return new Route.Call(method, body.put("leaseId", id), identity);
+    }
+
+    long id() {
+        return id;
+    }
+
+    String identity() {
+        return identity;
+    }
+
+    long deadline() {
+        return deadline;
+    }
+
+    long changes() {
+        return changes;
+    }
+
+    boolean isOver() {
+        return end != null;
+    }
+
+    void checkAlive() {
+        client.threads.checkOpen();
+        if (isOver()) {
+            throw end.here();
+        }
+    }
+
+    synchronized Place enter(Request request) {
+        checkAlive();
+        Place place = new Place(this, nextRequest, request);
+        nextRequest += request.names().size();
+        places.add(place);
+        return place;
+    }
+
+    synchronized void forget(Place place) {
+        places.remove(place);
+        usedAt = Clock.now();
+        if (isOver()) {
+            notifyAll();
+        }
+    }
+
+    void renewSoon() {
+        renewNow.release();
+    }
+
+    /** Gets the lease, and renews it until it is over. */
+    void run() throws InterruptedException {
+        try {
+            long until = Clock.now() + client.timeout;
+            identity = client.cluster.identity(until);
+            Route.Reply reply =
+                new Renewal(new Route.Call("GrantLease", new Json().put("ttlMs", ttl), identity), 0).run(until);
+            id = reply.body().number("leaseId");
+            deadline = promise(reply);
+        } catch (RuntimeException failure) {
+            end("ended", "no lease was granted");
+            granted.completeExceptionally(failure);
+            return;
+        }
+        granted.complete(null);
+        client.threads.start(this::guard);
+        client.threads.start(this::watch);
+        try {
+            while (!isOver()) {
+                long pause = earliestDeadline() - ttl * 2 / 3 - Clock.now();
+                if (pause <= 0 || renewNow.tryAcquire(Math.min(pause, step()), TimeUnit.MILLISECONDS)) {
+                    renewNow.drainPermits();
+                    renew();
+                }
+            }
+        } finally {
+            end("failed", "the renewals have stopped");
+        }
+    }
+
+    /** The longest sleep. A timer does not count a suspension, and a new grant wakes no thread. */
+    private long step() {
+        return Math.min(ttl / 20 + 1, 250);
+    }
+
+    /** A promise counts from the sending. */
+    private static long promise(Route.Reply reply) {
+        return reply.sentAt() + reply.body().number("validForMs");
+    }
+
+    private synchronized List<Place> claims() {
+        return places.stream().filter(Place::isClaimed).toList();
+    }
+
+    private synchronized long earliestDeadline() {
+        return claims().stream().mapToLong(Place::deadline).reduce(deadline, Math::min);
+    }
+
+    private void renew() throws InterruptedException {
+        List<Place> all = claims();
+        try {
+            for (int first = 0; first == 0 || first < all.size(); first += MOST_CLAIMS) {
+                List<Place> named = all.subList(first, Math.min(all.size(), first + MOST_CLAIMS));
+                Route.Call call = call("Renew", new Json().put("grants", named.stream().map(Place::claim).toList()));
+                confirm(named, new Renewal(call, earliestDeadline()).run(Clock.now() + 30_000));
+            }
+        } catch (LatchException failure) {
+            note(failure);
+            client.threads.sleep(Math.min(ttl / 10, 1000));
+            renewSoon();
+        }
+    }
+
+    private synchronized void confirm(List<Place> named, Route.Reply reply) {
+        List<Json> verdicts = reply.body().children("grants");
+        if (verdicts.size() != named.size() || !reply.body().has("validForMs")) {
+            throw new LatchException(Kind.UNAVAILABLE, "malformed", "the answer to a renewal is incomplete");
+        }
+        for (int index = 0; index < named.size(); index++) {
+            named.get(index).judge(verdicts.get(index), promise(reply));
+        }
+        deadline = Math.max(deadline, promise(reply));
+        if (reply.body().has("identity")) {
+            identity = reply.body().text("identity");
+        }
+        notifyAll();
+    }
+
+    /** Ends the lease if a failure says that it is over. */
+    void note(LatchException failure) {
+        if (failure.is("unknown-session")) {
+            end("ended", "the cluster has ended the lease");
+        }
+    }
+
+    /** Hears of losses and drains before the next renewal would. */
+    private void watch() throws InterruptedException {
+        String version = "";
+        while (!isOver()) {
+            try {
+                Route.Call call = call("PollLease", new Json().put("version", version));
+                Json news = client.calls.watch(call, client.timeout);
+                version = news.text("version");
+                if (news.flag("changed")) {
+                    changes++;
+                    renewSoon();
+                }
+            } catch (LatchException failure) {
+                note(failure);
+                client.threads.sleep(1000);
+            }
+        }
+    }
+
+    /** Gives the signals that depend on the clock. */
+    private synchronized void guard() throws InterruptedException {
+        while (!isOver()) {
+            long now = Clock.now();
+            long next = now + step();
+            for (Place place : List.copyOf(places)) {
+                next = Math.min(next, place.tick(now));
+            }
+            if (places.isEmpty() && now > usedAt + IDLE) {
+                end("ended", "the lease was idle");
+            }
+            wait(Math.max(1, next - Clock.now()));
+        }
+    }
+
+    /** Ends all grants and waits. The latches of running work stay held until it ends, or the lease runs out. */
+    synchronized void end(String reason, String text) {
+        if (!isOver()) {
+            end = new LatchException(Kind.LOST, reason, text);
+            List.copyOf(places).forEach(place -> place.endWithLease(reason, text));
+            renewSoon();
+            notifyAll();
+        }
+        if ("ended".equals(reason)) {
+            deadline = 0;
+        }
+    }
+
+    /** Waits for the releases of an ended lease, and revokes it unless work may still run under it. */
+    void leave(long until) throws InterruptedException {
+        synchronized (this) {
+            while (isInUse() && places.stream().anyMatch(Place::isLeaving) && Clock.now() < until) {
+                wait(Math.max(1, until - Clock.now()));
+            }
+            if (deadline == 0 || isInUse()) {
+                return;
+            }
+        }
+        try {
+            client.calls.release(call("RevokeLease", new Json()), until);
+            deadline = 0;
+        } catch (LatchException failure) {
+            note(failure);
+        }
+    }
+
+    private boolean isInUse() {
+        return places.stream().anyMatch(Place::hasBegun);
+    }
+
+    /** The tries come faster as the deadline nears, and slowly after it. */
+    private final class Renewal extends Race {
+        private final long due;
+        private int turns;
+        private boolean hasJumped;
+
+        Renewal(Route.Call call, long due) {
+            super(client.routes, Lane.RENEWAL, call);
+            this.due = due;
+        }
+
+        @Override
+        long gap(int number) {
+            long left = due - Clock.now();
+            if (left <= 0) {
+                return Math.min(super.gap(number), 2000);
+            }
+            long gap = number == 1 ? Math.max(2 * client.routes.roundTrip(), Math.min(ttl / 20, 1000)) : left / 7;
+            return Math.min(Math.max(gap, ttl / 50 + 10), Math.min(ttl / 5 + 10, 2000));
+        }
+
+        /** In the last quarter of the TTL, one try needs no turn. */
+        @Override
+        boolean mayDial() {
+            long now = Clock.now();
+            if (client.routes.turns.take(turns, now)) {
+                turns++;
+                return true;
+            }
+            boolean jumps = !hasJumped && now > due - ttl / 4;
+            hasJumped |= jumps;
+            return jumps;
+        }
+
+        @Override
+        void checkWanted() {
+            checkAlive();
+        }
+
+        @Override
+        boolean isHopeless(Route.Reply failed) {
+            if (failed.failure().is("other-cluster")) {
+                client.cluster.survey();
+            }
+            return false;
+        }
+    }
+}

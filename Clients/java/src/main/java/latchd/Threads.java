@@ -1,0 +1,121 @@
+package latchd;
+
+import java.util.List;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.SynchronousQueue;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+
+/** The daemon threads of one client. They still take work after the close, for a late release, but none stays idle. */
+final class Threads {
+    /** Work that ends at an interrupt. */
+    interface Task {
+        void run() throws InterruptedException;
+    }
+
+    private final ThreadPoolExecutor tasks = pool(0, Integer.MAX_VALUE, new SynchronousQueue<>());
+    private final ThreadPoolExecutor chores = pool(8, 8, new LinkedBlockingQueue<>());
+    /** A log handler that blocks costs only lines. */
+    private final ThreadPoolExecutor log = pool(1, 1, new LinkedBlockingQueue<>(1000));
+    private final CountDownLatch closed = new CountDownLatch(1);
+
+    private static ThreadPoolExecutor pool(int core, int most, BlockingQueue<Runnable> queue) {
+        ThreadPoolExecutor pool = new ThreadPoolExecutor(core, most, 20, TimeUnit.SECONDS, queue, work -> {
+            Thread thread = new Thread(null, work, "latchd", 0, false);
+            thread.setDaemon(true);
+            return thread;
+        }, new ThreadPoolExecutor.DiscardPolicy());
+        pool.allowCoreThreadTimeOut(true);
+        return pool;
+    }
+
+    /** Runs the task at once, in a thread of its own. */
+    void start(Task task) {
+        tasks.execute(() -> run(task));
+    }
+
+    /** Runs the task when one of a few threads is free. */
+    void enqueue(Task task) {
+        chores.execute(() -> run(task));
+    }
+
+    private void run(Task task) {
+        try {
+            task.run();
+        } catch (InterruptedException ended) {
+            Thread.currentThread().interrupt();
+        } catch (RuntimeException failure) {
+            warn("a callback or task has failed", failure);
+        }
+    }
+
+    void warn(String message) {
+        warn(message, null);
+    }
+
+    void warn(String message, Throwable cause) {
+        log.execute(() -> System.getLogger("latchd").log(System.Logger.Level.WARNING, message, cause));
+    }
+
+    void flushLog() throws InterruptedException {
+        CountDownLatch written = new CountDownLatch(1);
+        log.execute(written::countDown);
+        written.await(1, TimeUnit.SECONDS);
+    }
+
+    /** Returns false as soon as the client is closed. */
+    boolean sleep(long millis) throws InterruptedException {
+        return !closed.await(millis, TimeUnit.MILLISECONDS);
+    }
+
+    /** Waits for the result of another thread's call. */
+    static void join(Future<?> result, long until) throws InterruptedException {
+        try {
+            result.get(until - Clock.now(), TimeUnit.MILLISECONDS);
+        } catch (ExecutionException failure) {
+            throw failure.getCause() instanceof LatchException known
+                ? known.here() : new IllegalStateException(failure);
+        } catch (TimeoutException late) {
+            throw LatchException.silence("the cluster");
+        }
+    }
+
+    /** Repeats the task after each interrupt, and sets the thread's flag again in the end. */
+    static void uninterruptibly(Task task) {
+        boolean interrupted = Thread.interrupted();
+        try {
+            while (true) {
+                try {
+                    task.run();
+                    return;
+                } catch (InterruptedException postponed) {
+                    interrupted = true;
+                }
+            }
+        } finally {
+            if (interrupted) {
+                Thread.currentThread().interrupt();
+            }
+        }
+    }
+
+    boolean isClosed() {
+        return closed.getCount() == 0;
+    }
+
+    void checkOpen() {
+        if (isClosed()) {
+            throw LatchException.closed("client");
+        }
+    }
+
+    void close() {
+        closed.countDown();
+        List.of(tasks, chores, log).forEach(pool -> pool.setKeepAliveTime(1, TimeUnit.MILLISECONDS));
+    }
+}
