@@ -376,6 +376,8 @@ let package = Package(
                 "SeededRandom", "GRPCEdge", "LocalMachine", "ClusterHarness", "LatchTesting",
                 "LatchCertificates", "Sockets", arguments, grpcCore, logging, nioCore, nioPosix,
                 protobuf,
+                // It is run, not imported.
+                "latchd",
             ],
             swiftSettings: strict),
         .testTarget(

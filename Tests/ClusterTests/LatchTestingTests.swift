@@ -97,29 +97,6 @@ struct LatchTestingTests {
         try await until("the end") { kill(pid, 0) != 0 }
     }
 
-    @Test("a killed test process leaves no node, running or stopped")
-    func orphans() async throws {
-        let result = try await #require(
-            processExitsWith: .signal(SIGKILL), observing: [\.standardOutputContent]
-        ) {
-            // A group is orphaned only if its new parent is in another session.
-            setsid()
-            var servers: [LatchTestServer] = []
-            for _ in 0..<2 {
-                servers.append(try await LatchTestServer(program: BuiltPrograms.latchd.path))
-            }
-            let pids = servers.compactMap { $0.node.pid.withLock { $0 } }
-            FileHandle.standardOutput.write(Data("\(pids[0]) \(pids[1])".utf8))
-            servers[0].stop()
-            withExtendedLifetime(servers) { _ = raise(SIGKILL) }
-        }
-        let output = String(decoding: result.standardOutputContent, as: UTF8.self)
-        let pids = output.split(separator: " ").compactMap { Int($0) }
-        #expect(pids.count == 2)
-        // A process that nobody has reaped has no program either.
-        try await until("the end") { pids.allSatisfy { access("/proc/\($0)/exe", F_OK) != 0 } }
-    }
-
     @Test("the program is the argument, else LATCHD_PROGRAM, else the one in PATH")
     func finding() throws {
         var variables = ["PATH": "/nowhere:\(BuiltPrograms.folder.path)", "LATCHD_PROGRAM": ""]

@@ -177,6 +177,23 @@ struct StructureTests {
         expectNone(files.flatMap(Checks.deadSections))
     }
 
+    /// swift-testing waits for any child. An ended child that nobody has collected hides that of an
+    /// exit test, and the wait then spins for ever. A `NodeProcess` is collected only on request.
+    @Test("no target has both exit tests and the processes of the harness")
+    func exitTests() {
+        func targets(with words: String...) -> Set<Substring> {
+            let files = SourceTree.swiftFiles.filter { file in
+                words.contains { file.code.contains($0) }
+            }
+            return Set(files.compactMap { $0.path.split(separator: "/").dropFirst().first })
+        }
+        let (exiting, starting) = (
+            targets(with: "processExitsWith:"), targets(with: "NodeProcess(", "TestCluster")
+        )
+        #expect(exiting.contains("LatchClientTests") && starting.contains("ClusterTests"))
+        #expect(exiting.intersection(starting).subtracting(["StructureTests"]) == [])
+    }
+
     @Test("tests are written with swift-testing")
     func noXCTest() {
         let name = "XC" + "Test"
