@@ -82,13 +82,14 @@ struct SharedLeaseTests {
 
     @Test("a lease whose renewal is late takes no new acquisition")
     func late() async throws {
-        try await ScriptedLeases.with { leases, _, client in
+        let time = ClientTime()
+        try await ScriptedLeases.with(settings: .patient { $0.time = time }) { leases, _, client in
             leases.change { $0.undecided = [1] }
-            let first = try await client.hold("a", ttl: .seconds(6))
-            try await until("it is late") { first.deadline - .now < .seconds(3) }
-            let second = try await client.hold("b", ttl: .seconds(6))
+            let first = try await client.hold("a", ttl: long)
+            time.pass(long / 2)
+            let second = try await client.hold("b", ttl: long)
             #expect(leases.seen.acquires.map(\.leaseID) == [1, 2])
-            #expect(second.deadline > first.deadline + .seconds(1))
+            #expect(second.deadline == first.deadline + long / 2)
         }
     }
 
@@ -196,26 +197,26 @@ struct SharedLeaseTests {
 struct LeaseLossTests {
     @Test("a loss in a renewal concerns its own grant only, and that deadline does not move")
     func inRenewal() async throws {
-        try await ScriptedLeases.with(settings: .renewing) {
+        let time = ClientTime()
+        try await ScriptedLeases.with(settings: .patient { $0.time = time }) {
             $0 <= 2
                 ? .holding(token: UInt64($0) * 10) : .refused(.permissionDenied, reason: "denied")
         } _: { leases, _, client in
-            let lost = try await client.hold("a", ttl: .seconds(6))
-            let kept = try await client.hold("b", ttl: .seconds(6))
-            let grant = try #require(lost.grant)
+            let lost = try await client.hold("a", ttl: long)
+            let kept = try await client.hold("b", ttl: long)
+            let (grant, deadline) = (try #require(lost.grant), lost.deadline)
             try await until("a watch is open") { !leases.seen.watches.isEmpty }
             leases.lose(1, token: 10, .expired)
-            // Only a renewal that reports the loss can give a later deadline.
-            let deadline = ContinuousClock.now + lost.ttl
+            try await time.renew(kept)
             try await until("it is in jeopardy") { lost.state == .jeopardy(grant) }
-            try await until("the loss is known") {
-                leases.seen.renewals.last?.knownLosses == 1
+            try await time.renew(kept)
+            #expect(leases.seen.renewals.last?.knownLosses == 1 && lost.deadline == deadline)
+            time.pass(deadline - time.now)
+            try await until("it is lost") {
+                lost.state == .lost(.failed("the right to hold the latch was withdrawn"))
             }
-            try await until("the other is renewed") { kept.deadline > deadline }
-            #expect(lost.deadline < deadline)
-            try await until("it is released") { leases.seen.released == [1] }
-            #expect(lost.state == .lost(.failed("the right to hold the latch was withdrawn")))
-            #expect(leases.seen.releases[0].at > lost.deadline && kept.grant != nil)
+            let expiry = kept.participation.lifetime.confirmedAt + long
+            try await leases.expectRelease(of: 1, at: expiry, in: time, renewing: kept)
         }
     }
 
@@ -333,18 +334,19 @@ struct LeaseLossTests {
 
     @Test("without renewals the body is cancelled at the deadline, and the latch is released later")
     func deadline() async throws {
-        try await ScriptedLeases.with { leases, _, client in
+        let time = ClientTime()
+        let expiry = time.now + long
+        try await ScriptedLeases.with(settings: .patient { $0.time = time }) { leases, _, client in
             let error = await #expect(throws: LatchError.self) {
-                try await client.withLatch("a", ttl: .seconds(2)) { grant in
+                try await client.withLatch("a", ttl: long) { grant in
                     leases.change { $0.undecided = [1] }
+                    time.pass(grant.deadline - time.now)
                     try? await Task.sleep(for: long)
                     #expect(!grant.isValid)
                     // This body goes on, and the lease lives again.
                     leases.change { $0.undecided = [] }
-                    try await Task {
-                        try await until("it is released") { leases.seen.released == [1] }
-                    }.value
-                    #expect(leases.seen.releases[0].at > grant.deadline)
+                    try await Task { try await leases.expectRelease(of: 1, at: expiry, in: time) }
+                        .value
                     throw CancellationError()
                 }
             }
@@ -359,24 +361,37 @@ struct LeaseLossTests {
 struct AbandonedAcquisitionTests {
     @Test("a dropped hold is released after the last deadline of its grant")
     func dropped() async throws {
-        try await ScriptedLeases.with(settings: .renewing) { leases, _, client in
-            let kept = try await client.hold("kept", ttl: .seconds(6))
-            let grant = try #require(try await client.hold("dropped", ttl: .seconds(6)).grant)
-            try await until("it is released") { leases.seen.released == [2] }
-            #expect(leases.seen.releases[0].at > grant.deadline && !grant.isValid)
-            #expect(kept.grant != nil && leases.seen.grantCalls == 1)
+        let time = ClientTime()
+        try await ScriptedLeases.with(settings: .patient { $0.time = time }) { leases, _, client in
+            let kept = try await client.hold("kept", ttl: long)
+            let grant = try #require(try await client.hold("dropped", ttl: long).grant)
+            try await expectAbandonment(of: grant, beside: kept, leases, time)
         }
     }
 
     @Test("work that outlasts the patience of a shutdown loses its latch after the deadline")
     func stubbornWork() async throws {
-        try await ScriptedLeases.with(settings: .renewing) { leases, _, client in
-            try await client.withStubbornWork(ttl: .seconds(2), patience: .milliseconds(50)) {
-                grant in
-                try await until("it is released") { leases.seen.released == [1] }
-                #expect(leases.seen.releases[0].at > grant.deadline && !grant.isValid)
+        let time = ClientTime()
+        try await ScriptedLeases.with(settings: .patient { $0.time = time }) { leases, _, client in
+            let kept = try await client.hold("kept", ttl: long)
+            try await client.withStubbornWork(ttl: long, patience: .milliseconds(50)) { grant in
+                try await expectAbandonment(of: grant, beside: kept, leases, time)
             }
         }
+    }
+
+    /// Expects that the second request of a lease gets no more renewals, and is released later.
+    private func expectAbandonment(
+        of grant: Grant, beside kept: LatchHold, _ leases: ScriptedLeases, _ time: ClientTime
+    ) async throws {
+        try await until("it is given up") {
+            kept.participation.lease.read { rules, _ in rules.members[2]?.isAbandoned == true }
+        }
+        let expiry = time.now + long
+        // Now no renewal is due at the same moment as the release.
+        time.pass(.seconds(10))
+        try await leases.expectRelease(of: 2, at: expiry, in: time, renewing: kept)
+        #expect(grant.deadline < expiry && !grant.isValid && leases.seen.grantCalls == 1)
     }
 
     @Test("a Release that has failed is repeated in the background")

@@ -190,17 +190,17 @@ struct ShutdownPatienceTests {
 
     @Test("past its patience the latch is no longer renewed, so the grant ends after the TTL")
     func impatient() async throws {
-        try await ScriptedNode.with { node, client in
-            var beats = 0
-            let last = try await client.withStubbornWork(
-                ttl: .seconds(2), patience: .milliseconds(100)
-            ) { grant in
-                try await until("the deadline passes") { !grant.isValid }
-                beats = node.seen.beats
-                #expect(node.seen.closes == 0)
+        let time = ClientTime()
+        try await ScriptedNode.with(settings: .patient { $0.time = time }) { node, client in
+            let last = try await client.withStubbornWork(ttl: long, patience: .milliseconds(100)) {
+                grant in
+                try await until("the renewals end") { client.keeper.isIdle }
+                #expect(grant.isValid)
+                time.pass(grant.deadline - time.now)
+                #expect(!grant.isValid && node.seen.closes == 0)
             }
             try await until("it is left") { node.seen.closes > 0 }
-            #expect(last == .idle && node.seen.beats == beats)
+            #expect(last == .idle && node.seen.beats == 0)
         }
     }
 }

@@ -1,9 +1,11 @@
+import ClusterHarness
 import GRPCEdge
 import LatchAPI
 import LocalMachine
 import NIOCore
 import SwiftProtobuf
 import Synchronization
+import Testing
 
 @testable import LatchClient
 
@@ -62,10 +64,11 @@ final class ScriptedLeases: Sendable {
 
     private let state = Mutex(State())
     private let script: @Sendable (Int) -> Answer
+    private let time: (any TimeSource)?
 
     /// - Parameter script: Returns the answer to an Acquire. They count from 1.
-    init(_ script: @escaping @Sendable (Int) -> Answer) {
-        self.script = script
+    init(time: (any TimeSource)? = nil, _ script: @escaping @Sendable (Int) -> Answer) {
+        (self.time, self.script) = (time, script)
     }
 
     /// Runs `body` with a node that has leases, and a client of it.
@@ -74,7 +77,7 @@ final class ScriptedLeases: Sendable {
         _ script: @escaping @Sendable (Int) -> Answer = { .holding(token: UInt64($0) * 10) },
         _ body: (ScriptedLeases, ScriptedNode, LatchCluster) async throws -> Void
     ) async throws {
-        let leases = ScriptedLeases(script)
+        let leases = ScriptedLeases(time: settings.time, script)
         let node = ScriptedNode(leases: leases)
         try await ScriptedNode.run([node], settings: settings) { try await body(leases, node, $0) }
     }
@@ -118,6 +121,18 @@ final class ScriptedLeases: Sendable {
         try await until("a watch is open") { !seen.watches.isEmpty }
         let news = seen.news(of: 1, after: known)
         for call in seen.watches { call.loop.execute { ScriptedNode.send(news, on: call) } }
+    }
+
+    /// Lets the time pass, and expects one Release exactly at `moment`. `kept` must stay held.
+    func expectRelease(
+        of requestID: UInt64, at moment: ContinuousClock.Instant, in time: ClientTime,
+        renewing kept: LatchHold? = nil
+    ) async throws {
+        while let kept, time.now + kept.ttl / 2 < moment { try await time.renew(kept) }
+        try await time.awaitTimer(at: moment)
+        try await until("it is released") { !seen.releases.isEmpty }
+        #expect(seen.released == [requestID] && seen.releases[0].at == moment)
+        if let kept { #expect(kept.grant != nil) }
     }
 
     /// Gives every open Acquire a further answer.
@@ -247,7 +262,7 @@ final class ScriptedLeases: Sendable {
             if state.isReleaseRefused {
                 state.refusedReleases += 1
             } else {
-                state.releases.append((request.requestID, .now))
+                state.releases.append((request.requestID, time?.now ?? .now))
                 state.exitStatuses.append(request.hasExitStatus ? request.exitStatus : nil)
                 if !request.abandoned, state.revoked.isEmpty {
                     state.successes.insert(request.requestID)
