@@ -40,8 +40,9 @@ final class Clock {
         return SYSTEM.read();
     }
 
+    /** Stays below NEVER, which stands for a limit that nobody has set. */
     static long millis(Duration time) {
-        return Math.max(0, Math.min(TimeUnit.MILLISECONDS.convert(time), NEVER));
+        return Math.max(0, Math.min(TimeUnit.MILLISECONDS.convert(time), NEVER - 1));
     }
 
     /** The uptime is slow to read, so it is asked only once a second, and when the wall clock has jumped. */

@@ -1,5 +1,6 @@
 package latchd;
 
+import java.time.Duration;
 import java.util.Collections;
 import java.util.Map;
 import java.util.WeakHashMap;
@@ -48,7 +49,7 @@ public final class LatchLock implements Lock {
     /** The time limits the wait in the queue. The cluster's first answer may take the client's timeout. */
     @Override
     public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
-        return take(Math.max(0, Math.min(unit.toMillis(time), Clock.NEVER - 1)));
+        return take(Clock.millis(Duration.ofMillis(unit.toMillis(time))));
     }
 
     private boolean take(long wait) throws InterruptedException {

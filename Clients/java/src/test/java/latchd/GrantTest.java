@@ -8,11 +8,14 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.io.IOException;
 import java.lang.ref.WeakReference;
 import java.time.Duration;
+import java.time.temporal.ChronoUnit;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.Semaphore;
+import java.util.stream.Stream;
 import latchd.LatchException.Kind;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
@@ -33,6 +36,21 @@ class GrantTest extends Fixture {
         loses(first, "released");
         assertTrue(first.remaining().isNegative());
         assertTrue(next.get().token() > first.token());
+    }
+
+    @Test
+    void theLongestLimitsStillWait() throws Exception {
+        Grant grant = rival.acquire(name, RIVAL);
+        List<Job<Boolean>> waiters = Stream.of(ChronoUnit.FOREVER.getDuration(), Duration.ofNanos(Long.MAX_VALUE))
+            .map(limit -> spawn(() -> {
+                Optional<Grant> won = client.tryAcquire(name, LONG.waitAtMost(limit));
+                won.ifPresent(Grant::close);
+                return won.isPresent();
+            })).toList();
+        until(() -> rival.get(name).participants().size() == 3
+            || waiters.stream().anyMatch(waiter -> waiter.result().isDone()));
+        grant.close();
+        assertTrue(waiters.get(0).get() && waiters.get(1).get());
     }
 
     @Test
