@@ -59,11 +59,13 @@ final class Cluster {
             });
         }
         if (survey == null || survey.isDone()) {
-            survey = new FutureTask<>(() -> {
+            FutureTask<Void> next = new FutureTask<>(() -> {
                 compareAll();
                 return null;
             });
-            client.threads.start(survey::run);
+            // If no thread can start, no caller may be left to wait for this one.
+            client.threads.start(next::run);
+            survey = next;
         }
         return survey;
     }

@@ -1,5 +1,6 @@
 package latchd;
 
+import java.io.Closeable;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.HashMap;
@@ -15,7 +16,7 @@ import latchd.LatchException.Kind;
  * Takes latches of a latchd cluster. One client serves all threads of a program, and its calls exclude each other as
  * those of two programs do. It connects at the first call. A call that fails throws a {@link LatchException}.
  */
-public final class LatchClient implements AutoCloseable {
+public final class LatchClient implements Closeable {
     /** Work under a latch. */
     @FunctionalInterface
     public interface Work<T, E extends Exception> {
@@ -180,7 +181,7 @@ public final class LatchClient implements AutoCloseable {
             if (lease == null || lease.isOver()) {
                 leases.values().removeIf(Lease::isOver);
                 lease = new Lease(this, ttl);
-                threads.start(lease::run);
+                lease.start();
                 leases.put(ttl, lease);
             }
             return lease;

@@ -1,5 +1,6 @@
 package latchd;
 
+import java.io.Closeable;
 import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
@@ -20,7 +21,7 @@ import latchd.LatchException.Kind;
  * thread that was told that it leads has asked again, has closed the election, or has ended its task. A thread that
  * does none of this is waited for while the grant is valid, and for one TTL after a loss or the close.
  */
-public final class LeaderLatch implements AutoCloseable {
+public final class LeaderLatch implements Closeable {
     /** A participant. Its id is its name in the queue. */
     public record Participant(String id, boolean isLeader) {
         public String getId() {
@@ -31,8 +32,8 @@ public final class LeaderLatch implements AutoCloseable {
     /** An election is also CLOSED after a final refusal, which {@link #await} throws. */
     public enum State { LATENT, STARTED, CLOSED }
 
-    private static final Pattern IDLE =
-        Pattern.compile("ThreadPoolExecutor.getTask|ForkJoinPool.awaitWork|QueuedThreadPool.Runner.idleJobPoll");
+    private static final Pattern IDLE = Pattern.compile(
+        "ThreadPoolExecutor.getTask|ForkJoinPool.awaitWork|QueuedThreadPool.Runner.idleJobPoll|^java.lang.Shutdown");
 
     private final LatchClient client;
     private final Request request;
@@ -177,13 +178,14 @@ public final class LeaderLatch implements AutoCloseable {
                 long backoff = Math.min(100L << Math.min(round, 6), 5000);
                 pause = Math.max(least, backoff) + ThreadLocalRandom.current().nextLong(backoff);
             }
-        } catch (RuntimeException failure) {
+        } catch (RuntimeException | Error failure) {
             synchronized (monitor) {
-                if (end == null && !client.threads.isClosed()) {
+                boolean isNews = end == null && !client.threads.isClosed();
+                end = failure instanceof RuntimeException known ? known : new IllegalStateException(failure);
+                monitor.notifyAll();
+                if (isNews) {
                     client.threads.warn("the election for " + request + " has ended: " + failure.getMessage());
                 }
-                end = failure;
-                monitor.notifyAll();
             }
         } finally {
             finished.countDown();
@@ -277,6 +279,7 @@ public final class LeaderLatch implements AutoCloseable {
 
     /**
      * A thread that waits in its pool has ended the task that asked, such as a health check. It may never ask again.
+     * A thread in {@link System#exit} never returns to its work, and waits for the hook that closes the election.
      */
     private static boolean mayWork(Thread thread) {
         return thread.isAlive() && Stream.of(thread.getStackTrace())

@@ -85,8 +85,24 @@ final class Lease {
         renewNow.release();
     }
 
+    void start() {
+        start(this::run);
+    }
+
+    /** A lease needs all its threads. If an Error ends one, as at a limit of threads, a new lease must follow. */
+    private void start(Threads.Task task) {
+        client.threads.start(() -> {
+            try {
+                task.run();
+            } finally {
+                end("failed", "a thread of the lease has failed");
+                granted.completeExceptionally(end);
+            }
+        });
+    }
+
     /** Gets the lease, and renews it until it is over. */
-    void run() throws InterruptedException {
+    private void run() throws InterruptedException {
         try {
             long until = Clock.now() + client.timeout;
             identity = client.cluster.identity(until);
@@ -100,18 +116,14 @@ final class Lease {
             return;
         }
         granted.complete(null);
-        client.threads.start(this::guard);
-        client.threads.start(this::watch);
-        try {
-            while (!isOver()) {
-                long pause = earliestDeadline() - ttl * 2 / 3 - Clock.now();
-                if (pause <= 0 || renewNow.tryAcquire(Math.min(pause, step()), TimeUnit.MILLISECONDS)) {
-                    renewNow.drainPermits();
-                    renew();
-                }
+        start(this::guard);
+        start(this::watch);
+        while (!isOver()) {
+            long pause = earliestDeadline() - ttl * 2 / 3 - Clock.now();
+            if (pause <= 0 || renewNow.tryAcquire(Math.min(pause, step()), TimeUnit.MILLISECONDS)) {
+                renewNow.drainPermits();
+                renew();
             }
-        } finally {
-            end("failed", "the renewals have stopped");
         }
     }
 
@@ -189,19 +201,22 @@ final class Lease {
         }
     }
 
-    /** Gives the signals that depend on the clock. */
     private synchronized void guard() throws InterruptedException {
         while (!isOver()) {
-            long now = Clock.now();
-            long next = now + step();
-            for (Place place : List.copyOf(places)) {
-                next = Math.min(next, place.tick(now));
-            }
-            if (places.isEmpty() && now > usedAt + IDLE) {
-                end("ended", "the lease was idle");
-            }
-            wait(Math.max(1, next - Clock.now()));
+            wait(Math.max(1, tick(Clock.now()) - Clock.now()));
         }
+    }
+
+    /** Gives the signals that depend on the clock, and returns the time of the next look. */
+    synchronized long tick(long now) {
+        long next = now + step();
+        for (Place place : List.copyOf(places)) {
+            next = Math.min(next, place.tick(now));
+        }
+        if (places.isEmpty() && now > usedAt + IDLE) {
+            end("ended", "the lease was idle");
+        }
+        return next;
     }
 
     /** Ends all grants and waits. The latches of running work stay held until it ends, or the lease runs out. */

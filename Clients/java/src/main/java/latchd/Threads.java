@@ -18,16 +18,19 @@ final class Threads {
         void run() throws InterruptedException;
     }
 
-    private final ThreadPoolExecutor tasks = pool(0, Integer.MAX_VALUE, new SynchronousQueue<>());
+    final ThreadPoolExecutor tasks = pool(0, Integer.MAX_VALUE, new SynchronousQueue<>());
     private final ThreadPoolExecutor chores = pool(8, 8, new LinkedBlockingQueue<>());
     /** A log handler that blocks costs only lines. */
     private final ThreadPoolExecutor log = pool(1, 1, new LinkedBlockingQueue<>(1000));
     private final CountDownLatch closed = new CountDownLatch(1);
 
     private static ThreadPoolExecutor pool(int core, int most, BlockingQueue<Runnable> queue) {
+        // A thread would inherit the class loader of whichever caller needs it first, and keep that loader alive.
+        ClassLoader loader = Thread.currentThread().getContextClassLoader();
         ThreadPoolExecutor pool = new ThreadPoolExecutor(core, most, 20, TimeUnit.SECONDS, queue, work -> {
             Thread thread = new Thread(null, work, "latchd", 0, false);
             thread.setDaemon(true);
+            thread.setContextClassLoader(loader);
             return thread;
         }, new ThreadPoolExecutor.DiscardPolicy());
         pool.allowCoreThreadTimeOut(true);

@@ -1,12 +1,20 @@
 package latchd;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Future;
+import java.util.concurrent.ThreadFactory;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
@@ -40,6 +48,90 @@ class HostTest extends Fixture {
         }
         assertEquals(List.of(), rival.get(name).participants());
         assertEquals(0, relay.connections.get());
+    }
+
+    @Test
+    void aLeaderThatCallsExitDoesNotDelayItsShutdownHook() throws Exception {
+        Process program = new ProcessBuilder(System.getProperty("java.home") + "/bin/java", "-XX:TieredStopAtLevel=1",
+            "-cp", System.getProperty("java.class.path"), ExitingLeader.class.getName(), NODE.endpoint(), name)
+            .redirectError(ProcessBuilder.Redirect.INHERIT).start();
+        try {
+            assertEquals(0, program.waitFor());
+        } finally {
+            program.destroyForcibly();
+        }
+        assertEquals(List.of(), rival.get(name).participants());
+    }
+
+    static final class ExitingLeader {
+        public static void main(String[] arguments) throws InterruptedException {
+            LatchClient client =
+                LatchClient.builder().endpoints(arguments[0]).tls(null).timeout(Duration.ofMinutes(1)).build();
+            LeaderLatch election = new LeaderLatch(client, arguments[1], Options.defaults().ttl(Duration.ofHours(1)));
+            Runtime.getRuntime().addShutdownHook(new Thread(election::close));
+            election.start();
+            election.await();
+            System.exit(0);
+        }
+    }
+
+    @Test
+    void threadsHaveTheClassLoaderOfTheClientAndNotOfItsFirstCaller() throws Exception {
+        Grant grant = spawn(() -> {
+            Thread.currentThread().setContextClassLoader(new ClassLoader() { });
+            return client.acquire(name, LONG);
+        }).get();
+        CompletableFuture<ClassLoader> seen = new CompletableFuture<>();
+        grant.lost().onSet(() -> seen.complete(Thread.currentThread().getContextClassLoader()));
+        NODE.evict(name);
+        assertEquals(Thread.currentThread().getContextClassLoader(), seen.get());
+    }
+
+    /** Makes the client fail as at a limit of threads, and returns whether it has met the limit yet. */
+    private static AtomicBoolean limitThreads(LatchClient scarce, int most) {
+        AtomicBoolean refused = new AtomicBoolean();
+        ThreadPoolExecutor pool = scarce.threads.tasks;
+        ThreadFactory factory = pool.getThreadFactory();
+        pool.setThreadFactory(work -> {
+            Thread thread = factory.newThread(work);
+            thread.setUncaughtExceptionHandler((failed, expected) -> { });
+            return thread;
+        });
+        pool.setMaximumPoolSize(most);
+        pool.setRejectedExecutionHandler((work, full) -> {
+            refused.set(true);
+            throw new Error("unable to create native thread");
+        });
+        return refused;
+    }
+
+    @Test
+    void aClientWorksAgainAfterALackOfThreads() throws Exception {
+        for (int most = 1; most <= 6; most++) {
+            try (LatchClient scarce = at(NODE.endpoint()).build()) {
+                AtomicBoolean refused = limitThreads(scarce, most);
+                Future<Grant> first = spawn(() -> scarce.acquire(name, LONG.shared())).result();
+                until(() -> refused.get() || first.isDone());
+                scarce.threads.tasks.setMaximumPoolSize(Integer.MAX_VALUE);
+                until(first::isDone);
+                scarce.acquire(name, LONG.shared()).close();
+            }
+        }
+    }
+
+    @Test
+    void anElectionWithoutThreadsTellsItsEnd() {
+        limitThreads(client, 1);
+        LeaderLatch election = new LeaderLatch(client, name, LONG);
+        election.start();
+        mentions("native thread", assertThrows(IllegalStateException.class, election::await));
+    }
+
+    @Test
+    void aNameWithAnUnderscoreIsComparedAtItsAddress() {
+        Endpoints endpoints = new Endpoints(List.of("node_1:1", "node-2:1"), client.threads);
+        endpoints.resolved.putAll(Map.of("node_1:1", List.of("127.0.0.1:1"), "node-2:1", List.of("127.0.0.2:1")));
+        assertEquals(List.of("node_1:1", "node-2:1", "127.0.0.1:1"), endpoints.all(2));
     }
 
     private static void signal(String signal, Process process) throws Exception {
