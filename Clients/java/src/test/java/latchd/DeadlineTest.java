@@ -158,6 +158,18 @@ class DeadlineTest extends Fixture {
     }
 
     @Test
+    void onlyALeaseWithoutGrantsEndsWhenNobodyCalls() throws Exception {
+        Grant grant = client.acquire(name, LONG);
+        Lease lease = grant.place.lease;
+        lease.tick(Clock.now() + PROMISE / 4);
+        grant.check();
+        grant.close();
+        lease.tick(Clock.now() + PROMISE / 4);
+        assertTrue(lease.isOver());
+        client.acquire(name, LONG).check();
+    }
+
+    @Test
     void moreGrantsThanFitIntoOneRenewalAreAllJudged() throws Exception {
         Lease lease = client.acquire(name, LONG).place.lease;
         List<Place> unknown = Stream.generate(() -> lease.enter(Request.of(name, LONG))).limit(1001).toList();

@@ -207,6 +207,14 @@ class NetworkTest extends Fixture {
     }
 
     @Test
+    void aWaiterMovesToTheFrontWhenAnEarlierOneLeaves() {
+        List<Waiters.Waiter> queue =
+            Stream.generate(() -> client.waiters.add(Request.of(name, LONG), 1)).limit(5).toList();
+        client.waiters.remove(queue.get(0));
+        assertEquals(List.of(0L, 0L, 0L, 0L, 1L), queue.stream().map(waiter -> waiter.front().getCount()).toList());
+    }
+
+    @Test
     void longPollsGiveWayToARenewalAtAFullProxy() throws Exception {
         Grant grant = client.acquire(name, LONG);
         relay.on("Renew", request -> client.routes.mayPoll() ? Relay.OUTAGE.answer(request) : request.forward());
