@@ -16,7 +16,8 @@ TITLES = {"acquire": "Java library", "zookeeper": "Curator"}
 SHAPES = {"1 thread": (1, 1), "64 threads, each its own latch": (64, 64), "64 threads, one latch": (64, 1)}
 JARS = ("gson", "curator-client", "curator-framework", "curator-recipes", "guava", "zookeeper", "slf4j-nop")
 # A JVM compiles its code under load. So each system first runs each shape for so many times the option `seconds`.
-WARM_UP = dict(zip(SHAPES, (5, 20, 5), strict=True))
+# A new shape makes it compile some code again, so the warm-up ends with the shape that is measured first.
+WARM_UP = dict(zip(reversed(SHAPES), (5, 20, 5), strict=True))
 
 
 def build(folder: str) -> str:
