@@ -15,7 +15,7 @@ const { values: options } = parseArgs({ options: {
   latch: text("node-worker"),
   ttl: text("5"),
 } });
-const endpoints = options.endpoints.split(/[\s,]+/).filter(Boolean);
+const endpoints = options.endpoints.split(/[\s,]+/).filter(Boolean).map((one) => one.replace(/^\w+:\/\/|\/$/g, ""));
 const ttl = Math.round(options.ttl * 1000);
 if (!(ttl >= 1000 && ttl <= 86_400_000)) throw new Error("--ttl takes seconds, from 1 to 86400");
 const file = (name) => fs.readFileSync(`${options.tls}/${name}`);

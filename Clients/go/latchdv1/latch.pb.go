@@ -2355,7 +2355,7 @@ type PollAcquireRequest struct {
 	unknownFields protoimpl.UnknownFields
 
 	Acquire *AcquireRequest `protobuf:"bytes,1,opt,name=acquire,proto3" json:"acquire,omitempty"`
-	// The longest time for which the node holds the answer back, in milliseconds. Absent: 5 s. The node shortens it to
+	// The longest time for which the node holds the answer back, in milliseconds. Absent: 4.7 s. The node shortens it to
 	// 60 s, and to nine tenths of the call's timeout.
 	PollMs *uint64 `protobuf:"varint,2,opt,name=poll_ms,json=pollMs,proto3,oneof" json:"poll_ms,omitempty"`
 }

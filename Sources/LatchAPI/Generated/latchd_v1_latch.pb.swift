@@ -1112,7 +1112,7 @@ package nonisolated struct Latchd_V1_PollAcquireRequest: @unchecked Sendable {
   /// Clears the value of `acquire`. Subsequent reads from it will return its default value.
   package mutating func clearAcquire() {_uniqueStorage()._acquire = nil}
 
-  /// The longest time for which the node holds the answer back, in milliseconds. Absent: 5 s. The node shortens it to
+  /// The longest time for which the node holds the answer back, in milliseconds. Absent: 4.7 s. The node shortens it to
   /// 60 s, and to nine tenths of the call's timeout.
   package var pollMs: UInt64 {
     get {_storage._pollMs ?? 0}

@@ -14,6 +14,10 @@ extension LatchService {
         guard theirs != nil || request.identity.isEmpty else {
             throw .invalid("identity is damaged: send the text that Identify returned")
         }
+        // The identity of a renewal names no process, so it cannot show a cloned machine.
+        guard !request.hasWithinMs || theirs?.processes.isEmpty == false else {
+            throw .invalid("within_ms needs the identity of a new Identify, not that of Renew")
+        }
         let reply: Reply<NodeStatus> = Reply(to: call) {
             status throws(Failure) -> any SwiftProtobuf.Message in
             let own: Latchd_V1_Identity = identity(status)

@@ -12,6 +12,10 @@ extension LatchService {
     ) throws(Failure) {
         guard request.hasAcquire else { throw .invalid("acquire is missing") }
         let acquisition: Acquisition = try LatchRequest.acquisition(request.acquire)
+        // A client that forgot it would hold another latch than all others do.
+        guard !([acquisition.latch] + acquisition.also).contains(where: \.namespace.isEmpty) else {
+            throw .invalid("the namespace is missing: latchctl and the libraries send \"default\"")
+        }
         let interest: Interest = Interest(acquisition, request.acquire)
         let poll: PlacePoll = PlacePoll(call, node, request, interest)
         node.submit(.join(.acquire(acquisition), poll), from: call.caller)
@@ -19,12 +23,14 @@ extension LatchService {
 
     @Sendable func pollLease(_ call: Call, _ request: Latchd_V1_PollLeaseRequest) throws(Failure) {
         let lease: LeaseID = try LatchRequest.lease(request.leaseID)
+        try Poll.check(version: request.version)
         let poll: LeasePoll = LeasePoll(call, node, request, lease)
         node.submit(.read(.lease(lease, poll), poll), from: call.caller)
     }
 
     @Sendable func pollLatch(_ call: Call, _ request: Latchd_V1_PollLatchRequest) throws(Failure) {
         let name: PrimitiveName = try LatchRequest.name(request.latch, isPresent: request.hasLatch)
+        try Poll.check(version: request.version)
         let poll: LatchPoll = LatchPoll(call, node, request, name)
         // The node itself would wait for a leader without a limit.
         poll.wait()
@@ -51,8 +57,16 @@ private class Poll: @unchecked Sendable {
     private var quiet: (any SwiftProtobuf.Message)?
     private var timer: Scheduled<Void>?
 
-    /// The default time of a poll. It is also the longest wait at a node that is not ready.
-    private static let usual: TimeAmount = .seconds(5)
+    /// The default time of a poll. It is also the longest wait at a node that is not ready. It is
+    /// below the 5 s of many clients' timeouts, and no round `wait_ms` ends between two polls.
+    private static let usual: TimeAmount = .milliseconds(4_700)
+
+    /// A poll keeps this text while it waits.
+    static func check(version: String) throws(Failure) {
+        guard version.utf8.count <= 64 else {
+            throw .invalid("version is damaged: send the text of the last answer, or none")
+        }
+    }
 
     init(_ call: Call, _ node: LatchNode, _ request: some PollRequest) {
         self.call = call

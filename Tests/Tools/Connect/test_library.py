@@ -69,11 +69,12 @@ class Library(unittest.TestCase):
 
     def test_a_lock_cycle_keeps_names_and_large_numbers(self) -> None:
         text = 'a\r\n"\\ é\U0001f512='
+        latch = {"namespace": "default", "name": text}
         for client in self.clients:
             lease = str(call(client, "GrantLease", ttlMs=600_000).lease_id)
-            call(client, "PollAcquire", acquire={"leaseId": lease, "requestId": 1, "latch": {"name": text}, "participant": text})
-            self.assertEqual(call(client, "GetLatch", name=text).latch.name, text)
-            self.assertTrue(call(client, "PollLatch", latch={"name": text}).changed)
+            call(client, "PollAcquire", acquire={"leaseId": lease, "requestId": 1, "latch": latch, "participant": text})
+            self.assertEqual(call(client, "GetLatch", **latch).latch.name, text)
+            self.assertTrue(call(client, "PollLatch", latch=latch).changed)
             self.assertFalse(call(client, "PollLease", leaseId=lease, pollMs=1).changed)
             self.assertGreater(call(client, "Renew", leaseId=lease).valid_for_ms, 0)
             call(client, "Release", leaseId=lease, requestId=1)

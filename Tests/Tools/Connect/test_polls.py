@@ -97,12 +97,12 @@ class Calls(unittest.TestCase):
         self.assertEqual([self.state(3, LONG, waitMs=0), self.state(4, LONG, waitMs=20)], ["BUSY"] * 2)
         self.assertEqual(self.state(5, minIntervalMs=LONG), "SKIPPED")
         self.assertEqual(self.poll(6, slots=2).answer(), "slots-mismatch")
-        self.assertEqual(len(self.poll(7, shared=True, also=[{"name": "second"}]).answer()["grants"]), 2)
+        self.assertEqual(len(self.poll(7, shared=True, also=[self.latch | {"name": "second"}]).answer()["grants"]), 2)
         self.name += "-slots"
         self.assertEqual([self.poll(n, slots=2).answer().get("slot", 0) for n in (10, 11)], [0, 1])
 
     def test_a_renewal_tells_of_each_grant_and_a_poll_of_the_lease_tells_when(self):
-        calm, asked = self.hold(1, latch={"name": "calm"}), self.hold(2, hearsDrain=True)
+        calm, asked = self.hold(1, latch=self.latch | {"name": "calm"}), self.hold(2, hearsDrain=True)
         self.assertEqual(self.ask("PollLease", leaseId=self.lease, pollMs=20), {})
         poll = self.send("PollLease", leaseId=self.lease, pollMs=LONG)
         self.state(3, priority=1, preemptDrainMs=LONG)
@@ -141,7 +141,11 @@ class Calls(unittest.TestCase):
         calls = [self.send(method) for method in ("Renew", "PollAcquire", "PollLease", "PollLatch")]
         calls += [self.send("Renew", leaseId=self.lease, grants=grants) for grants in ([{"requestId": 1}], [grant] * 1001)]
         calls += [self.send("Identify", identity="payments")]
-        self.assertEqual([call.answer() for call in calls], ["invalid"] * 7)
+        calls += [self.poll(1, latch={"name": "a"}), self.poll(1, also=[{"name": "a"}])]
+        calls += [self.send("PollLease", leaseId=self.lease, version="1" * 65),
+                  self.send("PollLatch", latch=self.latch, version="1" * 65)]
+        calls += [self.send("Identify", identity=self.ask("Renew", leaseId=self.lease)["identity"], withinMs=500)]
+        self.assertEqual([call.answer() for call in calls], ["invalid"] * 12)
 
 
 class Identity(unittest.TestCase):
@@ -222,7 +226,7 @@ class NodeWorker(unittest.TestCase):
         self.read("ada works")
         relay.answers.clear()
         relay.requests.clear()
-        self.start("bob", self.nodes.endpoints, 600)
+        self.start("bob", f"http://{self.nodes.endpoints}/", 600)
         self.read("ada stops")
         self.assertNotIn("ada works", self.read("bob works").split("bob works", 1)[1])
 
