@@ -67,10 +67,18 @@ extension LatchError {
 }
 
 extension LatchCluster {
-    /// Whether a latch of the hold is paused. `pause --drain` evicts, but only for the pause.
-    package func isPaused(_ hold: LatchHold, also: [String]) async -> Bool {
+    /// Whether a latch of the hold is paused, or the end of a pause has called off its eviction.
+    /// `pause --drain` evicts, but only for the pause.
+    package func isOutForPause(_ hold: LatchHold, also: [String]) async -> Bool {
         for name in [hold.name] + also {
             if (try? await latch(name, namespace: hold.namespace))?.pause != nil { return true }
+            let terms: [LatchTerm]? = try? await history(name, namespace: hold.namespace).terms
+            let own: LatchTerm? = terms?.last { $0.sessionID == hold.sessionID }
+            if own?.ended?.cause != .evicted,
+                own?.drains.last(where: { $0.kind == .eviction })?.isCalledOff == true
+            {
+                return true
+            }
         }
         return false
     }
@@ -80,7 +88,7 @@ extension LatchCluster {
     package func hasMadeWay(_ hold: LatchHold, also: [String]) async -> Bool {
         guard !also.isEmpty else { return false }
         if [.lost(.preempted), .lost(.handedOver)].contains(hold.state) { return true }
-        if hold.isGroupAsked, await isPaused(hold, also: also) { return true }
+        if hold.isGroupAsked, await isOutForPause(hold, also: also) { return true }
         // Only the history tells a forced preemption from an operator's eviction.
         for name in [hold.name] + also {
             let terms = (try? await history(name, namespace: hold.namespace))?.terms ?? []

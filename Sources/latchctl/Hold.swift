@@ -151,7 +151,8 @@ struct Hold: AsyncParsableCommand {
             try await keepPromises(of: site, hold, interrupts)
             try await leave(hold)
             guard let drain = end?.grant?.drain else { return false }
-            guard drain.kind == .eviction, await !cluster.isPaused(hold, also: modes.also) else {
+            guard drain.kind == .eviction, await !cluster.isOutForPause(hold, also: modes.also)
+            else {
                 return true
             }
             say(
@@ -175,7 +176,7 @@ struct Hold: AsyncParsableCommand {
         // The lease of a lost hold ends after its TTL at the latest.
         try? await hold.leave()
         if site != nil, reason == .evicted, grant != nil,
-            await cluster.isPaused(hold, also: modes.also)
+            await cluster.isOutForPause(hold, also: modes.also)
         {
             return true
         }

@@ -90,6 +90,7 @@ enum Exit {
     /// The cluster refused or did not answer, or the outcome is unknown.
     static let failure = ExitCode(1)
     /// `status`: there is no leader or no quorum, or no node answered. `check`: a violation.
+    /// `pause`: a former holder may still act.
     static let unhealthy = ExitCode(2)
     /// `hold`: the latch was lost.
     static let lost = ExitCode(3)

@@ -150,6 +150,18 @@ struct JobEndTests {
         }
     }
 
+    @Test("a block that is asked to drain, and ends well, has a success")
+    func askedBlock() async throws {
+        try await withJob { job in
+            try await job.client.withLatch(job.name, ttl: long) { grant in
+                _ = try await job.client.evict(
+                    holderOf: job.name, fencingToken: grant.fencingToken, drain: long)
+                #expect(await grant.draining() != nil)
+            }
+            try await #expect(job.hasSucceeded())
+        }
+    }
+
     @Test("work that throws or is cancelled has no success, and work that returns has one")
     func blocks() async throws {
         try await withJob { job in

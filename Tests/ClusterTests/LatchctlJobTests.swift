@@ -124,7 +124,7 @@ struct LatchctlJobTests {
                 try await tool.expect("resume p", says: "was not paused")
                 try await tool.expect("pause p --reason r", says: "still held by one")
                 try await watch.wait(for: "held by one  nobody waits  paused by")
-                try await tool.expect("pause p --reason r --drain 1ms", says: "was forced")
+                try await tool.expect("pause p --reason r --drain 1ms", 2, says: "was forced")
             }
         }
     }
@@ -143,7 +143,8 @@ struct LatchctlJobTests {
             try await until("two wait again") { try await client.latch("e").waiting.count == 2 }
             try await tool.expect("resume e")
             try await #expect(pause.exit() == 1 && pause.output.contains("the pause has ended"))
-            try await #expect(client.latch("e").holders.count == 3)
+            let resumed = try await client.latch("e")
+            #expect(resumed.holders.count == 3 && resumed.drains.isEmpty)
             try await until("the next command") {
                 [run, more].allSatisfy { $0.output.ranges(of: "runs as").count == 2 }
             }
@@ -157,8 +158,10 @@ struct LatchctlJobTests {
         }
     }
 
-    @Test("a drained hold --http waits through the pause")
-    func site() async throws {
+    @Test(
+        "a drained hold --http waits through the pause, however soon that ends",
+        arguments: [false, true])
+    func site(endsEarly: Bool) async throws {
         try await withShortTime(2_000) { ttl in
             try await TestCluster.withCluster(of: 1) { cluster in
                 let tool = Tool(cluster)
@@ -166,8 +169,10 @@ struct LatchctlJobTests {
                 let site = try tool.start(["hold", "s", "--ttl", "\(ttl)ms", "--http", address])
                 defer { site.kill() }
                 try await site.waitInTime(for: "HOLDING")
-                try await tool.expect("pause s --reason r --drain 1h")
-                try await site.waitInTime(for: "paused by")
+                let pause = try tool.start(["pause", "s", "--reason", "r", "--drain", "1h"])
+                defer { pause.kill() }
+                try await site.waitInTime(for: endsEarly ? "DRAINING" : "paused by")
+                if !endsEarly { try await #expect(pause.exit() == 0) }
                 try await tool.expect("resume s")
                 try await site.waitInTime(for: "term 2")
             }
@@ -181,7 +186,7 @@ struct LatchctlJobTests {
             let site = try await tool.start(
                 "hold s --ttl 5m --http 127.0.0.1:\(FreePorts.takeOne())", until: "HOLDING")
             defer { site.kill() }
-            try await tool.expect("pause s --reason r --drain 1ms", says: "was forced")
+            try await tool.expect("pause s --reason r --drain 1ms", 2, says: "was forced")
             try await site.wait(for: "paused by")
             try await tool.expect("resume s")
             try await site.wait(for: "term 2")
@@ -196,7 +201,7 @@ struct LatchctlJobTests {
             for _ in 1...40 {
                 holds.append(try await client.hold("m", ttl: .seconds(600), slots: 40))
             }
-            let text = try await tool.expect("pause m --reason r --drain 1ms")
+            let text = try await tool.expect("pause m --reason r --drain 1ms", 2)
             #expect(text.ranges(of: "was forced").count == 40, "\(text)")
             try await until("all losses") { holds.allSatisfy { $0.grant == nil } }
 

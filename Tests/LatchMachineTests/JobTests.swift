@@ -71,7 +71,7 @@ struct JobTests {
     }
 
     @Test(
-        "only an unasked release without a failure is a success, also in the history of a new job",
+        "only a release without a failure is a success, also in the history of a new job",
         arguments: End.allCases, [false, true])
     mutating func success(end: End, isExpectedLater: Bool) {
         replica.expect(hourly, isExpectedLater ? .other : .demo)
@@ -91,7 +91,7 @@ struct JobTests {
         }
         replica.release(lease, 1)
         replica.expect(hourly)
-        let status: [End: UInt8] = [.release: 0, .zero: 0, .failure: 118]
+        let status: [End: UInt8] = [.release: 0, .zero: 0, .drain: 0, .failure: 118]
         #expect(replica.job()?.lastExitStatus == status[end])
         #expect((replica.job()?.lastSuccess != nil) == (status[end] == 0))
     }

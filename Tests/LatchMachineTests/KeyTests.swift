@@ -66,6 +66,17 @@ struct KeyTests {
         #expect(replica.state(.lock("a"))?.value == "second")
     }
 
+    @Test(
+        "a revocation is the unlock of some clients, so it is a success; an expiry is none",
+        arguments: [false, true])
+    mutating func success(isRevoked: Bool) {
+        replica.expect(JobLimits(maxHeld: 1), .lock("a"))
+        replica.transact(.put("a/1", lease: 1))
+        if isRevoked { replica.keys(.revoke(1)) } else { replica.expire(at: 60_000) }
+        let job = replica.machine.job(.lock("a"))
+        #expect(job?.latch?.holderCount == 0 && (job?.job.lastSuccess != nil) == isRevoked)
+    }
+
     @Test("one entry that deletes the holder and brings a new key grants the latch once")
     mutating func oneGrant() {
         replica.transact(.put("a/1", lease: 1))

@@ -92,6 +92,24 @@ struct PauseTests {
         #expect(replica.holders() == [] && replica.queue() == ["p2"])
     }
 
+    @Test(
+        "the end of a pause calls off only the evictions of its time", arguments: [false, true],
+        [false, true])
+    mutating func evictions(isOlder: Bool, runsOut: Bool) {
+        // The first job brings the rules of cluster version 4.
+        replica.pause(.other)
+        replica.ask(lease, 1, .hearing)
+        replica.ask(lease, 2)
+        if isOlder { replica.drain() }
+        replica.time = 10
+        replica.pause(for: runsOut ? 100 : 0)
+        replica.drain()
+        if runsOut { replica.expire(at: 200) } else { replica.resume() }
+        #expect(replica.machine.drains(of: lease).count == (isOlder ? 1 : 0))
+        replica.expire(at: 5_000)
+        #expect(replica.holders() == [isOlder ? "p2" : "p1"])
+    }
+
     @Test("the last token guards the eviction of a waiter, and a mild deletion spares waiters")
     mutating func waiters() {
         replica.pause()

@@ -2118,8 +2118,8 @@ type Expectation struct {
 	sizeCache     protoimpl.SizeCache
 	unknownFields protoimpl.UnknownFields
 
-	// The longest time without a success. A holder succeeds if it releases the latch unasked, and reports no failure.
-	// The end of its lease is no success. Before the first success, the time counts from the first Expect.
+	// The longest time without a success. A holder succeeds if it releases the latch, and reports no failure.
+	// The end of its lease is no success, except by etcd's LeaseRevoke. At first the time counts from the first Expect.
 	SuccessEveryMs uint64 `protobuf:"varint,1,opt,name=success_every_ms,json=successEveryMs,proto3" json:"success_every_ms,omitempty"`
 	// The longest time for which one holder has the latch.
 	MaxHeldMs uint64 `protobuf:"varint,2,opt,name=max_held_ms,json=maxHeldMs,proto3" json:"max_held_ms,omitempty"`

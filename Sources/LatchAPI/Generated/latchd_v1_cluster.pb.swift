@@ -991,8 +991,8 @@ package nonisolated struct Latchd_V1_Expectation: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// The longest time without a success. A holder succeeds if it releases the latch unasked, and reports no failure.
-  /// The end of its lease is no success. Before the first success, the time counts from the first Expect.
+  /// The longest time without a success. A holder succeeds if it releases the latch, and reports no failure.
+  /// The end of its lease is no success, except by etcd's LeaseRevoke. At first the time counts from the first Expect.
   package var successEveryMs: UInt64 = 0
 
   /// The longest time for which one holder has the latch.

@@ -80,7 +80,9 @@ package struct Job: Hashable, Sendable {
     mutating func note(_ term: TermRecord) {
         guard let end: TermEdge = term.ended, !term.isIncomplete else { return }
         idleSince = Stamp(log: end.logTimeMilliseconds, wall: end.wallTimeMilliseconds)
-        if term.hasUsualEnd, term.shortfall == nil {
+        // A holder that a drain has cut short says so itself.
+        let isReleased: Bool = end.cause == .closed || end.cause == .resigned
+        if isReleased, term.shortfall == nil, term.exitStatus ?? 0 == 0 {
             (lastSuccess, lastExitStatus) = (idleSince, 0)
         } else {
             lastExitStatus = term.exitStatus == 0 ? nil : term.exitStatus

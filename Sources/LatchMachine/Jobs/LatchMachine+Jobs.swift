@@ -101,6 +101,7 @@ extension LatchMachine {
         step.latchChanged(name)
         changeLatch(name, &step) { latch, turnover in
             turnover.concernsPreemption = latch.pause != job?.pause
+            if job?.pause == nil { latch.callOffEvictionsOfPause(&turnover) }
             latch.mirror(job)
             return latch.nextInTurn(isRevised: true) == nil ? .unchanged : .changed
         }
@@ -109,6 +110,20 @@ extension LatchMachine {
 
 extension Primitive {
     var pause: Pause? { hasJob ? extras?.value.pause : nil }
+
+    /// Calls off the evictions that were asked for in the pause, because its end lets the next
+    /// holder begin beside one that is forced out.
+    fileprivate mutating func callOffEvictionsOfPause(_ turnover: inout Turnover) {
+        guard let since: UInt64 = pause?.since.logMilliseconds else { return }
+        for (slot, drain) in drains where drain[.eviction] != nil {
+            let first: DrainRecord? = extras?.value.drainRecords[slot]?.first {
+                $0.kind == .eviction && !$0.isCalledOff
+            }
+            if let first, first.logTimeMilliseconds >= since {
+                callOff(.eviction, in: slot, &turnover)
+            }
+        }
+    }
 
     /// Copies what grants need to know, so that no other latch pays for a search among the jobs.
     mutating func mirror(_ job: Job?) {

@@ -87,8 +87,8 @@ extension LatchMachine {
     ) {
         var changes: [KeySpace.Change] = []
         var ends: [KeyLeaseID: TermEnd] = [:]
-        let usual = TermEnd(
-            cause: cause, idleSinceMilliseconds: logTimeMilliseconds, isAbandoned: true)
+        // A revocation is not abandoned work: some of etcd's clients have no other unlock.
+        let usual = TermEnd(cause: cause, idleSinceMilliseconds: logTimeMilliseconds)
         for (lease, session) in ended {
             guard let id = state.keySpace.value.ids[lease] else { continue }
             changes += state.keySpace.value.remove(lease)

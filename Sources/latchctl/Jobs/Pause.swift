@@ -15,7 +15,8 @@ struct Pause: AsyncParsableCommand {
               latchctl pause report --reason migration
               latchctl pause scheduler --reason 'new disks' --for 2h --drain 30s
 
-            Exit codes: 0 paused, 1 the cluster refused or did not answer, or the pause ended during the drain.
+            Exit codes: 0 paused; 1 the cluster refused or did not answer, or the pause ended during the drain; \
+            2 paused, but a holder was forced out and may still act.
             """)
 
     @Argument(help: "The name of the latch.")
@@ -60,9 +61,10 @@ struct Pause: AsyncParsableCommand {
             try await cluster.pause(name, namespace: space, reason: reason, by: author, for: time)
             var latch: LatchInfo? = try await cluster.visibleLatch(name, namespace: space)
             telling.say(text(latch, replacing: old), nil)
-            var drained: [JSONObject]?
+            var (drained, isClean): ([JSONObject]?, Bool) = (nil, true)
             if let held: LatchInfo = latch, let drain: TimeSpan = notice.drain {
-                (latch, drained) = try await empty(held, within: drain.duration, on: cluster)
+                (latch, drained, isClean) = try await empty(
+                    held, within: drain.duration, on: cluster)
             }
             telling.say(
                 nil,
@@ -70,6 +72,11 @@ struct Pause: AsyncParsableCommand {
                     "done": "paused", "namespace": space, "name": name, "latch": latch?.json,
                     "former": old?.json, "drained": drained,
                 ])
+            guard isClean else {
+                Console.complain(
+                    "latchctl: \(printable(name)) is paused, but a former holder may still act")
+                throw Exit.unhealthy
+            }
         }
     }
 
@@ -85,7 +92,7 @@ struct Pause: AsyncParsableCommand {
 
     /// Asks all holders to drain, waits until they are gone, and reports the end of each.
     private func empty(_ held: LatchInfo, within time: Duration, on cluster: LatchCluster)
-        async throws -> (LatchInfo?, [JSONObject]?)
+        async throws -> (LatchInfo?, [JSONObject]?, isClean: Bool)
     {
         let changes: [DrainedChange] = held.holders.map {
             DrainedChange(slot: $0.slot, token: $0.fencingToken, successor: nil)
@@ -115,15 +122,18 @@ struct Pause: AsyncParsableCommand {
             throw Exit.failure
         }
         let history: LatchHistory = try await cluster.history(name, namespace: held.namespace)
+        var isClean: Bool = true
         let ends: [JSONObject] = zip(held.holders, changes).map { holder, change in
             let (line, term, _): (String, LatchTerm?, Bool) = change.result(in: history, latch)
             telling.say(line, nil)
+            // An operator's eviction or hand-over does not wait for the holder's deadline.
+            if [nil, .evicted, .handedOver].contains(term?.ended?.cause) { isClean = false }
             return [
                 "participant": holder.name, "drain_end": term?.drainEnd?.json,
                 "cause": term?.ended?.cause.json,
             ]
         }
-        return (latch, ends)
+        return (latch, ends, isClean)
     }
 }
 
@@ -132,6 +142,8 @@ struct Resume: AsyncParsableCommand {
     static let configuration: CommandConfiguration = CommandConfiguration(
         abstract: "Ends the pause of a latch.",
         discussion: """
+            It also calls off the drains of pause --drain that still run.
+
             Examples:
               latchctl resume report
 

@@ -112,6 +112,12 @@ struct DrainedChange {
             if let pause: LatchPause = latch.pause {
                 return ("\(name) still holds \(title), which is \(pause)", term, false)
             }
+            guard let successor else {
+                return (
+                    "the end of a pause has called the drain off; \(name) still holds \(title)",
+                    term, false
+                )
+            }
             if term.drains.contains(where: { $0.kind == .handOver && !$0.isCalledOff }) {
                 return (
                     "another hand-over has replaced this one; \(name) still holds \(title)", term,
@@ -119,7 +125,7 @@ struct DrainedChange {
                 )
             }
             return (
-                "\(successor.map(printable) ?? "the successor") no longer waits, so \(name) still holds \(title)",
+                "\(printable(successor)) no longer waits, so \(name) still holds \(title)",
                 term, false
             )
         }

@@ -217,6 +217,10 @@ struct Beginning {
                 "Minimum intervals do not count the lost time. So a job may be skipped for up to one more interval."
             )
         }
+        if !machine.jobs().isEmpty {
+            lines.append(
+                "Pauses and expectations are as old as this data. See them with latchctl check.")
+        }
         if let aside { lines.append("The old data is in \(printable(aside))") }
         return lines
     }

@@ -129,6 +129,20 @@ extension MachineModel {
         }
     }
 
+    /// Calls off the evictions that nobody had asked for before a pause.
+    mutating func callOffEvictions(in name: PrimitiveName, since pause: Stamp) {
+        for (slot, held) in (latches[name]?.slots ?? []).enumerated()
+        where held.asked[.eviction] != nil {
+            let running = held.ledger.last?.requests.filter {
+                $0.kind == .eviction && !$0.isCalledOff
+            }
+            guard let earliest = running?.map({ $0.times[0] }).min(),
+                earliest >= pause.logMilliseconds
+            else { continue }
+            change(slot, of: name) { $0.callOff(.eviction) }
+        }
+    }
+
     /// Ends the drains and the pauses whose time is over.
     mutating func endOverdueDrains() {
         var tally = Tally()

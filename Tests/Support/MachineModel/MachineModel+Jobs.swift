@@ -52,6 +52,7 @@ extension MachineModel {
 
     private mutating func setPause(_ pause: Pause?, of name: PrimitiveName) {
         guard let before = latches[name] else { return }
+        if pause == nil, let old = before.pause { callOffEvictions(in: name, since: old.since) }
         latches[name]?.pause = pause
         outcomes.append(.changed(name))
         settle(name)
@@ -89,10 +90,10 @@ extension MachineModel {
         guard let latch = latches[name], let term = latch.slots[slot].ledger.last else { return }
         let isClosed = term.ended?.cause == .closed
         // Before level 4, the history does not tell a release from the other ends with its cause.
-        let isCutShort = isClosed && isRevised && (latch.showsKeys || !hasFinished(former))
+        let isCutShort = isClosed && isRevised && !latch.showsKeys && !hasFinished(former)
         let isSuccess =
             (isClosed || term.ended?.cause == .resigned) && !isCutShort && !term.isIncomplete
-            && term.drain == nil && [nil, 0].contains(term.exitStatus)
+            && [nil, 0].contains(term.exitStatus)
         if isSuccess { latches[name]?.slots[slot].successes.append(term.token) }
         guard jobs[name] != nil else { return }
         jobs[name]?.note(term, isSuccess: isSuccess)
