@@ -234,7 +234,8 @@ class Connection(asyncio.Protocol):
             with contextlib.suppress(h2.exceptions.ProtocolError):
                 self._h2.reset_stream(call.stream, ErrorCodes.CANCEL)
         call.fail(failure)
-        if self.is_retired:
+        # The reader of a unary answer may yet trust this connection, so `Call.close` decides.
+        if self.is_retired and call.method.is_stream:
             self.retire()
 
     def trust(self) -> None:
@@ -332,7 +333,7 @@ class Call(Generic[Response]):
         self._pass_on(False)
         if not self.is_done:
             self.connection.cancel(self)
-        elif self.connection.is_retired:
+        if self.connection.is_retired:
             self.connection.retire()
 
     def _pass_on(self, is_answered: bool) -> None:

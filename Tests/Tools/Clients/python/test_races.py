@@ -5,6 +5,7 @@ import contextlib
 import socket
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import grpc
@@ -18,9 +19,21 @@ from patient import RENEWED
 
 
 class Proxied(Node):
-    """Counts the streams of renewals, and refuses new ones while it is full."""
+    """Notes the connections of first calls. Counts the streams of renewals, and refuses new ones while it is full."""
 
     is_full, shift = False, 0
+
+    def __init__(self):
+        self.peers = collections.defaultdict(list)
+        super().__init__()
+
+    def Status(self, request, context):
+        self.peers["Status"].append(context.peer())
+        return super().Status(request, context)
+
+    def GrantLease(self, request, context):
+        self.peers["GrantLease"].append(context.peer())
+        return super().GrantLease(request, context)
 
     def KeepAlive(self, requests, context):
         if self.is_full:
@@ -86,6 +99,18 @@ class Races(unittest.TestCase):
             for relay in (old, dead):
                 relay.requests.clear()
         self.assertEqual(self.node.seen["release"], [1])
+
+    def test_a_new_client_keeps_the_connection_that_has_found_a_node(self):
+        relay, peers = self.relay(), self.node.peers
+        relay.requests.clear()
+        relay.answers.clear()
+        client = self.client(relay.endpoints)
+        with ThreadPoolExecutor(1) as pool:
+            taking = pool.submit(client.latch, "a")
+            until("a silent connection", PATIENCE, lambda: relay.sockets)
+            relay.forget()
+            taking.result().release()
+        self.assertIn(peers["GrantLease"][0], peers["Status"])
 
     def test_a_turn_of_the_loop_makes_one_further_try_at_most(self):
         def run_once(loop):
