@@ -158,7 +158,7 @@ struct HoldSiteTests {
                 let left = answer.firstMatch(of: #/"remaining_ms":(\d+)/#).flatMap { Int($0.1) }
                 return left.map { sent + .milliseconds($0) }
             }
-            try inTime(a.isRunning, a.output)
+            try a.requireRunning()
             return end
         }
 

@@ -67,7 +67,7 @@ struct LatchctlTests {
                 !first.isRunning
                     || second.output.contains("behind a") && watch.output.contains("waiting: b")
             }
-            try inTime(first.isRunning, first.output)
+            try first.requireRunning()
 
             let leader = try await cluster.leader()
             await cluster.kill(leader)
@@ -82,7 +82,8 @@ struct LatchctlTests {
                 return try await client.history("job").logTime - began > .milliseconds(ttl)
             }
             let latch = try await client.latch("job")
-            try inTime(first.isRunning && latch.holder == "a", first.output)
+            if latch.holder != "a" { _ = try await first.exit() }
+            try first.requireRunning()
             #expect(second.isRunning)
             let shown = try #require(first.output.firstMatch(of: #/token (\d+)/#)).1
             let before = try #require(UInt64(shown))

@@ -205,7 +205,8 @@ struct RunContractTests {
             let holder = try await machine.client.hold(name)
             let waiter = try machine.start(#"exec "$0" run -E 0 \#(options) \#(name) \#(job)"#)
             defer { waiter.kill() }
-            try await waiter.waitInTime(for: "waiting,")
+            // With -E 0, the exit code does not tell that the wait ran out.
+            try await until("it waits") { !waiter.isRunning || waiter.output.contains("waiting,") }
             waiter.send(SIGSTOP)
             try await holder.leave()
             let terms = try await machine.client.history(name).terms

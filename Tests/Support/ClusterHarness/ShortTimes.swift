@@ -9,6 +9,10 @@ package struct TooSlow: Error, CustomStringConvertible {
     package init(description: String) { self.description = description }
 }
 
+private struct EarlyExit: Error, CustomStringConvertible {
+    let description: String
+}
+
 /// Runs a test in which a real TTL or another time must run out, with that time in milliseconds.
 /// After ``TooSlow`` it says so, and begins again with three times as much. No other failure is
 /// repeated, and ``TooSlow`` with 9 s or more is a failure too.
@@ -29,10 +33,21 @@ package func inTime(_ isMet: Bool, _ evidence: @autoclosure () -> String) throws
 }
 
 extension NodeProcess {
-    /// Waits until the output has `text`. Throws ``TooSlow`` if the process ends before.
+    /// Waits until the output has `text`. An exit before that counts as in ``requireRunning()``.
     package func waitInTime(for text: String) async throws {
         try await until("\"\(text)\" or the exit") { !isRunning || output.contains(text) }
-        try inTime(output.contains(text), "no \"\(text)\" in: \(output)")
+        if !output.contains(text) { try requireRunning() }
+    }
+
+    /// Throws if latchctl has ended: ``TooSlow`` only if its TTL or its `--wait` ran out.
+    package func requireRunning() throws {
+        guard let exitCode else { return }
+        let story = "exit code \(exitCode) after: \(output)"
+        let isLate = [LossReason.deadlinePassed, .sessionEnded].contains {
+            story.contains("LOST: \($0)")
+        }
+        try inTime(!isLate && exitCode != 124, story)
+        throw EarlyExit(description: story)
     }
 }
 
