@@ -66,21 +66,20 @@ extension LatchError {
     }
 }
 
+extension LatchTerm {
+    /// Whether its eviction was asked for in a pause, or was called off. `pause --drain` evicts,
+    /// but only for the pause.
+    fileprivate var isOutForPause: Bool {
+        let evictions: [DrainRecord] = drains.filter { $0.kind == .eviction }
+        return evictions.first { !$0.isCalledOff }?.isInPause
+            ?? (!evictions.isEmpty && ended?.cause != .evicted)
+    }
+}
+
 extension LatchCluster {
-    /// Whether a latch of the hold is paused, or the end of a pause has called off its eviction.
-    /// `pause --drain` evicts, but only for the pause.
+    /// Whether the hold has had to leave one of its latches for a pause.
     package func isOutForPause(_ hold: LatchHold, also: [String]) async -> Bool {
-        for name in [hold.name] + also {
-            if (try? await latch(name, namespace: hold.namespace))?.pause != nil { return true }
-            let terms: [LatchTerm]? = try? await history(name, namespace: hold.namespace).terms
-            let own: LatchTerm? = terms?.last { $0.sessionID == hold.sessionID }
-            if own?.ended?.cause != .evicted,
-                own?.drains.last(where: { $0.kind == .eviction })?.isCalledOff == true
-            {
-                return true
-            }
-        }
-        return false
+        await hasTerm(of: hold, also: also, where: \.isOutForPause)
     }
 
     /// Whether a waiting group is out because a latch that it already had went to a preemptor or a
@@ -88,11 +87,20 @@ extension LatchCluster {
     package func hasMadeWay(_ hold: LatchHold, also: [String]) async -> Bool {
         guard !also.isEmpty else { return false }
         if [.lost(.preempted), .lost(.handedOver)].contains(hold.state) { return true }
-        if hold.isGroupAsked, await isOutForPause(hold, also: also) { return true }
         // Only the history tells a forced preemption from an operator's eviction.
+        return await hasTerm(of: hold, also: also) {
+            $0.isPreempted || hold.isGroupAsked && $0.isOutForPause
+        }
+    }
+
+    private func hasTerm(of hold: LatchHold, also: [String], where matches: (LatchTerm) -> Bool)
+        async -> Bool
+    {
         for name in [hold.name] + also {
-            let terms = (try? await history(name, namespace: hold.namespace))?.terms ?? []
-            if terms.contains(where: { $0.sessionID == hold.sessionID && $0.isPreempted }) {
+            let terms: [LatchTerm]? = try? await history(name, namespace: hold.namespace).terms
+            if let own: LatchTerm = terms?.last(where: { $0.sessionID == hold.sessionID }),
+                matches(own)
+            {
                 return true
             }
         }

@@ -179,17 +179,36 @@ struct LatchctlJobTests {
         }
     }
 
-    @Test("a hold --http whose drain was forced waits through the pause too")
+    @Test("a hold --http whose drain was forced goes on, even if it hears that after the pause")
     func forcedSite() async throws {
         try await TestCluster.withCluster(of: 1) { cluster in
             let tool = Tool(cluster)
             let site = try await tool.start(
                 "hold s --ttl 5m --http 127.0.0.1:\(FreePorts.takeOne())", until: "HOLDING")
             defer { site.kill() }
+            site.send(SIGSTOP)
             try await tool.expect("pause s --reason r --drain 1ms", 2, says: "was forced")
-            try await site.wait(for: "paused by")
             try await tool.expect("resume s")
+            site.send(SIGCONT)
             try await site.wait(for: "term 2")
+        }
+    }
+
+    @Test("--drain tells of a holder that was forced out before it")
+    func earlierOverlap() async throws {
+        try await TestCluster.withCluster(of: 1) { cluster in
+            let (tool, client) = (Tool(cluster), try await cluster.client())
+            var holds: [LatchHold] = []
+            for name in ["again", "evicted"] {
+                holds.append(try await client.hold(name, participant: "a", ttl: .seconds(600)))
+            }
+            try await tool.expect("pause again --reason r --drain 1ms", 2)
+            try await tool.expect("evict evicted a --force")
+            for name in ["again", "evicted"] {
+                try await tool.expect(
+                    "pause \(name) --reason r --drain 1h", 2, says: "may still act")
+            }
+            try await until("the losses") { holds.allSatisfy { $0.grant == nil } }
         }
     }
 

@@ -110,6 +110,23 @@ struct PauseTests {
         #expect(replica.holders() == [isOlder ? "p2" : "p1"])
     }
 
+    @Test(
+        "the time of a holder that was forced out outlasts the next term",
+        arguments: [false, true],
+        [false, true])
+    mutating func overlap(isShared: Bool, isFollowed: Bool) {
+        let brief = replica.grant(timeout: 3_000)
+        replica.ask(brief, 1, isShared ? .reader : Mode())
+        #expect(replica.machine.view(.demo)?.overlapUntilMilliseconds == 0)
+        replica.evict("p1")
+        if isFollowed {
+            replica.time = 1_000
+            replica.ask(lease, 1)
+            replica.release(lease, 1)
+        }
+        #expect(replica.machine.view(.demo)?.overlapUntilMilliseconds == 3_000)
+    }
+
     @Test("the last token guards the eviction of a waiter, and a mild deletion spares waiters")
     mutating func waiters() {
         replica.pause()

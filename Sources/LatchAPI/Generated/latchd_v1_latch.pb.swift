@@ -1900,6 +1900,9 @@ package nonisolated struct Latchd_V1_HistoryResponse: Sendable {
   /// deletions, and none without certificates.
   package var deletedBy: String = String()
 
+  /// The log time until which a holder that an operator forced out may still act. 0 if there is none, and before 0.4.
+  package var overlapUntilMs: UInt64 = 0
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -2061,6 +2064,9 @@ package nonisolated struct Latchd_V1_DrainRecord: Sendable {
 
   /// Whether the request ended before the term did.
   package var calledOff: Bool = false
+
+  /// Whether the latch was paused at the request.
+  package var inPause: Bool = false
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -4933,7 +4939,7 @@ nonisolated extension Latchd_V1_HistoryRequest: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Latchd_V1_HistoryResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".HistoryResponse"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}terms\0\u{1}truncated\0\u{1}index\0\u{3}log_time_ms\0\u{3}deleted_by\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}terms\0\u{1}truncated\0\u{1}index\0\u{3}log_time_ms\0\u{3}deleted_by\0\u{3}overlap_until_ms\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -4946,6 +4952,7 @@ nonisolated extension Latchd_V1_HistoryResponse: SwiftProtobuf.Message, SwiftPro
       case 3: try { try decoder.decodeSingularUInt64Field(value: &self.index) }()
       case 4: try { try decoder.decodeSingularUInt64Field(value: &self.logTimeMs) }()
       case 5: try { try decoder.decodeSingularStringField(value: &self.deletedBy) }()
+      case 6: try { try decoder.decodeSingularUInt64Field(value: &self.overlapUntilMs) }()
       default: break
       }
     }
@@ -4967,6 +4974,9 @@ nonisolated extension Latchd_V1_HistoryResponse: SwiftProtobuf.Message, SwiftPro
     if !self.deletedBy.isEmpty {
       try visitor.visitSingularStringField(value: self.deletedBy, fieldNumber: 5)
     }
+    if self.overlapUntilMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.overlapUntilMs, fieldNumber: 6)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -4976,6 +4986,7 @@ nonisolated extension Latchd_V1_HistoryResponse: SwiftProtobuf.Message, SwiftPro
     if lhs.index != rhs.index {return false}
     if lhs.logTimeMs != rhs.logTimeMs {return false}
     if lhs.deletedBy != rhs.deletedBy {return false}
+    if lhs.overlapUntilMs != rhs.overlapUntilMs {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -5172,7 +5183,7 @@ nonisolated extension Latchd_V1_Term: SwiftProtobuf.Message, SwiftProtobuf._Mess
 
 nonisolated extension Latchd_V1_DrainRecord: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".DrainRecord"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}kind\0\u{1}participant\0\u{1}by\0\u{3}log_time_ms\0\u{3}wall_time_ms\0\u{3}called_off\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}kind\0\u{1}participant\0\u{1}by\0\u{3}log_time_ms\0\u{3}wall_time_ms\0\u{3}called_off\0\u{3}in_pause\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -5186,6 +5197,7 @@ nonisolated extension Latchd_V1_DrainRecord: SwiftProtobuf.Message, SwiftProtobu
       case 4: try { try decoder.decodeSingularUInt64Field(value: &self.logTimeMs) }()
       case 5: try { try decoder.decodeSingularUInt64Field(value: &self.wallTimeMs) }()
       case 6: try { try decoder.decodeSingularBoolField(value: &self.calledOff) }()
+      case 7: try { try decoder.decodeSingularBoolField(value: &self.inPause) }()
       default: break
       }
     }
@@ -5210,6 +5222,9 @@ nonisolated extension Latchd_V1_DrainRecord: SwiftProtobuf.Message, SwiftProtobu
     if self.calledOff != false {
       try visitor.visitSingularBoolField(value: self.calledOff, fieldNumber: 6)
     }
+    if self.inPause != false {
+      try visitor.visitSingularBoolField(value: self.inPause, fieldNumber: 7)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -5220,6 +5235,7 @@ nonisolated extension Latchd_V1_DrainRecord: SwiftProtobuf.Message, SwiftProtobu
     if lhs.logTimeMs != rhs.logTimeMs {return false}
     if lhs.wallTimeMs != rhs.wallTimeMs {return false}
     if lhs.calledOff != rhs.calledOff {return false}
+    if lhs.inPause != rhs.inPause {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

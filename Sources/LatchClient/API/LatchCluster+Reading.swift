@@ -79,7 +79,8 @@ extension LatchCluster {
         return LatchHistory(
             terms: response.terms.map(LatchTerm.init), isTruncated: response.truncated,
             index: response.index, logTime: .milliseconds(response.logTimeMs),
-            deletedBy: response.deletedBy.isEmpty ? nil : response.deletedBy)
+            deletedBy: response.deletedBy.isEmpty ? nil : response.deletedBy,
+            mayOverlap: response.overlapUntilMs > response.logTimeMs)
     }
 
     /// Checks whether a fencing token is the current one of a latch.

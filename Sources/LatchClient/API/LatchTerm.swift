@@ -57,9 +57,12 @@ public struct LatchTerm: Sendable, Hashable {
         public let wallTime: Duration?
         /// Whether the request ended before the term did.
         public let isCalledOff: Bool
+        /// Whether the latch was paused at the request.
+        public let isInPause: Bool
 
         init(_ record: Latchd_V1_DrainRecord) {
-            (kind, isCalledOff) = (Drain.Kind(record.kind), record.calledOff)
+            kind = Drain.Kind(record.kind)
+            (isCalledOff, isInPause) = (record.calledOff, record.inPause)
             participant = record.participant.isEmpty ? nil : record.participant
             by = record.by.isEmpty ? nil : record.by
             logTime = .milliseconds(record.logTimeMs)
@@ -68,8 +71,8 @@ public struct LatchTerm: Sendable, Hashable {
 
         /// Compares texts by their bytes, as the nodes do.
         public static func == (left: Self, right: Self) -> Bool {
-            (left.kind, left.logTime, left.isCalledOff)
-                == (right.kind, right.logTime, right.isCalledOff) && left.wallTime == right.wallTime
+            (left.kind, left.logTime, left.wallTime) == (right.kind, right.logTime, right.wallTime)
+                && (left.isCalledOff, left.isInPause) == (right.isCalledOff, right.isInPause)
                 && haveSameBytes([left.participant, left.by], [right.participant, right.by])
         }
     }
@@ -207,6 +210,8 @@ public struct LatchHistory: Sendable, Hashable {
     /// The operator who last deleted a latch of this name. Nil if none is known: the servers keep
     /// the newest 1,000 deletions, and none without certificates.
     public internal(set) var deletedBy: String?
+    /// Whether a holder of any slot that an operator forced out may still act at ``logTime``.
+    package internal(set) var mayOverlap: Bool = false
 
     /// Returns the length of a term, up to now if it is still open. It is in log time, because the
     /// wall clocks of two nodes may differ.
@@ -218,14 +223,14 @@ public struct LatchHistory: Sendable, Hashable {
     package func only(slot: Int) -> LatchHistory {
         LatchHistory(
             terms: terms.filter { $0.slot == slot }, isTruncated: isTruncated, index: index,
-            logTime: logTime, deletedBy: slot == 0 ? deletedBy : nil)
+            logTime: logTime, deletedBy: slot == 0 ? deletedBy : nil, mayOverlap: mayOverlap)
     }
 
     /// Returns a copy with only the newest terms.
     package func newest(_ count: Int) -> LatchHistory {
         LatchHistory(
             terms: Array(terms.suffix(count)), isTruncated: isTruncated || terms.count > count,
-            index: index, logTime: logTime, deletedBy: deletedBy)
+            index: index, logTime: logTime, deletedBy: deletedBy, mayOverlap: mayOverlap)
     }
 }
 

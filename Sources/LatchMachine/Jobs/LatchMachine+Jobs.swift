@@ -114,14 +114,12 @@ extension Primitive {
     /// Calls off the evictions that were asked for in the pause, because its end lets the next
     /// holder begin beside one that is forced out.
     fileprivate mutating func callOffEvictionsOfPause(_ turnover: inout Turnover) {
-        guard let since: UInt64 = pause?.since.logMilliseconds else { return }
+        guard pause != nil else { return }
         for (slot, drain) in drains where drain[.eviction] != nil {
             let first: DrainRecord? = extras?.value.drainRecords[slot]?.first {
                 $0.kind == .eviction && !$0.isCalledOff
             }
-            if let first, first.logTimeMilliseconds >= since {
-                callOff(.eviction, in: slot, &turnover)
-            }
+            if first?.isInPause == true { callOff(.eviction, in: slot, &turnover) }
         }
     }
 

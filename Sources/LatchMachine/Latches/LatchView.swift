@@ -61,6 +61,20 @@ package struct LatchView: Sendable {
     /// The terms of all slots, in the order of their beginning.
     package var ledger: [TermRecord] { ledgers.merged() }
 
+    /// The log time until which a holder that an operator forced out may still act; 0 if none.
+    package var overlapUntilMilliseconds: UInt64 {
+        let latch: Primitive = primitive.value
+        let ended: [UInt64] = (0..<ledgerCount).compactMap {
+            latch[slot: $0]?.ledger.believedUntilMilliseconds
+        }
+        // A slot forgets that time when its next term ends, but that term has it as a bound.
+        let followed: [UInt64] = ledgers.joined().filter { $0.overlapBoundMilliseconds > 0 }.map {
+            $0.began.logTimeMilliseconds.addingSaturated($0.overlapBoundMilliseconds)
+        }
+        let readers: UInt64 = latch.extras?.value.readers.readersBelievedUntilMilliseconds ?? 0
+        return (ended + followed).reduce(readers, max)
+    }
+
     /// The last record of a slot's ledger, in constant time.
     package func newestTerm(of slot: Int) -> TermRecord? {
         primitive.value.openTerm(of: slot) ?? primitive.value[slot: slot]?.ledger.closed.last

@@ -66,6 +66,8 @@ package struct DrainRecord: Hashable, Sendable {
     package let author: String
     package let logTimeMilliseconds: UInt64
     package let wallTimeMilliseconds: UInt64
+    /// Whether the latch was paused at the request.
+    package let isInPause: Bool
     /// Whether the request has ended before the term.
     package internal(set) var isCalledOff: Bool = false
 }
@@ -187,7 +189,7 @@ extension Primitive {
             DrainRecord(
                 kind: kind, participant: name, author: author,
                 logTimeMilliseconds: moment.logTimeMilliseconds,
-                wallTimeMilliseconds: moment.wallTimeMilliseconds))
+                wallTimeMilliseconds: moment.wallTimeMilliseconds, isInPause: pause != nil))
         changeExtras { extras in
             extras.drainRecords.remove(slot)
             extras.drainRecords.insert(records, for: slot)

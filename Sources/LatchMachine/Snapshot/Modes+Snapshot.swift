@@ -29,6 +29,7 @@ extension FieldSink {
             write(record.author)
             write(record.logTimeMilliseconds)
             write(record.wallTimeMilliseconds)
+            write(record.isInPause)
             write(record.isCalledOff)
         }
     }
@@ -43,6 +44,7 @@ extension ByteReader {
                 author: try reader.readName("author"),
                 logTimeMilliseconds: try reader.read(UInt64.self, "log time"),
                 wallTimeMilliseconds: try reader.read(UInt64.self, "wall time"),
+                isInPause: try reader.readBool("is in a pause"),
                 isCalledOff: try reader.readBool("is called off"))
         }
     }

@@ -21,6 +21,7 @@ extension LatchService {
                 $0.index = view.index
                 $0.logTimeMs = view.logTimeMilliseconds
                 $0.deletedBy = deleter ?? ""
+                $0.overlapUntilMs = view.overlapUntilMilliseconds
             }
         }
         node.submit(.read(.history(name), sink), from: call.caller)

@@ -111,7 +111,7 @@ extension Latchd_V1_Term {
                 $0.by = asked.author
                 $0.logTimeMs = asked.logTimeMilliseconds
                 $0.wallTimeMs = asked.wallTimeMilliseconds
-                $0.calledOff = asked.isCalledOff
+                ($0.calledOff, $0.inPause) = (asked.isCalledOff, asked.isInPause)
             }
         }
         guard let drain = record.drain else { return }

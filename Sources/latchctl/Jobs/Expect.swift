@@ -9,7 +9,7 @@ struct Expect: AsyncParsableCommand {
         discussion: """
             latchctl check, the page and the metrics show violations. An expectation never changes a grant, and its \
             latch need not exist. A further call replaces all limits. A holder succeeds if it releases the latch \
-            unasked, and reports no failure.
+            and reports no failure.
 
             Examples:
               latchctl expect report --success-every 25h --max-held 2h

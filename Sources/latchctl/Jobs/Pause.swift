@@ -16,7 +16,7 @@ struct Pause: AsyncParsableCommand {
               latchctl pause scheduler --reason 'new disks' --for 2h --drain 30s
 
             Exit codes: 0 paused; 1 the cluster refused or did not answer, or the pause ended during the drain; \
-            2 paused, but a holder was forced out and may still act.
+            2 paused, but a holder that was forced out, now or before, may still act.
             """)
 
     @Argument(help: "The name of the latch.")
@@ -122,18 +122,15 @@ struct Pause: AsyncParsableCommand {
             throw Exit.failure
         }
         let history: LatchHistory = try await cluster.history(name, namespace: held.namespace)
-        var isClean: Bool = true
         let ends: [JSONObject] = zip(held.holders, changes).map { holder, change in
             let (line, term, _): (String, LatchTerm?, Bool) = change.result(in: history, latch)
             telling.say(line, nil)
-            // An operator's eviction or hand-over does not wait for the holder's deadline.
-            if [nil, .evicted, .handedOver].contains(term?.ended?.cause) { isClean = false }
             return [
                 "participant": holder.name, "drain_end": term?.drainEnd?.json,
                 "cause": term?.ended?.cause.json,
             ]
         }
-        return (latch, ends, isClean)
+        return (latch, ends, !history.mayOverlap)
     }
 }
 

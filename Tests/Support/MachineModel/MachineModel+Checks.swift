@@ -297,7 +297,7 @@ extension MachineModel.Record {
                 MachineModel.Request(
                     kind: $0.kind, names: [$0.participant, $0.author],
                     times: [$0.logTimeMilliseconds, $0.wallTimeMilliseconds],
-                    isCalledOff: $0.isCalledOff)
+                    isInPause: $0.isInPause, isCalledOff: $0.isCalledOff)
             })
     }
 }

@@ -20,6 +20,7 @@ extension MachineModel {
         let kind: DrainKind
         let names: [String]
         let times: [UInt64]
+        let isInPause: Bool
         var isCalledOff = false
     }
 
@@ -72,10 +73,12 @@ extension MachineModel {
     }
 
     /// The trace that a drain leaves from level 4 on.
-    private func trace(of drain: Drain, by author: String) -> Request? {
+    private func trace(of drain: Drain, by author: String, in name: PrimitiveName) -> Request? {
         guard isRevised else { return nil }
         let names = [drain.successor?.name ?? "", author]
-        return Request(kind: drain.kind, names: names, times: [logTime, wallTime])
+        return Request(
+            kind: drain.kind, names: names, times: [logTime, wallTime],
+            isInPause: latches[name]?.pause != nil)
     }
 
     // MARK: Operators
@@ -106,7 +109,7 @@ extension MachineModel {
         if isRevised, let successor, old?.heir?.isSame(as: successor) == false { old = nil }
         if let old { deadline = min(deadline, old.deadline) }
         let new = Drain(kind: kind, deadline: deadline, successor: successor, author: caller)
-        change(slot, of: name) { [isRevised, request = trace(of: new, by: caller)] in
+        change(slot, of: name) { [isRevised, request = trace(of: new, by: caller, in: name)] in
             if !isRevised { $0.asked = [:] }
             if old == nil { $0.callOff(kind) }
             $0.asked[kind] = new
@@ -130,15 +133,15 @@ extension MachineModel {
     }
 
     /// Calls off the evictions that nobody had asked for before a pause.
-    mutating func callOffEvictions(in name: PrimitiveName, since pause: Stamp) {
+    mutating func callOffEvictions(in name: PrimitiveName) {
         for (slot, held) in (latches[name]?.slots ?? []).enumerated()
         where held.asked[.eviction] != nil {
             let running = held.ledger.last?.requests.filter {
                 $0.kind == .eviction && !$0.isCalledOff
             }
-            guard let earliest = running?.map({ $0.times[0] }).min(),
-                earliest >= pause.logMilliseconds
-            else { continue }
+            guard running?.min(by: { $0.times[0] < $1.times[0] })?.isInPause == true else {
+                continue
+            }
             change(slot, of: name) { $0.callOff(.eviction) }
         }
     }
@@ -273,7 +276,7 @@ extension MachineModel {
         else { return }
         let new = wishes[first]
         let traces: [Request?] = zip(wishes, rivals).map {
-            trace(of: $0, by: sessions[$1.key.owner]?.owner ?? "")
+            trace(of: $0, by: sessions[$1.key.owner]?.owner ?? "", in: name)
         }
         let isNew = old?.began == nil || old?.successor?.key != new.successor?.key
         // A lease that has ended has no owner, so only the participant's name is known.

@@ -52,7 +52,7 @@ extension MachineModel {
 
     private mutating func setPause(_ pause: Pause?, of name: PrimitiveName) {
         guard let before = latches[name] else { return }
-        if pause == nil, let old = before.pause { callOffEvictions(in: name, since: old.since) }
+        if pause == nil, before.pause != nil { callOffEvictions(in: name) }
         latches[name]?.pause = pause
         outcomes.append(.changed(name))
         settle(name)

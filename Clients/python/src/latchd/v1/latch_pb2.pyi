@@ -159,20 +159,22 @@ class DeleteResponse(_message.Message):
     def __init__(self, deletions: _Optional[_Iterable[_Union[Deletion, str]]] = ...) -> None: ...
 
 class DrainRecord(_message.Message):
-    __slots__ = ["by", "called_off", "kind", "log_time_ms", "participant", "wall_time_ms"]
+    __slots__ = ["by", "called_off", "in_pause", "kind", "log_time_ms", "participant", "wall_time_ms"]
     BY_FIELD_NUMBER: _ClassVar[int]
     CALLED_OFF_FIELD_NUMBER: _ClassVar[int]
+    IN_PAUSE_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     LOG_TIME_MS_FIELD_NUMBER: _ClassVar[int]
     PARTICIPANT_FIELD_NUMBER: _ClassVar[int]
     WALL_TIME_MS_FIELD_NUMBER: _ClassVar[int]
     by: str
     called_off: bool
+    in_pause: bool
     kind: DrainKind
     log_time_ms: int
     participant: str
     wall_time_ms: int
-    def __init__(self, kind: _Optional[_Union[DrainKind, str]] = ..., participant: _Optional[str] = ..., by: _Optional[str] = ..., log_time_ms: _Optional[int] = ..., wall_time_ms: _Optional[int] = ..., called_off: bool = ...) -> None: ...
+    def __init__(self, kind: _Optional[_Union[DrainKind, str]] = ..., participant: _Optional[str] = ..., by: _Optional[str] = ..., log_time_ms: _Optional[int] = ..., wall_time_ms: _Optional[int] = ..., called_off: bool = ..., in_pause: bool = ...) -> None: ...
 
 class DrainRequest(_message.Message):
     __slots__ = ["drain_ms", "evict", "fencing_token", "latch", "slot", "to"]
@@ -323,18 +325,20 @@ class HistoryRequest(_message.Message):
     def __init__(self, latch: _Optional[_Union[LatchName, _Mapping]] = ..., after_token: _Optional[int] = ...) -> None: ...
 
 class HistoryResponse(_message.Message):
-    __slots__ = ["deleted_by", "index", "log_time_ms", "terms", "truncated"]
+    __slots__ = ["deleted_by", "index", "log_time_ms", "overlap_until_ms", "terms", "truncated"]
     DELETED_BY_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     LOG_TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    OVERLAP_UNTIL_MS_FIELD_NUMBER: _ClassVar[int]
     TERMS_FIELD_NUMBER: _ClassVar[int]
     TRUNCATED_FIELD_NUMBER: _ClassVar[int]
     deleted_by: str
     index: int
     log_time_ms: int
+    overlap_until_ms: int
     terms: _containers.RepeatedCompositeFieldContainer[Term]
     truncated: bool
-    def __init__(self, terms: _Optional[_Iterable[_Union[Term, _Mapping]]] = ..., truncated: bool = ..., index: _Optional[int] = ..., log_time_ms: _Optional[int] = ..., deleted_by: _Optional[str] = ...) -> None: ...
+    def __init__(self, terms: _Optional[_Iterable[_Union[Term, _Mapping]]] = ..., truncated: bool = ..., index: _Optional[int] = ..., log_time_ms: _Optional[int] = ..., deleted_by: _Optional[str] = ..., overlap_until_ms: _Optional[int] = ...) -> None: ...
 
 class Holder(_message.Message):
     __slots__ = ["fencing_token", "name", "session_id", "slot", "term", "value"]
