@@ -92,6 +92,21 @@ struct KeepAliveBeatsTests {
         }
         #expect(state == .jeopardy && now == answeredAt)
     }
+
+    @Test(
+        "A node that stood still waits once more, but not beyond a ready node's time",
+        arguments: [(1_100, nil), (1_101, 2_101), (3_400, 4_400), (4_500, 5_000), (5_000, nil)]
+            as [(UInt64, UInt64?)])
+    func standstill(wakesAt: UInt64, waitsUntil: UInt64?) {
+        var beats = KeepAliveBeats()
+        _ = beats.begin(1, [7])
+        beats.giveUp(at: wakesAt, isReady: false)
+        if let waitsUntil {
+            #expect(beats.takeComplete() == nil && beats.deadline == waitsUntil)
+            beats.giveUp(at: waitsUntil, isReady: false)
+        }
+        #expect(beats.takeComplete()?.sessions[0].state == .jeopardy)
+    }
 }
 
 @Suite("The grant in the answer to a beat")

@@ -37,8 +37,11 @@ private final class RenewalSink: ReplySink {
         self.claims = claims
         subject = Subject(session: lease, isLease: true)
         // An election is over by then. A ready node goes on, because its cluster may only be slow.
-        timer = call.loop.scheduleTask(in: .seconds(1)) {
-            guard call.isOpen, service.node.status.readiness != .ready else { return }
+        let due: NIODeadline = call.loop.now + .seconds(1)
+        timer = call.loop.scheduleTask(deadline: due) {
+            guard call.isOpen, service.node.status.readiness != .ready,
+                call.loop.now <= due + .milliseconds(Int64(KeepAliveBeats.standstill))
+            else { return }
             call.fail(Failure(.outcomeUnknown, "this node is not ready; renew at another one"))
         }
     }
