@@ -179,15 +179,18 @@ struct LatchctlJobTests {
         }
     }
 
-    @Test("a hold --http whose drain was forced goes on, even if it hears that after the pause")
-    func forcedSite() async throws {
+    @Test(
+        "a hold --http whose drain was forced goes on, even if it hears that after the pause",
+        arguments: [false, true])
+    func forcedSite(hearsLate: Bool) async throws {
         try await TestCluster.withCluster(of: 1) { cluster in
             let tool = Tool(cluster)
             let site = try await tool.start(
                 "hold s --ttl 5m --http 127.0.0.1:\(FreePorts.takeOne())", until: "HOLDING")
             defer { site.kill() }
-            site.send(SIGSTOP)
+            if hearsLate { site.send(SIGSTOP) }
             try await tool.expect("pause s --reason r --drain 1ms", 2, says: "was forced")
+            if !hearsLate { try await site.wait(for: "paused by") }
             try await tool.expect("resume s")
             site.send(SIGCONT)
             try await site.wait(for: "term 2")
