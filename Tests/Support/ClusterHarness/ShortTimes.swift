@@ -9,10 +9,6 @@ package struct TooSlow: Error, CustomStringConvertible {
     package init(description: String) { self.description = description }
 }
 
-private struct EarlyExit: Error, CustomStringConvertible {
-    let description: String
-}
-
 /// Runs a test in which a real TTL or another time must run out, with that time in milliseconds.
 /// After ``TooSlow`` it says so, and begins again with three times as much. No other failure is
 /// repeated, and ``TooSlow`` with 9 s or more is a failure too.
@@ -47,7 +43,7 @@ extension NodeProcess {
             story.contains("LOST: \($0)")
         }
         try inTime(!isLate && exitCode != 124, story)
-        throw EarlyExit(description: story)
+        throw HarnessError(story)
     }
 }
 
