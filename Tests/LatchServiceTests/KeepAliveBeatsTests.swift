@@ -1,5 +1,7 @@
 import LatchAPI
 import LatchMachine
+import LatchNode
+import NIOCore
 import Testing
 
 @testable import LatchService
@@ -100,7 +102,8 @@ struct KeepAliveBeatsTests {
     func standstill(wakesAt: UInt64, waitsUntil: UInt64?) {
         var beats = KeepAliveBeats()
         _ = beats.begin(1, [7])
-        beats.giveUp(at: wakesAt, isReady: false)
+        let late = TimeAmount.milliseconds(Int64(wakesAt) - 1_000)
+        beats.giveUp(at: wakesAt, isReady: Readiness.notReady.keepsRenewal(late: late))
         if let waitsUntil {
             #expect(beats.takeComplete() == nil && beats.deadline == waitsUntil)
             beats.giveUp(at: waitsUntil, isReady: false)

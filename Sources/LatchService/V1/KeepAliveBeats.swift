@@ -28,9 +28,6 @@ struct KeepAliveBeats {
 
     /// In milliseconds.
     private static let window: UInt64 = 5_000
-    /// A timer that is later than this shows that the node stood still. Such a node is not ready at
-    /// first, but its answer is likely to come before that of a new connection.
-    static let standstill: UInt64 = 100
 
     var isEmpty: Bool { beats.isEmpty }
 
@@ -95,15 +92,14 @@ struct KeepAliveBeats {
     var deadline: UInt64? { beats.first?.deadline }
 
     /// Completes all beats whose deadline has passed. Their undecided sessions stay in jeopardy. A
-    /// ready node moves the deadlines instead, as far as it may, and so does one that stood still.
+    /// ready node moves the deadlines instead, as far as it may.
     mutating func giveUp(at milliseconds: UInt64, isReady: Bool) {
         let later: UInt64 = milliseconds + patienceMilliseconds(at: milliseconds)
         var place = beats.startIndex
         while place != beats.endIndex, beats[place].deadline <= milliseconds {
             beats.modify(place) { beat in
-                let mayWait: Bool = isReady || milliseconds > beat.deadline + Self.standstill
                 beat.deadline = min(later, beat.lastDeadline)
-                if !mayWait || beat.deadline <= milliseconds { beat.unsettled = 0 }
+                if !isReady || beat.deadline <= milliseconds { beat.unsettled = 0 }
             }
             beats.formIndex(after: &place)
         }

@@ -89,9 +89,11 @@ final class KeepAliveStream: @unchecked Sendable {
         guard let deadline = beats.deadline, deadline < timerDue else { return }
         timerDue = deadline
         let patience = Int64(deadline - min(deadline, milliseconds))
-        call.loop.scheduleTask(in: .milliseconds(patience + 1)) { [self] in
+        let due: NIODeadline = call.loop.now + .milliseconds(patience + 1)
+        call.loop.scheduleTask(deadline: due) { [self] in
             if timerDue == deadline { timerDue = .max }
-            beats.giveUp(at: milliseconds, isReady: node.status.readiness == .ready)
+            let isReady: Bool = node.status.readiness.keepsRenewal(late: call.loop.now - due)
+            beats.giveUp(at: milliseconds, isReady: isReady)
             answer()
         }
     }

@@ -23,12 +23,19 @@ extension LatchService {
     }
 }
 
-/// One Renew call.
-private final class RenewalSink: ReplySink {
+extension Readiness {
+    /// Whether a renewal waits on when its timer fires. A ready node's cluster may only be slow. A
+    /// late timer shows that the node stood still. Such a node is not ready at first, but its
+    /// answer is likely to come before that of a new connection.
+    func keepsRenewal(late: TimeAmount) -> Bool { self == .ready || late > .milliseconds(100) }
+}
+
+/// One Renew call. Only the call's event loop may touch it.
+private final class RenewalSink: ReplySink, @unchecked Sendable {
     private let call: Call
     private let service: LatchService
     private let subject: Subject
-    private let timer: Scheduled<Void>
+    private var timer: Scheduled<Void>?
     let claims: [GrantClaim]
 
     init(_ call: Call, of service: LatchService, _ lease: LeaseID, _ claims: [GrantClaim]) {
@@ -36,12 +43,16 @@ private final class RenewalSink: ReplySink {
         self.service = service
         self.claims = claims
         subject = Subject(session: lease, isLease: true)
-        // An election is over by then. A ready node goes on, because its cluster may only be slow.
-        let due: NIODeadline = call.loop.now + .seconds(1)
-        timer = call.loop.scheduleTask(deadline: due) {
-            guard call.isOpen, service.node.status.readiness != .ready,
-                call.loop.now <= due + .milliseconds(Int64(KeepAliveBeats.standstill))
-            else { return }
+        watchNode()
+    }
+
+    /// An election is over within a second, so a node that is not ready then gives up.
+    private func watchNode() {
+        let due: NIODeadline = loop.now + .seconds(1)
+        timer = loop.scheduleTask(deadline: due) { [self] in
+            guard call.isOpen else { return }
+            let readiness: Readiness = service.node.status.readiness
+            if readiness.keepsRenewal(late: loop.now - due) { return watchNode() }
             call.fail(Failure(.outcomeUnknown, "this node is not ready; renew at another one"))
         }
     }
@@ -50,7 +61,7 @@ private final class RenewalSink: ReplySink {
     var canAskElsewhere: Bool { true }
 
     func complete(_ result: NodeResult) {
-        timer.cancel()
+        timer?.cancel()
         guard call.isOpen else { return }
         guard case .lease(let report) = result else { return call.fail(subject.failure(result)) }
         guard report.losses != nil else { return call.fail(subject.unknownSession) }

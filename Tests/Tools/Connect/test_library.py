@@ -12,6 +12,7 @@ from connectrpc.codec import proto_json_codec
 from connectrpc.errors import ConnectError
 from connectrpc.method import IdempotencyLevel, MethodInfo, StreamType
 from harness import PATIENCE, ROOT, Latchd, calm_nodes
+from harness.latchd import CALM_RAFT
 from protobuf.wkt import FileDescriptorSet
 from pyqwest import HTTPVersion, SyncClient, SyncHTTPTransport
 
@@ -93,3 +94,13 @@ class Library(unittest.TestCase):
             nodes.kill(3)
             code, detail = outcome(ConnectClientSync(f"http://{nodes.addresses[1]}"), "GrantLease")
         self.assertEqual((code, detail["retryAfterMs"]), (Code.UNAVAILABLE, 50))
+
+    def test_a_node_that_stops_being_ready_gives_a_waiting_renewal_back(self) -> None:
+        with Latchd(os.environ["LATCHD_PROGRAMS"], settings=CALM_RAFT + "limits: {request_timeout: 60s}\n") as nodes:
+            leader = nodes.await_leader()
+            client = ConnectClientSync(f"http://{nodes.addresses[leader]}")
+            lease = call(client, "GrantLease", ttlMs=600_000).lease_id
+            for node in set(nodes.ids) - {leader}:
+                nodes.freeze(node)
+            with self.assertRaisesRegex(ConnectError, "renew at another one"):
+                call(client, "Renew", leaseId=lease)
