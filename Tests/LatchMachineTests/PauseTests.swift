@@ -117,14 +117,18 @@ struct PauseTests {
     mutating func overlap(isShared: Bool, isFollowed: Bool) {
         let brief = replica.grant(timeout: 3_000)
         replica.ask(brief, 1, isShared ? .reader : Mode())
-        #expect(replica.machine.view(.demo)?.overlapUntilMilliseconds == 0)
+        #expect(overlapUntil == 0)
         replica.evict("p1")
         if isFollowed {
             replica.time = 1_000
             replica.ask(lease, 1)
             replica.release(lease, 1)
         }
-        #expect(replica.machine.view(.demo)?.overlapUntilMilliseconds == 3_000)
+        #expect(overlapUntil == 3_000)
+    }
+
+    private var overlapUntil: UInt64? {
+        replica.machine.view(.demo).map { $0.overlapUntilMilliseconds(in: $0.ledger) }
     }
 
     @Test("the last token guards the eviction of a waiter, and a mild deletion spares waiters")

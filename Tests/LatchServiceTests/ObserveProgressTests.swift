@@ -112,12 +112,12 @@ struct ObserveProgressTests {
         var progress = ObserveProgress(afterToken: token, afterIndex: 0)
         _ = progress.advance(to: views.view)
         pass(65)
-        #expect(views.view?.lacksTerms(after: token) == true)
+        #expect(views.view?.ledgers.lackTerms(after: token) == true)
         let told = progress.advance(to: views.view)
         #expect(told.isReset)
         #expect(told.terms.count == 64)
         let next = try #require(views.view?.ledger.first?.fencingToken)
-        #expect(views.view?.lacksTerms(after: next) == false)
+        #expect(views.view?.ledgers.lackTerms(after: next) == false)
         #expect(!progress.advance(to: views.view).isReset)
     }
 
@@ -137,13 +137,13 @@ struct ObserveProgressTests {
         views.apply(.leave(views.name, session, requestID: 0, participant: "a"))
         pass(63)
         #expect(views.view?.ledger.first?.fencingToken == view.state.fencingToken)
-        #expect(views.view?.lacksTerms(after: before) == false)
+        #expect(views.view?.ledgers.lackTerms(after: before) == false)
         progress = fresh
         let late = progress.advance(to: views.view)
         #expect(late.terms.count == 64)
         #expect(!late.isReset)
         pass(1)
-        #expect(views.view?.lacksTerms(after: before) == true)
+        #expect(views.view?.ledgers.lackTerms(after: before) == true)
         progress = fresh
         #expect(progress.advance(to: views.view).isReset)
     }

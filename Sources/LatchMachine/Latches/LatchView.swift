@@ -62,13 +62,14 @@ package struct LatchView: Sendable {
     package var ledger: [TermRecord] { ledgers.merged() }
 
     /// The log time until which a holder that an operator forced out may still act; 0 if none.
-    package var overlapUntilMilliseconds: UInt64 {
+    /// - Parameter terms: The view's ``ledger``.
+    package func overlapUntilMilliseconds(in terms: [TermRecord]) -> UInt64 {
         let latch: Primitive = primitive.value
         let ended: [UInt64] = (0..<ledgerCount).compactMap {
             latch[slot: $0]?.ledger.believedUntilMilliseconds
         }
         // A slot forgets that time when its next term ends, but that term has it as a bound.
-        let followed: [UInt64] = ledgers.joined().filter { $0.overlapBoundMilliseconds > 0 }.map {
+        let followed: [UInt64] = terms.filter { $0.overlapBoundMilliseconds > 0 }.map {
             $0.began.logTimeMilliseconds.addingSaturated($0.overlapBoundMilliseconds)
         }
         let readers: UInt64 = latch.extras?.value.readers.readersBelievedUntilMilliseconds ?? 0

@@ -15,13 +15,15 @@ extension LatchService {
             guard let view = found else {
                 throw deleter.map(subject.deleted) ?? subject.noSuchLatch
             }
+            let ledgers: [[TermRecord]] = view.ledgers
+            let terms: [TermRecord] = ledgers.merged()
             return Latchd_V1_HistoryResponse.with {
-                $0.terms = view.ledger.filter { $0.fencingToken > after }.map(Latchd_V1_Term.init)
-                $0.truncated = view.lacksTerms(after: after)
+                $0.terms = terms.filter { $0.fencingToken > after }.map(Latchd_V1_Term.init)
+                $0.truncated = ledgers.lackTerms(after: after)
                 $0.index = view.index
                 $0.logTimeMs = view.logTimeMilliseconds
                 $0.deletedBy = deleter ?? ""
-                $0.overlapUntilMs = view.overlapUntilMilliseconds
+                $0.overlapUntilMs = view.overlapUntilMilliseconds(in: terms)
             }
         }
         node.submit(.read(.history(name), sink), from: call.caller)
@@ -44,17 +46,19 @@ extension LatchService {
     }
 }
 
-extension LatchView {
+extension [[TermRecord]] {
     /// Returns whether a ledger has lost terms between this token and its first record.
-    func lacksTerms(after token: UInt64) -> Bool {
-        ledgers.contains { ledger in
+    func lackTerms(after token: UInt64) -> Bool {
+        contains { ledger in
             guard let first = ledger.first, first.slot == 0 || !first.beginsLedger else {
                 return false
             }
             return first.isFar(from: token) && first.term > 1
         }
     }
+}
 
+extension LatchView {
     /// Returns whether a token is current, outdated or unknown.
     func verdict(on token: UInt64, in slot: Int = 0) -> Latchd_V1_TokenVerdict {
         let ledger = ledger(of: slot)
