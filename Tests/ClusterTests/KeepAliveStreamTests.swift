@@ -204,6 +204,37 @@ struct LatchV1Failover {
         }
     }
 
+    @Test("A node that stood still waits once more before it gives a renewal back")
+    func standstill() async throws {
+        try await withShortTime(1_000) { _ in
+            try await TestCluster.withCluster { cluster in
+                let id = try await cluster.leader() % 3 + 1
+                try await NodeConnection.with(endpoint: cluster.endpoint(of: id)) { node in
+                    let session = try await LatchV1Caller(node, "standstill").open()
+                    let lease = try await LeaseCaller(node, "standstill").id
+                    await cluster.kill(cluster.ids.filter { $0 != id })
+                    try await until("no leader") { try await !cluster.status(of: id).node.ready }
+                    let sent = ContinuousClock.now
+                    async let stream = (beat(node, session).state, ContinuousClock.now)
+                    async let unary = (
+                        try? node.latchV1.renew(.with { $0.leaseID = lease }), ContinuousClock.now
+                    )
+                    // Both calls reach the node while it answers a new connection.
+                    _ = try await cluster.status(of: id)
+                    await cluster.signal(id, SIGSTOP)
+                    try await Task.sleep(for: .milliseconds(1_200))
+                    let woken = ContinuousClock.now
+                    await cluster.signal(id, SIGCONT)
+                    let ((state, streamEnd), (answer, unaryEnd)) = try await (stream, unary)
+                    try inTime(woken < sent + .milliseconds(2_200), "the pause began too late")
+                    #expect(state == .jeopardy && answer == nil)
+                    #expect(streamEnd > woken + .milliseconds(900))
+                    #expect(unaryEnd > woken + .milliseconds(900))
+                }
+            }
+        }
+    }
+
     private func beat(
         _ connection: NodeConnection, _ session: Latchd_V1_Session
     ) async throws -> Latchd_V1_SessionLife {

@@ -46,7 +46,7 @@ private final class RenewalSink: ReplySink, @unchecked Sendable {
         watchNode()
     }
 
-    /// An election is over within a second, so a node that is not ready then gives up.
+    /// Looks each second whether the client should ask another node. An election takes less.
     private func watchNode() {
         let due: NIODeadline = loop.now + .seconds(1)
         timer = loop.scheduleTask(deadline: due) { [self] in

@@ -134,7 +134,11 @@ class Servers:
         return code, re.findall(r"(?m)^\S+ (?:warning|error|critical) .*", self.output(node)[before:])
 
     def freeze(self, node: int) -> None:
-        self.processes[node].send_signal(signal.SIGSTOP)
+        """Waits until all threads have stopped, which takes a while on a busy machine."""
+        process = self.processes[node]
+        process.send_signal(signal.SIGSTOP)
+        if process.poll() is None:
+            os.waitid(os.P_PID, process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def thaw(self, node: int) -> None:
         self.processes[node].send_signal(signal.SIGCONT)
