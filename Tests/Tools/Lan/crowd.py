@@ -83,7 +83,7 @@ def play(options, way):
     cores = sorted(os.sched_getaffinity(0))
     os.sched_setaffinity(0, cores[len(cores) // 2:])
     with Stage(options, 3, has_faulty_disks=True) as stage:
-        stage.client_share = ["taskset", "-c", ",".join(map(str, cores[:len(cores) // 2] or cores))]
+        stage.client_cores = ["taskset", "-c", ",".join(map(str, cores[:len(cores) // 2] or cores))]
         period, phases, failures = stage.ttl / 3, [], []
         for machine in stage.nodes.machines.values():
             machine.set_rules("dials", f"""chain in {{
@@ -91,10 +91,6 @@ def play(options, way):
             }}""")
         kinds = [kind for kind in options.kinds if kind not in COMMANDS for _ in range(SHARES.get(kind, 1))]
         programs = stage.programs(way, kinds * math.ceil(options.crowd / IN_A_PROCESS / len(kinds)), stage.nodes.ids)
-        for program in programs:
-            # Python needs three times as much of the core for a client, and on its own machines it would have that.
-            if program.kind == "go":
-                os.setpriority(os.PRIO_PGRP, program.processes[program.name].pid, 5)
         holders = [Job(programs[number % len(programs)], "holder") for number in range(options.crowd)]
         for first in range(0, len(holders), ARRIVALS):
             start(stage, holders[first:first + ARRIVALS], period)

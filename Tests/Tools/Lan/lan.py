@@ -142,8 +142,8 @@ def main():
     folder = f"{options.logs}/lan-{options.seed}"
     print(f"lan: seed {options.seed}, {len(table + crowds + books)} scenes, TTL {options.ttl} s; a figure is failed/all", flush=True)
 
-    def play(title):
-        own = vars(options) | {"title": title, "logs": f"{folder}/{title}"}
+    def play_ways(title, ways, name):
+        own = vars(options) | {"title": title, "ways": ways, "logs": f"{folder}/{name}"}
         # The start of a scene needs the most processor time, so two do not start together.
         with turn:
             process = subprocess.Popen([*prefix, sys.executable, os.path.abspath(__file__), "--inside", json.dumps(own)],
@@ -151,10 +151,17 @@ def main():
             time.sleep(20 / options.width)
         output = process.communicate()[0]
         result = json.loads(output) if output else {"verdicts": [], "failure": f"it ended with {process.returncode}"}
-        report.print_scene(title, result)
+        report.print_scene(name, result)
         if not report.bad(result["verdicts"]) and not result.get("failure"):
             shutil.rmtree(own["logs"])
-        return title, result
+        return result
+
+    def play(title):
+        if not title.startswith("restart") or len(options.ways) <= len(WAYS) / 2:
+            return title, play_ways(title, options.ways, title)
+        # Clients connect again all the time here. The handshakes of all ways at once would fill two cores.
+        first, second = (play_ways(title, options.ways[half::2], f"{title}{'ab'[half]}") for half in (0, 1))
+        return title, {"verdicts": first["verdicts"] + second["verdicts"], "failure": first.get("failure") or second.get("failure")}
 
     # The scenes end with this process.
     signal.signal(signal.SIGINT, signal.SIG_DFL)

@@ -29,9 +29,7 @@ class Stage(contextlib.ExitStack):
         machines = [Machine(self.network, f"10.0.0.{11 + number}") for number in range(size)] if self.network else []
         for machine in machines if has_faulty_disks else ():
             machine.add_faulty_disk()
-        # On machines of their own, clients could not take the processors of nodes and balancers.
-        # Each of their hundreds of threads has its own weight, so that weight must be small.
-        self.client_share = [] if options.short else ["nice", "-n", "15"]
+        self.client_cores = []
         aliases = [*NAMES.values(), *BALANCERS.values()]
         if options.etcd:
             self.nodes = Etcd(on=machines, certified_by=options.bin, aliases=aliases)
@@ -111,10 +109,15 @@ class Stage(contextlib.ExitStack):
         endpoints, enter = self.open_way(way, first), []
         if self.network:
             machine = Machine(self.network, f"10.0.2.{1 + WAYS.index(way)}")
-            enter = machine.enter + self.client_share
+            enter = machine.enter + self.client_cores
             if way in BALANCERS:
                 machine.drop(self.hosts(self.nodes.ids))
-        return [COMMANDS.get(kind, Library)(self, way, kind, enter, endpoints) for kind in kinds]
+        return [COMMANDS.get(kind, Library)(self, way, kind, enter + self.share(kind), endpoints) for kind in kinds]
+
+    def share(self, kind):
+        """On machines of their own, clients could take no processor from the nodes or from each other. Here each
+        thread has its own weight. A JVM has hundreds, but Python runs one at a time, and its others wait for that one."""
+        return [] if self.options.short else ["nice", "-n", str({"python": 5, "swift": 10}.get(kind, 15))]
 
     # What the cluster says
 
