@@ -14,7 +14,7 @@ from typing import Any
 from harness import Etcd, Failure, Latchd, Servers, ZooKeeper
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-RELEASED = "0.3"
+RELEASED = "0.4"
 # The titles of the systems, by their names in --systems.
 SYSTEMS = {
     "acquire": "latchd", "etcd": "etcd", "zookeeper": "ZooKeeper", "spread": "latchd, all nodes",

@@ -13,7 +13,7 @@ from harness import ROOT, expect
 from harness.network import Network, isolation, must
 from hosts import ADDRESSES, Host, boot, control_groups
 
-RELEASED = "8e0d2f68"
+RELEASED = "8c1ef503"
 
 
 def build_package(tree, programs, folder):
@@ -27,7 +27,7 @@ def released_package(programs):
         return str(package)
     if not programs:
         built = subprocess.run([ROOT / ".ci/build-released", RELEASED, "release"], check=False)
-        expect("the upgrade needs the programs of 0.3; --old-bin names their folder", built.returncode == 0)
+        expect("the upgrade needs the programs of 0.4; --old-bin names their folder", built.returncode == 0)
     shutil.rmtree(tree, ignore_errors=True)
     (tree / ".build").mkdir(parents=True)
     must("git", "-C", str(ROOT), "archive", "-o", f"{tree}/tree.tar", RELEASED)

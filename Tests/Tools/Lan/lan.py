@@ -62,7 +62,7 @@ def parse_options():
     add("--etcd", action="store_true", help="the table for `etcdctl lock` on etcd; losses are only reported")
     add("--short", action="store_true", help="the scene of `make test`")
     add("--package", type=os.path.abspath, help="the Debian package for the runbooks (default: made of --bin)")
-    add("--old-bin", type=os.path.abspath, help="release programs of 0.3 for the runbooks (default: built once)")
+    add("--old-bin", type=os.path.abspath, help="release programs of 0.4 for the runbooks (default: built once)")
     add("--by-hand", action="store_true", help="only keep the empty machines of the runbooks up")
     add("--logs", type=os.path.abspath, default=f"{ROOT}/.build", help="the folder for the logs of failed scenes")
     if parser.parse_args().short:

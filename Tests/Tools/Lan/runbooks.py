@@ -16,7 +16,7 @@ MOST_COMMANDS = 10
 # Only the times change: 2 s for every `for`, 8 s for every window of minutes, and a scrape each second.
 HURRY = (r"cd /etc/prometheus && sed -Ei 's/^( +for:) .*/\1 2s/; s/\[[0-9]+m\]/[8s]/g' alerts.yaml && "
          "sed -i 's/_interval: .*/_interval: 1s/' prometheus.yml && systemctl reload prometheus")
-# The steps of the manual of 0.3, with the same certificates.
+# An installation by hand, with the same certificates.
 INSTALL_RELEASED = ("dpkg -i /srv/released.deb && cp node-{n}/*.crt node-{n}/*.key /etc/latchd/tls && "
                     r"sed -Ei 's/^cluster: .*/cluster: payments/; s/^node: .*/node: {n}/; "
                     r"s/127.0.0.1:(7[345]0)([123])/10.0.0.1\2:\11/g' /etc/latchd/latchd.yaml && latchd-bootstrap")
@@ -148,7 +148,7 @@ class Runbooks(Reader):
         self.follow("Split brain")
 
     def upgrade(self):
-        """A new cluster of 0.3 replaces the old one, so the store begins anew too."""
+        """A new cluster of 0.4 replaces the old one, so the store begins anew too."""
         self.destroy(1, 2, 3)
         boot(*self.nodes(1, 2, 3))
         installs = (f"scp -r node-{n} host{n}: && ssh host{n} {shlex.quote(INSTALL_RELEASED.format(n=n))}"
@@ -160,11 +160,11 @@ class Runbooks(Reader):
         self.follow("Upgrade", 0)
         self.obey("desk", "latchctl cert client")
         self.run_job()
-        until("three nodes of 0.3", PATIENCE, lambda: len(self.query('latchd_build_info{version="0.3.0"}')) == 3)
+        until("three nodes of 0.4", PATIENCE, lambda: len(self.query('latchd_build_info{version="0.4.0"}')) == 3)
         with self.holder():
             self.follow("Upgrade", 1, 2)
             self.obey("desk", "latchctl upgrade")
-        until("the new cluster version", PATIENCE, lambda: len(self.query("latchd_level == latchd_known_level > 3")) == 3)
+        until("the new cluster version", PATIENCE, lambda: len(self.query("latchd_level == latchd_known_level > 4")) == 3)
 
     def replace_a_node(self):
         with self.holder():
