@@ -1,0 +1,78 @@
+# Docs/Kubernetes.md has the steps. RELEASE stands for the name of the Helm release.
+
+# The cluster's name in certificates and backups; empty for RELEASE. It cannot change later.
+cluster: ""
+# 3, 5 or 7. The pod RELEASE-0 is node 1.
+replicas: 3
+
+image:
+  repository: latchd
+  # Empty for the version of the chart.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # The names of Secrets.
+  pullSecrets: []
+
+tls:
+  # secrets:      you make the Secrets RELEASE-node-1 and so on, and RELEASE-admin, with ca.crt, tls.crt and tls.key.
+  # cert-manager: cert-manager makes them.
+  # insecure:     no certificates. Every pod that reaches the nodes may do everything.
+  source: secrets
+  # For cert-manager, such as {kind: ClusterIssuer, name: latchd}. Empty for a CA of this release.
+  issuerRef: {}
+  # For cert-manager. Each client gets the Secret RELEASE-client-NAME.
+  clients: []
+  # For cert-manager: further host names of all nodes, such as that of a load balancer.
+  hosts: []
+
+# The lines for `latchctl access apply`, such as "report hold default report*". They replace all rules.
+# An empty list leaves the cluster's rules as they are.
+rules: []
+
+# Whether nodes must be apart: required or preferred. A pod stays Pending if it cannot have what is required.
+spread:
+  machines: required
+  zones: preferred
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations: {}
+
+# Kubernetes does not let these change later.
+storage:
+  size: 2Gi
+  # Empty for the default class.
+  className: ""
+
+# Set no limit of processor time: a node that waits for the processor loses its leadership.
+resources:
+  requests: {cpu: 100m, memory: 256Mi}
+
+# "[::]" for pods with IPv6.
+listen: 0.0.0.0
+# Closes the peer port to other pods.
+networkPolicy: true
+
+# The keys raft, sessions, limits, snapshot and log of a node's file.
+config:
+  log: {format: json}
+
+# For the Prometheus Operator.
+monitoring:
+  # With certificates it needs the Secret RELEASE-client-prometheus.
+  # The alert for jobs names their latches if `rules` has "prometheus observe * *".
+  podMonitor: false
+  # The alerts cover all clusters of one Prometheus, so one release is enough.
+  alerts: false
+  interval: 5s
+  # The labels by which your Prometheus selects both.
+  labels: {}
+
+backup:
+  # Your PersistentVolumeClaim for the files. Empty for no backups.
+  claim: ""
+  schedule: "17 3 * * *"
+  keep: 14
+
+# For repairs: these pods, such as [0, 2], wait before latchd starts. A running pod goes on until you delete it.
+stoppedPods: []

@@ -1,0 +1,70 @@
+#!/usr/bin/python3
+"""The Helm chart still takes the values of each release, and has their defaults. It needs Debian's python3-yaml, and no Helm.
+
+A new key is not required, because `helm upgrade --reuse-values` brings none.
+"""
+import json
+import unittest
+from pathlib import Path
+
+import yaml
+
+ROOT = Path(__file__).resolve().parents[3]
+RELEASES = sorted(ROOT.glob("Tests/Support/Fixtures/*/chart"))
+CHART = ROOT / "Config/helm/latchd"
+
+
+def changed_defaults(old, new, path=""):
+    if old and isinstance(old, dict) and isinstance(new, dict):
+        for key, value in old.items():
+            yield from changed_defaults(value, new.get(key), f"{path}.{key}")
+    elif old != new:
+        yield f"{path} is {new!r}, not {old!r}"
+
+
+def narrowed_rules(old, new, path=""):
+    """A changed rule of the schema counts as narrower, unless it is plainly wider."""
+    for key, rules in old.get("properties", {}).items():
+        if key in new.get("properties", {}):
+            yield from narrowed_rules(rules, new["properties"][key], f"{path}.{key}")
+        else:
+            yield f"{path}.{key} is gone"
+    for word, rule in new.items():
+        if word == "required":
+            is_kept = set(rule) <= set(old.get(word, []))
+        elif word == "enum":
+            is_kept = word in old and set(old[word]) <= set(rule)
+        elif word == "properties":
+            is_kept = old.get("additionalProperties") is False or rule.keys() <= old.get(word, {}).keys()
+        else:
+            is_kept = word == "description" or rule == old.get(word)
+        if not is_kept:
+            yield f"{path} has {word}: {rule}"
+
+
+def breaks(old, new, edit=("", "")):
+    found = []
+    for file, read, compare in (("values.yaml", yaml.safe_load, changed_defaults),
+                                ("values.schema.json", json.loads, narrowed_rules)):
+        found += compare(read((old / file).read_text()), read((new / file).read_text().replace(*edit)))
+    return found
+
+
+class ReleasedValues(unittest.TestCase):
+    def test_the_chart_keeps_the_released_values(self):
+        for release in RELEASES:
+            self.assertEqual(breaks(release, CHART), [])
+
+    def test_only_a_change_is_a_break(self):
+        for *edit, is_break in [
+            ("keep: 14", "keep: 7", True), ("stoppedPods:", "stopped:", True), ('"raft"', '"timing"', True),
+            ("[3, 5, 7]", "[3, 5]", True), ('"minimum": 1', '"minimum": 2', True), ('["size"', '["more", "size"', True),
+            ("[3, 5, 7]", "[1, 3, 5, 7]", False), ('"global"', '"more": {}, "global"', False),
+            ("keep: 14", "keep: 14\n  more: 1", False),
+        ]:
+            with self.subTest(edit):
+                self.assertEqual(bool(breaks(RELEASES[0], RELEASES[0], edit)), is_break)
+
+
+if __name__ == "__main__":
+    unittest.main()
