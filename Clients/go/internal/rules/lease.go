@@ -62,11 +62,19 @@ func NewLease(now Instant, ttl time.Duration, sent Instant, valid time.Duration)
 
 // NewSession stands in for a lease at cluster version 1, where only the client ends a wait.
 func NewSession(now Instant, ttl time.Duration, sent Instant, valid time.Duration) *Lease {
-	l := &Lease{TTL: ttl, Period: ttl / 3, deadline: -Never, confirmed: -Never, race: newRace(ttl), lastUse: now}
+	l := &Lease{TTL: ttl, Period: period(ttl), deadline: -Never, confirmed: -Never, race: newRace(ttl), lastUse: now}
 	l.members, l.groups = map[uint64]*Member{}, map[uint64]*Member{}
 	l.confirm(sent, valid)
 	l.Advance(now)
 	return l
+}
+
+// period leaves most of a short TTL for an election and a new connection.
+func period(ttl time.Duration) time.Duration {
+	if ttl < 5*time.Second {
+		return Least(ttl/3, 500*time.Millisecond)
+	}
+	return ttl / 3
 }
 
 // lead is the time by which a grant ends before its deadline, because timers fire late.
@@ -92,7 +100,7 @@ func (l *Lease) IsSpare(now Instant, leases int) bool {
 // Pause is the time before a member asks again after an answer that decided nothing.
 func (l *Lease) Pause() time.Duration { return Least(l.TTL/10, time.Second) }
 
-// RenewAt returns when the next try is due. A race begins every third of the TTL.
+// RenewAt returns when the next try is due. A race begins in each Period.
 func (l *Lease) RenewAt() Instant {
 	if l.race.tries > 0 {
 		return l.race.due(l.confirmed + l.TTL*19/20)

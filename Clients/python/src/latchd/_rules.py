@@ -58,6 +58,8 @@ class LeaseRules:
         self.ttl = ttl
         #: A timer is never early, so grants end this long before their deadline.
         self.lead = min(ttl / 20, 0.25)
+        #: The time between two renewals. A short TTL needs most of its time for an election and a new connection.
+        self.period: float = min(ttl / 3, 0.5) if ttl < 5 else ttl / 3
         self.race = Race(ttl)
         #: The lease certainly lives until `deadline`, because of a request that was sent at `confirmed`.
         self.deadline = self.confirmed = -math.inf
@@ -99,9 +101,8 @@ class LeaseRules:
 
     @property
     def renew_at(self) -> float:
-        """A renewal is due every third of the TTL."""
         due = self.race.due(self.confirmed + self.ttl * 19 / 20)
-        return self.confirmed + self.ttl / 3 if due is None else due
+        return self.confirmed + self.period if due is None else due
 
     @property
     def wake_at(self) -> float:

@@ -86,6 +86,7 @@ class Load:
 
     def __init__(self, ttl, marks):
         self.ttl, self.marks, self.slow_pace = ttl, marks, min(ttl / 5, 2000)
+        self.period = min(ttl / 3, 500) if ttl < 5000 else ttl / 3
         #: The sending of each try since the last win, and those without an answer.
         self.tries, self.open = {}, set()
         #: The sending of all tries, and of the newest confirmed one.
@@ -94,7 +95,7 @@ class Load:
     def sent(self, n, at, is_healthy):
         if is_healthy:
             self.marks.add("healthy renewal")
-        if (is_healthy or not self.tries) and (self.tries or at < self.confirmed + self.ttl / 3 - 1):
+        if (is_healthy or not self.tries) and (self.tries or at < self.confirmed + self.period - 1):
             raise Violation("a cluster that has answered in time gets an extra renewal")
         if len(self.tries) > 1 and self.open:
             last = max(self.tries.values())
@@ -102,8 +103,8 @@ class Load:
             self.marks.add("try after the end" if is_over else "try before the end")
             if is_over and at < last + self.slow_pace - 1:
                 raise Violation("the tries do not slow down after the end of the grants")
-            if sum(self.all[one] > self.confirmed + self.ttl / 3 for one in self.open) > 4 and (
-                    at < self.confirmed + self.ttl * 0.6):
+            if sum(self.all[one] > self.confirmed + self.period for one in self.open) > 4 and (
+                    at < self.confirmed + self.period + self.ttl * 4 / 15):
                 raise Violation("a cluster that is only slow gets more than four extra renewals")
         self.tries[n] = self.all[n] = at
         self.open.add(n)
