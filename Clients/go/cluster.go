@@ -2,6 +2,7 @@ package latchd
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"strings"
 	"time"
@@ -113,13 +114,23 @@ func (c *Client) refresh() {
 
 // awaitSurvey returns nil if the endpoints are of one cluster.
 func (c *Client) awaitSurvey(ctx context.Context) error {
-	c.mu.Lock()
-	if !c.cluster.isUnsettled() || c.isClosed {
+	for isFirst := true; ; isFirst = false {
+		c.mu.Lock()
+		if !c.cluster.isUnsettled() || c.isClosed {
+			c.mu.Unlock()
+			return nil
+		}
+		// The answers of a running survey may be older than this call, and their mixture may be over.
+		isOlder := isFirst && c.cluster.survey != nil
+		s := c.startSurvey()
 		c.mu.Unlock()
-		return nil
+		if err := c.resultOf(ctx, s); !isOlder || !errors.Is(err, ErrMixedClusters) {
+			return err
+		}
 	}
-	s := c.startSurvey()
-	c.mu.Unlock()
+}
+
+func (c *Client) resultOf(ctx context.Context, s *survey) error {
 	select {
 	case <-s.done:
 	case <-ctx.Done():

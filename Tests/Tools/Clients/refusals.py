@@ -1,10 +1,12 @@
 """The scenarios in which all libraries must treat a refusal alike. Docs/Reference/Calls.md has the reasons."""
 import itertools
 import pathlib
+import threading
 
 import grpc
-from harness import PATIENCE, expect
+from harness import PATIENCE, expect, until
 from harness.scripted import holding, refuse, wire
+from harness.team import Team
 from latchd.v1 import latch_pb2_grpc
 
 # No renewal is due within a scenario.
@@ -130,3 +132,35 @@ def full_latch(stage):
         service.RevokeLease(wire.RevokeLeaseRequest(lease_id=lease), timeout=PATIENCE)
     team.take("later", latch="full", slots=len(team.runners))
     team.held("later")
+
+
+def mixture_is_over(stage):
+    """A call begins after the end of a mixture, while an older comparison of the endpoints waits for a silent one."""
+    def play_with(name, command):
+        def status(context):
+            # Only its first answer has another log.
+            other.life = 1 if has_differed.is_set() else 2
+            has_differed.set()
+
+        def identify(request, call):
+            if request.identity and not has_differed.is_set():
+                has_differed.set()
+                refuse(call, grpc.StatusCode.FAILED_PRECONDITION, "other-cluster")
+            return wire.IdentifyResponse(identity=one.name, cluster=one.name)
+
+        one, other, silent = nodes = [stage.scripted_node() for _ in range(3)]
+        has_differed = threading.Event()
+        other.on_status, one.Identify, other.Identify = status, identify, identify
+        silent.on_status, silent.Identify = silent.stay, lambda _, call: call.hold(PATIENCE)
+        team = Team({name: command}, stage.name, ",".join(node.address_for(name) for node in nodes), None)
+        stage.teams.append(team)
+        team.take("early", latch="@-early")
+        until("an answer that differs", PATIENCE, has_differed.is_set)
+        # Calls with one TTL also share their request for a lease.
+        team.take("late")
+        team.take("apart", latch="@-apart", ttl=TTL)
+        team.held("late")
+        team.held("apart")
+
+    for runner in stage.commands.items():
+        play_with(*runner)

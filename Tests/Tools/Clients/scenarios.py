@@ -39,7 +39,7 @@ from modes import (
     readers,
     refused_preemption,
 )
-from refusals import full_latch, refusals
+from refusals import full_latch, mixture_is_over, refusals
 from renewals import (
     forgotten_after_an_outage,
     forgotten_connections,
@@ -51,6 +51,7 @@ from renewals import (
     races_leave_no_connection,
     slow_members,
     slow_node,
+    slow_writes,
     two_silent_of_five,
     unlucky_balancer,
     unlucky_new_client,
@@ -402,8 +403,8 @@ MAIN = (basics, slots_and_interval, refusals, late_answer, unlucky_balancer, kil
 OTHERS = (late_answer_for_a_session, frozen_node, full_latch, outage, hand_over, returned_right, rotated_certificate,
           restore, two_clusters, level_1, forgotten_after_an_outage, readers, groups, drained_hand_over, forced_drains,
           slow_node, slow_members, forgotten_connections, unlucky_new_client, races_leave_no_connection, two_silent_of_five,
-          asked_holder, refused_preemption,
-          jeopardy_in_a_full_proxy, idle_stream_ends, hung_disk_behind_a_balancer)
+          asked_holder, refused_preemption, mixture_is_over,
+          jeopardy_in_a_full_proxy, idle_stream_ends, slow_writes, hung_disk_behind_a_balancer)
 SCENARIOS = {scenario.__name__.replace("_", "-"): scenario for scenario in MAIN + OTHERS}
 
 

@@ -136,8 +136,15 @@ class Nodes:
 
     async def settle(self) -> dict[str, Failure]:
         """Compares the endpoints. Returns their failures if none has answered."""
+        earlier = self._round
         self._look()
+        has_joined = self._round is earlier
         await self._verdict.wait()
+        if earlier and has_joined and self._objection():
+            # Its answers may be older than this call, and the mixture may be over.
+            await asyncio.wait([earlier])
+            self._look()
+            await self._verdict.wait()
         if objection := self._objection():
             raise objection
         if self._answers:

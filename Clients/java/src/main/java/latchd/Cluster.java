@@ -28,7 +28,7 @@ final class Cluster {
     private final Map<String, LatchException> strangers = new ConcurrentHashMap<>();
     private volatile String identity = "";
     private volatile String name;
-    private FutureTask<Void> survey;
+    private volatile FutureTask<Void> survey;
 
     Cluster(LatchClient client) {
         this.client = client;
@@ -39,8 +39,18 @@ final class Cluster {
     String identity(long until) throws InterruptedException {
         client.threads.checkOpen();
         if (identity.isEmpty() || !strangers.isEmpty()) {
-            // The survey ends a moment after its first caller's time, and knows the cause.
-            Threads.join(survey(), until + 500);
+            Future<Void> earlier = survey;
+            Future<Void> joined = survey();
+            try {
+                // The survey ends a moment after its first caller's time, and knows the cause.
+                Threads.join(joined, until + 500);
+            } catch (LatchException failure) {
+                if (joined != earlier || failure.kind() != Kind.MIXED_CLUSTERS) {
+                    throw failure;
+                }
+                // Its answers may be older than this call, and the mixture may be over.
+                Threads.join(survey(), until + 500);
+            }
         }
         return identity;
     }
