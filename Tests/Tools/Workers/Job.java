@@ -210,7 +210,7 @@ final class Job {
     }
 
     /** An interrupt does not shorten the pause, and the release still meets it. */
-    private static void pause(long millis) {
+    static void pause(long millis) {
         long end = System.nanoTime() + Duration.ofMillis(millis).toNanos();
         boolean isInterrupted = false;
         while (System.nanoTime() < end) {

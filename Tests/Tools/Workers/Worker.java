@@ -146,6 +146,10 @@ public final class Worker {
             String name = words[1];
             Job known = jobs.get(name);
             switch (words[0]) {
+                case "program" -> {
+                    new Program(words).run();
+                    return;
+                }
                 case "check" -> known.check();
                 case "publish" -> start(name, () -> known.publish(words[2]));
                 case "cancel" -> start(name, () -> {

@@ -14,6 +14,11 @@ final class Acquisition implements AutoCloseable {
     private final long began = Clock.now();
     private final long limit;
     private final long interval;
+    /** The first answer is due a timeout after this. The first lease and the first grant each move it. */
+    private long advancedAt = began;
+    private int advances;
+    private long longestSilence = Clock.NEVER;
+    private boolean isElection;
     private Place place;
     private Json message;
     private Waiters.Waiter waiter;
@@ -37,6 +42,25 @@ final class Acquisition implements AutoCloseable {
         interval = request.options().fields.number("minIntervalMs");
     }
 
+    /** A JVM's first contact loads classes and compares the endpoints, so it keeps the client's timeout. */
+    void limitSilence(long millis) {
+        if (client.cluster.isKnown()) {
+            longestSilence = Math.max(millis, Math.max(2000, 2 * client.calls.writeTime()));
+        }
+    }
+
+    /** An election that is closed waits until it has left the queue, because its JVM may end next. */
+    Grant runForElection() throws InterruptedException {
+        isElection = true;
+        try {
+            return run();
+        } finally {
+            if (place != null) {
+                place.release(false);
+            }
+        }
+    }
+
     Grant run() throws InterruptedException {
         while (true) {
             if (Thread.interrupted()) {
@@ -47,10 +71,14 @@ final class Acquisition implements AutoCloseable {
                 client.cluster.identity(until);
                 if (place == null) {
                     enter(until);
+                    continue;
                 }
                 place.lease.checkAlive();
                 if (holds) {
-                    Grant grant = place.begin(Math.max(until, Clock.now() + client.routes.patience()));
+                    long least = client.routes.patience() + client.calls.writeTime();
+                    Grant grant = place.begin(Math.max(until, Clock.now() + least));
+                    // If this fails at a full heap, the close still releases.
+                    leaveWaiters();
                     place = null;
                     return grant;
                 }
@@ -66,12 +94,22 @@ final class Acquisition implements AutoCloseable {
     /** The first answer may take the client's timeout. After it the cluster ends the wait, unless it is silent. */
     private long end() {
         return queued == null
-            ? began + client.timeout : limit + (interval > 0 ? 2000 : 100) + client.routes.roundTrip();
+            ? advancedAt + Math.min(client.timeout, longestSilence)
+            : limit + (interval > 0 ? 2000 : 100) + client.routes.roundTrip();
+    }
+
+    /** On slow disks, each step may need most of a timeout. */
+    private void advance(int step) {
+        if (step > advances) {
+            advances = step;
+            advancedAt = Clock.now();
+        }
     }
 
     private void enter(long until) throws InterruptedException {
         Lease lease = client.lease(request.options().ttl);
         Threads.join(lease.granted, until + 500);
+        advance(1);
         place = lease.enter(request);
         message = request.message().put("leaseId", lease.id()).put("requestId", place.id);
         if (limit < Clock.NEVER) {
@@ -84,7 +122,7 @@ final class Acquisition implements AutoCloseable {
         Route.Call call = new Route.Call("PollAcquire", body, place.lease.identity());
         if (waiter != null
             && waiter.front().await(Math.min(client.waiters.pause(), horizon()), TimeUnit.MILLISECONDS)) {
-            return client.calls.poll(call, Math.min(Calls.POLL, horizon()), until);
+            return client.calls.poll(call, isElection, Math.min(Calls.POLL, horizon()), until);
         }
         return client.calls.ask(call, until);
     }
@@ -103,6 +141,7 @@ final class Acquisition implements AutoCloseable {
             case "ACQUIRE_STATE_HOLDING" -> {
                 place.hold(parts(answer), promised);
                 holds = true;
+                advance(2);
             }
             case "ACQUIRE_STATE_QUEUED" -> {
                 queued = answer;
@@ -218,14 +257,19 @@ final class Acquisition implements AutoCloseable {
 
     @Override
     public void close() {
-        if (waiter != null) {
-            client.waiters.remove(waiter);
-        }
         if (place != null) {
             place.giveUp();
         }
-        waiter = null;
+        leaveWaiters();
         place = null;
         holds = false;
+    }
+
+    private void leaveWaiters() {
+        Waiters.Waiter left = waiter;
+        waiter = null;
+        if (left != null) {
+            client.waiters.remove(left);
+        }
     }
 }

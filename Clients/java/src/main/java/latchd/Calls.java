@@ -15,24 +15,37 @@ final class Calls {
     /** The time that a release gets once the client is closed. */
     static final long FAREWELL = 2000;
     private static final int WIDTH = 64;
+    /** The long polls that elections and observers leave to locks, because they may wait for ever. */
+    private static final int RESERVE = 64;
 
     private final Routes routes;
     private final Semaphore asking = new Semaphore(WIDTH, true);
     private final Semaphore releasing = new Semaphore(WIDTH, true);
-    private final Semaphore polling = new Semaphore(256);
-    private final AtomicInteger polls = new AtomicInteger();
+    private final Semaphore polling = new Semaphore(256 + RESERVE);
+    private final AtomicInteger sleepers = new AtomicInteger();
+    private volatile long writeTime;
 
     Calls(Routes routes) {
         this.routes = routes;
     }
 
     Json ask(Route.Call call, long until) throws InterruptedException {
-        return pass(asking, new Race(routes, Lane.CALL, call), until);
+        return pass(asking, new Race(routes, Lane.CALL, call), until).body();
+    }
+
+    /** Reads and renewals may be fast while the disks are slow, so the round trip does not show this time. */
+    long writeTime() {
+        return writeTime;
+    }
+
+    Route.Reply noteWrite(Route.Reply reply) {
+        writeTime = Clock.now() - reply.sentAt();
+        return reply;
     }
 
     /** Passes the other calls, and still works after the close. */
     void release(Route.Call call, long until) throws InterruptedException {
-        pass(releasing, new Race(routes, Lane.CALL, call) {
+        noteWrite(pass(releasing, new Race(routes, Lane.CALL, call) {
             private long openAt = Clock.now();
 
             @Override
@@ -43,16 +56,16 @@ final class Calls {
                     super.checkWanted();
                 }
             }
-        }, until);
+        }, until));
     }
 
-    private Json pass(Semaphore gate, Race race, long until) throws InterruptedException {
+    private Route.Reply pass(Semaphore gate, Race race, long until) throws InterruptedException {
         int share = routes.isDirect() ? 1 : WIDTH / 8;
         if (!gate.tryAcquire(share, until - Clock.now(), TimeUnit.MILLISECONDS)) {
             throw LatchException.silence("the cluster");
         }
         try {
-            return race.run(until).body();
+            return race.run(until);
         } finally {
             gate.release(share);
         }
@@ -62,25 +75,24 @@ final class Calls {
      * Waits at most {@code millis} for news. A long poll needs a connection, so only some callers get one. The others,
      * and those whose poll fails, pause and then ask for an answer at once.
      */
-    Json poll(Route.Call call, long millis, long until) throws InterruptedException {
+    Json poll(Route.Call call, boolean isStandby, long millis, long until) throws InterruptedException {
         routes.threads.checkOpen();
         long began = Clock.now();
-        int crowd = polls.incrementAndGet();
-        try {
-            int share = routes.isDirect() ? 1 : 16;
-            if (routes.mayPoll() && polling.tryAcquire(share)) {
-                try {
-                    Json news = pollOnce(call, millis, Math.min(until, began + millis + 2 * routes.patience()));
-                    if (news != null) {
-                        return news;
-                    }
-                } finally {
-                    polling.release(share);
+        int share = routes.isDirect() ? 1 : 20;
+        if (routes.mayPoll() && (!isStandby || polling.availablePermits() > RESERVE) && polling.tryAcquire(share)) {
+            try {
+                Json news = pollOnce(call, millis, Math.min(until, began + millis + 2 * routes.patience()));
+                if (news != null) {
+                    return news;
                 }
+            } finally {
+                polling.release(share);
             }
-            routes.threads.sleep(began + Math.min(millis, 200 + 5L * crowd) - Clock.now());
+        }
+        try {
+            routes.threads.sleep(began + Math.min(millis, 200 + 5L * sleepers.incrementAndGet()) - Clock.now());
         } finally {
-            polls.decrementAndGet();
+            sleepers.decrementAndGet();
         }
         return ask(withPoll(call, 0), until);
     }

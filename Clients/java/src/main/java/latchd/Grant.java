@@ -48,7 +48,7 @@ public final class Grant implements AutoCloseable {
      * release.
      */
     public Duration remaining() {
-        return Duration.ofMillis(place.deadline() - Clock.now() - 1);
+        return Duration.ofMillis(place.validUntil() - Clock.now() - 1);
     }
 
     /** The end of {@link #remaining} on the wall clock. Each renewal moves it. */
@@ -116,8 +116,23 @@ public final class Grant implements AutoCloseable {
         release(true);
     }
 
-    void closeAndReportLoss() {
-        close();
+    /** Runs a block in this thread, and releases. A block that has seen an interrupt may have returned early. */
+    <T, E extends Exception> T enclose(LatchClient.Work<T, E> work) throws E, InterruptedException {
+        try {
+            Workers workers = new Workers();
+            workers.blocks.add(Thread.currentThread());
+            place.enclose(workers, false);
+            check();
+            T result = work.run(this);
+            releaseAndReportLoss(!Thread.currentThread().isInterrupted());
+            return result;
+        } finally {
+            abandon();
+        }
+    }
+
+    void releaseAndReportLoss(boolean succeeded) {
+        release(succeeded);
         if (!place.loss().is("released")) {
             check();
         }

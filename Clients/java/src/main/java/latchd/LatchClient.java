@@ -23,6 +23,12 @@ public final class LatchClient implements Closeable {
         T run(Grant grant) throws E, InterruptedException;
     }
 
+    /** Work under a latch, without a result. */
+    @FunctionalInterface
+    public interface Task<E extends Exception> {
+        void run(Grant grant) throws E;
+    }
+
     /** The endpoints of the nodes that tests of this JVM have started. */
     static final List<String> TEST_NODES = new CopyOnWriteArrayList<>();
 
@@ -33,6 +39,7 @@ public final class LatchClient implements Closeable {
     final Calls calls;
     final Cluster cluster;
     private final boolean usesEnvironment;
+    private final String testNode;
     private final Map<Long, Lease> leases = new HashMap<>();
 
     private LatchClient(Builder settings) {
@@ -42,7 +49,8 @@ public final class LatchClient implements Closeable {
             endpoints = testNodes.get(0);
         }
         usesEnvironment = endpoints == null;
-        Path folder = !usesEnvironment && testNodes.contains(endpoints) ? null : settings.tls;
+        testNode = !usesEnvironment && testNodes.contains(endpoints) ? endpoints : null;
+        Path folder = testNode != null ? null : settings.tls;
         List<String> listed =
             Endpoints.find(usesEnvironment ? variable("LATCHCTL_ENDPOINTS").orElse(null) : endpoints, folder);
         timeout = settings.timeout;
@@ -68,7 +76,10 @@ public final class LatchClient implements Closeable {
         return acquire(name, Options.defaults());
     }
 
-    /** Waits for the latch. A waiter keeps its place through an outage, and leaves the queue at an interrupt. */
+    /**
+     * Waits for the latch. A waiter keeps its place through an outage, and leaves the queue at an interrupt. Prefer
+     * {@link #runWithLatch}, which sees when and how the work ends.
+     */
     public Grant acquire(String name, Options options) throws InterruptedException {
         try (Acquisition acquisition = new Acquisition(this, Request.of(name, options), options.wait)) {
             return acquisition.run();
@@ -100,18 +111,42 @@ public final class LatchClient implements Closeable {
     }
 
     /**
-     * Runs the work in this thread. Work that throws is no success. If the grant was lost meanwhile, the call throws.
+     * Waits for the latch, and runs the work in this thread. The latch is renewed until the work has ended, also after
+     * {@link #close}. Work that throws, or returns in an interrupted thread, is no success. If the grant was lost
+     * meanwhile, the call throws.
      */
     public <T, E extends Exception> T withLatch(String name, Options options, Work<T, E> work)
         throws E, InterruptedException {
-        Grant grant = acquire(name, options);
-        try {
-            T result = work.run(grant);
-            grant.closeAndReportLoss();
-            return result;
-        } finally {
-            grant.abandon();
-        }
+        return acquire(name, options).enclose(work);
+    }
+
+    public <E extends Exception> void runWithLatch(String name, Task<E> task) throws E, InterruptedException {
+        runWithLatch(name, Options.defaults(), task);
+    }
+
+    /** Like {@link #withLatch(String, Options, Work)}, for work without a result. */
+    public <E extends Exception> void runWithLatch(String name, Options options, Task<E> task)
+        throws E, InterruptedException {
+        withLatch(name, options, asWork(task));
+    }
+
+    public <E extends Exception> boolean tryWithLatch(String name, Task<E> task) throws E, InterruptedException {
+        return tryWithLatch(name, Options.defaults(), task);
+    }
+
+    /** Like {@link #runWithLatch}, but returns false where {@link #tryAcquire(String, Options)} is empty. */
+    public <E extends Exception> boolean tryWithLatch(String name, Options options, Task<E> task)
+        throws E, InterruptedException {
+        Work<Boolean, E> work = asWork(task);
+        Optional<Grant> grant = tryAcquire(name, options);
+        return grant.isPresent() && grant.get().enclose(work);
+    }
+
+    private static <E extends Exception> Work<Boolean, E> asWork(Task<E> task) {
+        return grant -> {
+            task.run(grant);
+            return true;
+        };
     }
 
     public LatchLock newLock(String name) {
@@ -164,13 +199,16 @@ public final class LatchClient implements Closeable {
         long until = Clock.now() + timeout;
         Json body = new Json().put("latch", request.latch(request.names().get(0))).put("version", version);
         Route.Call call = new Route.Call("PollLatch", body, cluster.identity(until));
-        return version.isEmpty() ? calls.ask(call, until) : calls.poll(call, Calls.POLL, until + Calls.POLL);
+        return version.isEmpty() ? calls.ask(call, until) : calls.poll(call, true, Calls.POLL, until + Calls.POLL);
     }
 
     void checkUsable() {
         if (usesEnvironment && !TEST_NODES.isEmpty()) {
             throw new IllegalStateException(
                 "this client would use a real cluster in a test: give it LatchdExtension.endpoint()");
+        } else if (testNode != null && !TEST_NODES.contains(testNode) && !threads.isClosed()) {
+            throw new LatchException(Kind.UNAVAILABLE, "unreachable",
+                "the node of this client has ended with an earlier test: register LatchdExtension.shared()");
         }
     }
 
@@ -188,28 +226,44 @@ public final class LatchClient implements Closeable {
         }
     }
 
-    List<Lease> endLeases(String reason, String text) {
+    private List<Lease> leases() {
         synchronized (leases) {
-            leases.values().forEach(lease -> lease.end(reason, text));
             return List.copyOf(leases.values());
         }
     }
 
+    void endLeases(String reason, String text) {
+        leases().forEach(lease -> lease.end(reason, text));
+    }
+
     /**
-     * Ends all calls, grants and elections, within three seconds. The work of an open grant may still run, so its latch
-     * stays held until the grant is closed or the TTL has passed.
+     * Ends all calls, grants and elections, within three seconds. It takes no latch from running work. That of a block
+     * or an election is renewed until the work has ended. Any other stays held until its grant is closed or the TTL has
+     * passed.
      */
     @Override
     public void close() {
+        close(Clock.now() + Calls.FAREWELL);
+    }
+
+    /**
+     * Closes the client, and waits without a limit until the blocks and elections of other threads have released. Call
+     * it in a shutdown hook, so that the next holder need not wait for the TTL.
+     */
+    public void closeAndWait() {
+        close(Clock.NEVER);
+    }
+
+    private void close(long until) {
         threads.close();
-        List<Lease> ended = endLeases("closed", "the client is closed");
-        long until = Clock.now() + Calls.FAREWELL;
+        List<Lease> last = leases();
+        last.forEach(Lease::close);
         Threads.uninterruptibly(() -> {
-            for (Lease lease : ended) {
+            for (Lease lease : last) {
                 lease.leave(until);
             }
             routes.close();
-            threads.flushLog();
+            threads.awaitEnd(Clock.now() + 900);
         });
     }
 
@@ -244,7 +298,10 @@ public final class LatchClient implements Closeable {
             return this;
         }
 
-        /** Limits a call with all its tries, but not the wait in a queue. The default is 10 s. */
+        /**
+         * Limits a call with all its tries, but not the wait in a queue. A new lease is a call of its own. The default
+         * is 10 s.
+         */
         public Builder timeout(Duration time) {
             timeout = Options.millis(time, 1, Duration.ofDays(1), "the timeout must be 1 ms to 24 h");
             return this;

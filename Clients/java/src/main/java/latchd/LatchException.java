@@ -31,7 +31,8 @@ public final class LatchException extends RuntimeException {
     private final Kind kind;
     private final String reason;
 
-    LatchException(Kind kind, String reason, String message) {
+    /** Lets a test make the failure that its program must handle. */
+    public LatchException(Kind kind, String reason, String message) {
         this(kind, reason, message, -1);
     }
 

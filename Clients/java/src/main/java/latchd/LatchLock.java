@@ -14,6 +14,7 @@ import latchd.LatchException.Kind;
  *
  * <p>This lock can be lost while it is held. Then {@link #unlock} and each reentry throw a {@link LatchException} of
  * the kind LOST. An outage throws too, so {@code tryLock} is false only if the latch is busy or the call is skipped.
+ * {@code unlock} counts as a success even after failed work, so prefer {@link LatchClient#runWithLatch}.
  */
 public final class LatchLock implements Lock {
     private record Entry(Grant grant, int depth) { }
@@ -46,7 +47,10 @@ public final class LatchLock implements Lock {
         return takeUninterruptibly(0);
     }
 
-    /** The time limits the wait in the queue. The cluster's first answer may take the client's timeout. */
+    /**
+     * A silent cluster gets this time too, but at least 2 s, or more if its last writes were slow. Only a client's
+     * first contact may take the client's timeout.
+     */
     @Override
     public boolean tryLock(long time, TimeUnit unit) throws InterruptedException {
         return take(Clock.millis(Duration.ofMillis(unit.toMillis(time))));
@@ -57,6 +61,7 @@ public final class LatchLock implements Lock {
             throw new InterruptedException();
         }
         try (Acquisition acquisition = new Acquisition(client, Request.of(name, options), wait)) {
+            acquisition.limitSilence(wait);
             enter(acquisition, wait);
         }
         return isHeldByCurrentThread();
@@ -93,7 +98,7 @@ public final class LatchLock implements Lock {
             entry.grant().check();
         } else {
             owners.remove(Thread.currentThread());
-            entry.grant().closeAndReportLoss();
+            entry.grant().releaseAndReportLoss(true);
         }
     }
 

@@ -26,6 +26,7 @@ import org.junit.jupiter.api.extension.ExtensionContext;
  */
 public final class LatchdExtension implements BeforeAllCallback, BeforeEachCallback {
     private static final Duration PATIENCE = Duration.ofMinutes(1);
+    private static final LatchdExtension SHARED = new LatchdExtension();
 
     private final List<LatchClient> clients = new CopyOnWriteArrayList<>();
     private final Options options;
@@ -40,6 +41,11 @@ public final class LatchdExtension implements BeforeAllCallback, BeforeEachCallb
     /** The methods name latches of this namespace. */
     public LatchdExtension(String namespace) {
         options = Options.defaults().namespace(namespace);
+    }
+
+    /** One node for all test classes. A client in a static field or in Spring's cached context needs that. */
+    public static LatchdExtension shared() {
+        return SHARED;
     }
 
     @Override
@@ -61,7 +67,7 @@ public final class LatchdExtension implements BeforeAllCallback, BeforeEachCallb
         } catch (IOException missing) {
             throw new IOException("put latchd into PATH, or set LATCHD_PROGRAM: " + missing.getMessage(), missing);
         }
-        context.getStore(ExtensionContext.Namespace.GLOBAL)
+        (this == SHARED ? context.getRoot() : context).getStore(ExtensionContext.Namespace.GLOBAL)
             .put(this, (ExtensionContext.Store.CloseableResource) this::stop);
         FutureTask<String> line = new FutureTask<>(process.inputReader()::readLine);
         new Thread(line, "latchd").start();

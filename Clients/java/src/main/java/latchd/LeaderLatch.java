@@ -10,16 +10,15 @@ import java.util.Set;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
-import java.util.regex.Pattern;
-import java.util.stream.Stream;
 import latchd.LatchException.Kind;
 
 /**
  * An election. It outlasts outages, and queues again after a loss or a drain.
  *
- * <p>The latch is released only when the work has ended: all listeners have returned from {@code notLeader}, and each
- * thread that was told that it leads has asked again, has closed the election, or has ended its task. A thread that
- * does none of this is waited for while the grant is valid, and for one TTL after a loss or the close.
+ * <p>Do the work in {@link #runAsLeader} or {@link #runIfLeader}. The latch is released only when the work has ended:
+ * all blocks have returned, all listeners have returned from {@code notLeader}, and each other thread that was told
+ * that it leads has asked again, has closed the election, or has ended its task. A latch that is lost in the cluster
+ * passes on after one TTL, and the election queues again when its blocks and listeners have returned.
  */
 public final class LeaderLatch implements Closeable {
     /** A participant. Its id is its name in the queue. */
@@ -32,22 +31,21 @@ public final class LeaderLatch implements Closeable {
     /** An election is also CLOSED after a final refusal, which {@link #await} throws. */
     public enum State { LATENT, STARTED, CLOSED }
 
-    private static final Pattern IDLE = Pattern.compile(
-        "ThreadPoolExecutor.getTask|ForkJoinPool.awaitWork|QueuedThreadPool.Runner.idleJobPoll|^java.lang.Shutdown");
-
     private final LatchClient client;
     private final Request request;
     private final Object monitor = new Object();
     private final Set<LeaderLatchListener> listeners = new HashSet<>();
-    /** The threads that were last told that they lead. */
-    private final Set<Thread> workers = new HashSet<>();
-    private final ThreadLocal<Boolean> inListener = new ThreadLocal<>();
-    private final CountDownLatch finished = new CountDownLatch(1);
+    private final Workers workers = new Workers();
+    private final Changes changes = new Changes();
+    private volatile boolean finished;
+    /** What the blocks of this term have done. */
+    private boolean hasSucceeded;
+    private boolean hasFailed;
     private int busyListeners;
-    private boolean started;
+    private volatile boolean started;
     private Thread waiting;
-    private Grant grant;
-    private RuntimeException end;
+    private volatile Grant grant;
+    private volatile RuntimeException end;
 
     public LeaderLatch(LatchClient client, String name) {
         this(client, name, Options.defaults());
@@ -74,26 +72,110 @@ public final class LeaderLatch implements Closeable {
         }
     }
 
-    /** Reads the clock. It is false after a loss, a drain or the close. Ask it between the steps of the work. */
+    /**
+     * Runs the block in this thread if this participant leads. A drain and the close wait for it, so a long block
+     * should return when {@link #isLeader} is false. A block that throws does not end the term.
+     *
+     * @return whether the block has run to its end under a valid grant. The loss that {@link Grant#check} throws in the
+     *     block gives false.
+     */
+    public <E extends Exception> boolean runIfLeader(LatchClient.Task<E> block) throws E {
+        return runBlock(block).orElse(false);
+    }
+
+    /** Waits until this participant leads, and goes on like {@link #runIfLeader}. It throws as {@link #await} does. */
+    public <E extends Exception> boolean runAsLeader(LatchClient.Task<E> block) throws E, InterruptedException {
+        // No new term can begin while the caller belongs to the work of this one.
+        if (workers.enclosesCaller()) {
+            return runIfLeader(block);
+        }
+        Optional<Boolean> result = Optional.empty();
+        while (result.isEmpty()) {
+            awaitTerm(Clock.NEVER);
+            result = runBlock(block);
+        }
+        return result.get();
+    }
+
+    /** Is empty if this participant does not lead. */
+    private <E extends Exception> Optional<Boolean> runBlock(LatchClient.Task<E> block) throws E {
+        Thread thread = Thread.currentThread();
+        Grant held;
+        boolean isOutermost;
+        synchronized (monitor) {
+            if (!leadsOrForgets()) {
+                return Optional.empty();
+            }
+            held = grant;
+            isOutermost = workers.blocks.add(thread);
+        }
+        boolean isWhole = false;
+        try {
+            block.run(held);
+            isWhole = held.isValid();
+        } catch (LatchException failure) {
+            if (held.isValid() || !held.place.loss().getMessage().equals(failure.getMessage())) {
+                throw failure;
+            }
+        } finally {
+            synchronized (monitor) {
+                hasSucceeded |= isWhole;
+                hasFailed |= !isWhole || thread.isInterrupted();
+                if (isOutermost) {
+                    workers.blocks.remove(thread);
+                }
+            }
+        }
+        return Optional.of(isWhole);
+    }
+
+    /** Reads the clock, and has no effect. It is false after a loss, a drain or the close. It protects no work. */
+    public boolean isLeader() {
+        Grant held = grant;
+        return end == null && held != null && held.isValid() && !held.draining().isSet();
+    }
+
+    /**
+     * Like {@link #isLeader}, but after true the release waits for this thread: while the grant is valid, and for one
+     * TTL more. Ask it between the steps of the work. Prefer {@link #runIfLeader}, which sees the end of the work.
+     */
     public boolean hasLeadership() {
         return grant().isPresent();
     }
 
     /** Like {@link #hasLeadership}, but with the grant, for its token. The election closes that grant itself. */
     public Optional<Grant> grant() {
+        return tellCaller(false);
+    }
+
+    private Optional<Grant> tellCaller(boolean hasWaited) {
         synchronized (monitor) {
-            if (leads()) {
-                workers.add(Thread.currentThread());
-                return Optional.of(grant);
+            if (!leadsOrForgets()) {
+                return Optional.empty();
             }
-            if (workers.remove(Thread.currentThread())) {
-                monitor.notifyAll();
+            if (!workers.enclosesCaller()) {
+                workers.told.add(Thread.currentThread());
+                if (hasWaited) {
+                    workers.awaited.add(Thread.currentThread());
+                }
             }
-            return Optional.empty();
+            return Optional.of(grant);
         }
     }
 
-    /** Waits until this participant leads. Throws if the election is closed, or was refused for good. */
+    /** A thread that hears that it does not lead has ended its work. */
+    private boolean leadsOrForgets() {
+        boolean leads = isLeader();
+        if (!leads && workers.forget(Thread.currentThread())) {
+            changes.announce();
+        }
+        return leads;
+    }
+
+    /**
+     * Waits until this participant leads. Throws if the election is closed, or was refused for good. The release waits
+     * for this thread as after {@link #hasLeadership}, but without a limit after a close. Prefer {@link #runAsLeader}.
+     */
     public Grant await() throws InterruptedException {
         return awaitUntil(Clock.NEVER).orElseThrow();
     }
@@ -104,29 +186,33 @@ public final class LeaderLatch implements Closeable {
     }
 
     private Optional<Grant> awaitUntil(long until) throws InterruptedException {
-        synchronized (monitor) {
-            if (Thread.interrupted()) {
-                workers.remove(Thread.currentThread());
-                throw new InterruptedException();
-            }
-            while (true) {
-                Optional<Grant> held = grant();
-                if (end != null) {
-                    throw end instanceof LatchException known ? known.here() : end;
-                } else if (!started) {
-                    throw new IllegalStateException("the election was not started");
-                } else if (held.isPresent() || Clock.now() >= until) {
-                    return held;
-                }
-                monitor.wait(Math.max(1, until - Clock.now()));
-            }
+        Optional<Grant> held = Optional.empty();
+        while (held.isEmpty() && awaitTerm(until)) {
+            held = tellCaller(true);
         }
+        return held;
+    }
+
+    private boolean awaitTerm(long until) throws InterruptedException {
+        if (Thread.interrupted()) {
+            workers.forget(Thread.currentThread());
+            throw new InterruptedException();
+        }
+        return changes.await(() -> {
+            boolean leads = leadsOrForgets();
+            if (!leads && end != null) {
+                throw end instanceof LatchException known ? known.here() : end;
+            } else if (!started) {
+                throw new IllegalStateException("the election was not started");
+            }
+            return leads;
+        }, Clock.NEVER, until);
     }
 
     /** The listener also hears of a term that has begun already. */
     public void addListener(LeaderLatchListener listener) {
         synchronized (monitor) {
-            if (listeners.add(Objects.requireNonNull(listener)) && leads()) {
+            if (listeners.add(Objects.requireNonNull(listener)) && isLeader()) {
                 tell(listener);
             }
         }
@@ -162,33 +248,33 @@ public final class LeaderLatch implements Closeable {
         return all;
     }
 
-    private boolean leads() {
-        return grant != null && grant.isValid() && !grant.draining().isSet();
-    }
-
     private void run() throws InterruptedException {
         try {
-            long pause = 0;
-            for (int round = 0; true; round++) {
-                long began = Clock.now() + pause;
-                long least = participate(pause);
-                if (Clock.now() - began >= 10_000) {
-                    round = 0;
-                }
-                long backoff = Math.min(100L << Math.min(round, 6), 5000);
-                pause = Math.max(least, backoff) + ThreadLocalRandom.current().nextLong(backoff);
-            }
+            Threads.outlastFullHeap(this::serveTerms);
         } catch (RuntimeException | Error failure) {
             synchronized (monitor) {
                 boolean isNews = end == null && !client.threads.isClosed();
                 end = failure instanceof RuntimeException known ? known : new IllegalStateException(failure);
-                monitor.notifyAll();
                 if (isNews) {
                     client.threads.warn("the election for " + request + " has ended: " + failure.getMessage());
                 }
             }
         } finally {
-            finished.countDown();
+            finished = true;
+            changes.announce();
+        }
+    }
+
+    private void serveTerms() throws InterruptedException {
+        long pause = 0;
+        for (int round = 0; true; round++) {
+            long began = Clock.now() + pause;
+            long least = participate(pause);
+            if (Clock.now() - began >= 10_000) {
+                round = 0;
+            }
+            long backoff = Math.min(100L << Math.min(round, 6), 5000);
+            pause = Math.max(least, backoff) + ThreadLocalRandom.current().nextLong(backoff);
         }
     }
 
@@ -226,7 +312,7 @@ public final class LeaderLatch implements Closeable {
         try {
             client.threads.sleep(pause);
             try (Acquisition acquisition = new Acquisition(client, request, Clock.NEVER)) {
-                return acquisition.run();
+                return acquisition.runForElection();
             }
         } finally {
             synchronized (monitor) {
@@ -237,53 +323,60 @@ public final class LeaderLatch implements Closeable {
     }
 
     private void lead(Grant won) throws InterruptedException {
+        Threads.Task term = this::awaitEndOfWork;
+        try {
+            synchronized (monitor) {
+                won.place.enclose(workers, true);
+                won.lost().onSet(changes::announce);
+                won.draining().onSet(changes::announce);
+                hasSucceeded = false;
+                hasFailed = false;
+                grant = won;
+                if (isLeader()) {
+                    listeners.forEach(this::tell);
+                }
+            }
+        } catch (Error failure) {
+            won.place.stop("failed", "a listener could not start");
+            throw failure;
+        } finally {
+            if (grant != null) {
+                Threads.outlastFullHeap(term);
+            }
+        }
+        // Only the close ends a term with a valid grant and no drain.
+        if (hasSucceeded && !won.draining().isSet()) {
+            won.close();
+        }
+    }
+
+    private void awaitEndOfWork() throws InterruptedException {
+        changes.announce();
+        while (!changes.await(() -> !isLeader(), 1000, Clock.now() + 1000)) {
+            workers.told.stream().filter(thread -> !thread.isAlive()).forEach(workers::forget);
+        }
+        if (!changes.await(this::hasWorkEnded, 50, Clock.now() + 10_000)) {
+            client.threads.warn("the election for " + request + " waits for " + workers);
+            changes.await(this::hasWorkEnded, 50, Clock.NEVER);
+        }
+        if (Workers.mayWork(workers.told)) {
+            client.threads.warn(request + " passes on, although " + workers.told + " may still work: use runIfLeader");
+        }
         synchronized (monitor) {
-            if (end != null) {
-                return;
-            }
-            grant = won;
-            won.place.keep();
-            won.lost().onSet(this::wake);
-            won.draining().onSet(this::wake);
-            if (leads()) {
-                listeners.forEach(this::tell);
-            }
-            monitor.notifyAll();
-            while (leads()) {
-                workers.removeIf(thread -> !thread.isAlive());
-                monitor.wait(1000);
-            }
-            monitor.notifyAll();
-            awaitWork();
-            workers.clear();
+            workers.told.clear();
+            workers.awaited.clear();
             grant = null;
         }
     }
 
-    private void awaitWork() throws InterruptedException {
-        long validAt = Clock.now();
-        long warnAt = validAt + 10_000;
-        while (busyListeners > 0
-            || workers.stream().anyMatch(LeaderLatch::mayWork) && Clock.now() < validAt + request.options().ttl) {
-            monitor.wait(50);
-            if (grant.isValid()) {
-                validAt = Clock.now();
-            }
-            if (Clock.now() > warnAt) {
-                warnAt = Clock.NEVER;
-                client.threads.warn(
-                    "the release of " + request + " waits for " + busyListeners + " listeners and for " + workers);
-            }
+    private boolean hasWorkEnded() {
+        synchronized (monitor) {
+            LatchException loss = grant.place.loss();
+            boolean isInTime = loss == null || Clock.now() < grant.place.validUntil() + request.options().ttl;
+            boolean isClosed = loss != null && loss.is("closed");
+            return busyListeners == 0 && !workers.hasBlock() && !(isInTime && Workers.mayWork(workers.told))
+                && !(isClosed && Workers.mayWork(workers.awaited));
         }
-    }
-
-    /**
-     * A thread that waits in its pool has ended the task that asked, such as a health check. It may never ask again.
-     * A thread in {@link System#exit} never returns to its work, and waits for the hook that closes the election.
-     */
-    private static boolean mayWork(Thread thread) {
-        return thread.isAlive() && Stream.of(thread.getStackTrace())
-            .noneMatch(frame -> IDLE.matcher(frame.getClassName() + "." + frame.getMethodName()).find());
     }
 
     private void tell(LeaderLatchListener listener) {
@@ -294,13 +387,13 @@ public final class LeaderLatch implements Closeable {
                 listener.isLeader();
             } catch (Throwable failure) {
                 client.threads.warn("a listener of " + request + " has failed", failure);
-                place.lose("failed", "a listener has thrown");
+                place.stop("failed", "a listener has thrown");
             } finally {
                 returned.countDown();
             }
         });
         callListener(() -> {
-            awaitStepDown();
+            Threads.outlastFullHeap(() -> changes.await(() -> !isLeader(), 1000, Clock.NEVER));
             if (!returned.await(100, TimeUnit.MILLISECONDS)) {
                 listener.notLeader();
                 Threads.uninterruptibly(returned::await);
@@ -310,56 +403,42 @@ public final class LeaderLatch implements Closeable {
     }
 
     private void callListener(Threads.Task call) {
-        busyListeners++;
         client.threads.start(() -> {
-            inListener.set(true);
             try {
+                workers.listeners.add(Thread.currentThread());
                 call.run();
             } finally {
-                inListener.remove();
                 synchronized (monitor) {
-                    workers.remove(Thread.currentThread());
+                    workers.listeners.remove(Thread.currentThread());
                     busyListeners--;
-                    monitor.notifyAll();
                 }
+                changes.announce();
             }
         });
-    }
-
-    private void awaitStepDown() throws InterruptedException {
-        synchronized (monitor) {
-            while (leads()) {
-                monitor.wait();
-            }
-        }
-    }
-
-    private void wake() {
-        synchronized (monitor) {
-            monitor.notifyAll();
-        }
+        busyListeners++;
     }
 
     /**
      * Leaves the election. It waits for the work and the release, at most for the client's timeout. Both go on after
-     * that.
+     * that. It does not wait for a listener that calls {@link System#exit}, whose latch passes on after the TTL.
+     *
+     * <p>The term counts as a success if all its work was in blocks, and they have all ended well before this call.
      */
     @Override
     public void close() {
         synchronized (monitor) {
+            workers.forget(Thread.currentThread());
+            boolean isIdle = busyListeners == 0 && workers.blocks.isEmpty() && workers.told.isEmpty();
+            if (grant != null && !(isIdle && hasSucceeded && !hasFailed)) {
+                grant.place.stop("closed", "the election is closed");
+            }
             end = LatchException.closed("election");
-            workers.remove(Thread.currentThread());
             if (waiting != null) {
                 waiting.interrupt();
             }
-            if (grant != null) {
-                grant.place.lose("closed", "the election is closed");
-            }
-            monitor.notifyAll();
-            if (!started || inListener.get() != null) {
-                return;
-            }
         }
-        Threads.uninterruptibly(() -> finished.await(client.timeout, TimeUnit.MILLISECONDS));
+        changes.announce();
+        long until = Clock.now() + client.timeout;
+        Threads.uninterruptibly(() -> changes.await(() -> !started || finished || !workers.canCallerWait(), 50, until));
     }
 }

@@ -8,8 +8,8 @@ public interface LeaderLatchListener {
     void isLeader();
 
     /**
-     * Stops the work, and returns when it has ended. The release waits for that. If {@code isLeader} still runs, this
-     * is called beside it, and once more after it.
+     * Stops the work, and returns when it has ended. The release waits for that, but only one TTL after a loss in the
+     * cluster. If {@code isLeader} still runs, this is called beside it, and once more after it.
      */
     void notLeader();
 }

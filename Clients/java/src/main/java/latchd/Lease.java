@@ -13,10 +13,12 @@ import latchd.Routes.Lane;
 final class Lease {
     private static final long IDLE = 30_000;
     private static final int MOST_CLAIMS = 1000;
+    private static final String CLOSED = "the client is closed";
 
     final LatchClient client;
     final long ttl;
     final CompletableFuture<Void> granted = new CompletableFuture<>();
+    final Changes progress = new Changes();
     /** The requests that may be in the cluster. */
     private final Set<Place> places = new HashSet<>();
     private final Semaphore renewNow = new Semaphore(0);
@@ -26,6 +28,7 @@ final class Lease {
     /** How often the cluster has reported a loss or a drain. */
     private volatile long changes;
     private volatile LatchException end;
+    private boolean closing;
     private long nextRequest = 1;
     private long usedAt = Clock.now();
 
@@ -60,6 +63,10 @@ final class Lease {
 
     void checkAlive() {
         client.threads.checkOpen();
+        checkNotOver();
+    }
+
+    private void checkNotOver() {
         if (isOver()) {
             throw end.here();
         }
@@ -76,8 +83,9 @@ final class Lease {
     synchronized void forget(Place place) {
         places.remove(place);
         usedAt = Clock.now();
-        if (isOver()) {
-            notifyAll();
+        if (closing) {
+            endIfUnused();
+            progress.announce();
         }
     }
 
@@ -108,7 +116,7 @@ final class Lease {
             identity = client.cluster.identity(until);
             Route.Reply reply =
                 new Renewal(new Route.Call("GrantLease", new Json().put("ttlMs", ttl), identity), 0).run(until);
-            id = reply.body().number("leaseId");
+            id = client.calls.noteWrite(reply).body().number("leaseId");
             deadline = promise(reply);
         } catch (RuntimeException failure) {
             end("ended", "no lease was granted");
@@ -116,8 +124,12 @@ final class Lease {
             return;
         }
         granted.complete(null);
-        start(this::guard);
-        start(this::watch);
+        start(() -> Threads.outlastFullHeap(this::guard));
+        start(() -> Threads.outlastFullHeap(this::watch));
+        Threads.outlastFullHeap(this::keepAlive);
+    }
+
+    private void keepAlive() throws InterruptedException {
         while (!isOver()) {
             long pause = earliestDeadline() - ttl * 2 / 3 - Clock.now();
             if (pause <= 0 || renewNow.tryAcquire(Math.min(pause, step()), TimeUnit.MILLISECONDS)) {
@@ -155,7 +167,7 @@ final class Lease {
             }
         } catch (LatchException failure) {
             note(failure);
-            client.threads.sleep(Math.min(ttl / 10, 1000));
+            awaitEnd(Clock.now() + Math.min(ttl / 10, 1000));
             renewSoon();
         }
     }
@@ -172,7 +184,7 @@ final class Lease {
         if (reply.body().has("identity")) {
             identity = reply.body().text("identity");
         }
-        notifyAll();
+        progress.announce();
     }
 
     /** Ends the lease if a failure says that it is over. */
@@ -196,7 +208,7 @@ final class Lease {
                 }
             } catch (LatchException failure) {
                 note(failure);
-                client.threads.sleep(1000);
+                awaitEnd(Clock.now() + 1000);
             }
         }
     }
@@ -216,7 +228,25 @@ final class Lease {
         if (places.isEmpty() && now > usedAt + IDLE) {
             end("ended", "the lease was idle");
         }
+        endIfUnused();
         return next;
+    }
+
+    /** Ends all grants and waits. The renewals go on until the blocks and elections have ended their work. */
+    synchronized void close() {
+        closing = true;
+        List.copyOf(places).forEach(place -> place.close(CLOSED));
+        endIfUnused();
+    }
+
+    private void endIfUnused() {
+        if (closing && places.stream().noneMatch(Place::isAtWork)) {
+            end("closed", CLOSED);
+        }
+    }
+
+    void awaitEnd(long until) throws InterruptedException {
+        progress.await(this::isOver, 1000, until);
     }
 
     /** Ends all grants and waits. The latches of running work stay held until it ends, or the lease runs out. */
@@ -226,21 +256,18 @@ final class Lease {
             List.copyOf(places).forEach(place -> place.endWithLease(reason, text));
             renewSoon();
             notifyAll();
+            progress.announce();
         }
         if ("ended".equals(reason)) {
             deadline = 0;
         }
     }
 
-    /** Waits for the releases of an ended lease, and revokes it unless work may still run under it. */
+    /** Waits for the releases of a closed lease, and revokes it unless work may still run under it. */
     void leave(long until) throws InterruptedException {
-        synchronized (this) {
-            while (isInUse() && places.stream().anyMatch(Place::isLeaving) && Clock.now() < until) {
-                wait(Math.max(1, until - Clock.now()));
-            }
-            if (deadline == 0 || isInUse()) {
-                return;
-            }
+        progress.await(this::hasLeft, 50, until);
+        if (deadline == 0 || isInUse()) {
+            return;
         }
         try {
             client.calls.release(call("RevokeLease", new Json()), until);
@@ -250,7 +277,11 @@ final class Lease {
         }
     }
 
-    private boolean isInUse() {
+    private synchronized boolean hasLeft() {
+        return !isInUse() || places.stream().noneMatch(Place::isLeaving);
+    }
+
+    private synchronized boolean isInUse() {
         return places.stream().anyMatch(Place::hasBegun);
     }
 
@@ -290,7 +321,7 @@ final class Lease {
 
         @Override
         void checkWanted() {
-            checkAlive();
+            checkNotOver();
         }
 
         @Override

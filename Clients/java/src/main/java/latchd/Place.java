@@ -21,13 +21,19 @@ final class Place {
     private int confirmations;
     private long rejoinAfter;
     private LatchException loss;
+    private long lostAt = Clock.NEVER;
+    /** Set when the cluster may no longer keep the grant. */
     private long releaseAt = Clock.NEVER;
     private long drainEndsAt = Clock.NEVER;
     private String drainReason;
     private WeakReference<Grant> handle;
     private boolean begun;
-    private boolean kept;
-    private Route.Call release;
+    /** Null unless the library will see the end of the work. */
+    private Workers workers;
+    private boolean elected;
+    private boolean released;
+    private boolean succeeded;
+    private boolean sending;
 
     Place(Lease lease, long id, Request request) {
         this.lease = lease;
@@ -41,20 +47,25 @@ final class Place {
     }
 
     boolean isClaimed() {
-        return parts != null && loss == null;
+        return parts != null && releaseAt == Clock.NEVER && !released;
     }
 
     boolean hasBegun() {
         return begun;
     }
 
-    /** Whether the library itself will release this place after a close. */
+    /** Whether the lease must outlive the client's close. */
+    boolean isAtWork() {
+        return workers != null && isClaimed();
+    }
+
+    /** Whether the library itself will release this place, while the caller waits. */
     boolean isLeaving() {
-        return kept || isReleased();
+        return released || workers != null && workers.canCallerWait();
     }
 
     boolean isReleased() {
-        return release != null;
+        return released;
     }
 
     Json claim() {
@@ -64,6 +75,13 @@ final class Place {
     long deadline() {
         synchronized (lease) {
             return deadline;
+        }
+    }
+
+    /** The deadline that the program sees. */
+    long validUntil() {
+        synchronized (lease) {
+            return Math.min(deadline, lostAt);
         }
     }
 
@@ -94,19 +112,13 @@ final class Place {
 
     /** Gives the grant to the program. A renewal comes first if its time is short, or if news may concern it. */
     Grant begin(long until) throws InterruptedException {
+        if (changesAtEntry != lease.changes() || deadline() - Clock.now() <= lease.ttl * 3 / 5) {
+            lease.renewSoon();
+            if (!lease.progress.await(this::isJudged, 100, until)) {
+                throw LatchException.silence("the cluster");
+            }
+        }
         synchronized (lease) {
-            boolean isSure = changesAtEntry == lease.changes() && deadline - Clock.now() > lease.ttl * 3 / 5;
-            if (!isSure) {
-                lease.renewSoon();
-            }
-            while (!isSure && loss == null && (confirmations == 0 || Clock.now() >= jeopardyAt())) {
-                if (confirmations > 2) {
-                    throw new LatchException(Kind.UNAVAILABLE, "slow", "the cluster answers too slowly for the TTL");
-                } else if (Clock.now() >= until) {
-                    throw LatchException.silence("the cluster");
-                }
-                lease.wait(100);
-            }
             if (loss != null) {
                 throw loss.here();
             }
@@ -117,9 +129,20 @@ final class Place {
         }
     }
 
+    private boolean isJudged() {
+        synchronized (lease) {
+            boolean isJudged = loss != null || confirmations > 0 && Clock.now() < jeopardyAt();
+            if (!isJudged && confirmations > 2) {
+                throw new LatchException(Kind.UNAVAILABLE, "slow", "the cluster answers too slowly for the TTL");
+            }
+            return isJudged;
+        }
+    }
+
     /** Takes the verdict of a renewal that named this grant. A late one revives nothing. */
     void judge(Json verdict, long promised) {
-        if (loss() != null) {
+        loss();
+        if (!isClaimed()) {
             return;
         }
         String state = verdict.text("state");
@@ -152,7 +175,7 @@ final class Place {
     LatchException loss() {
         synchronized (lease) {
             long now = Clock.now();
-            if (begun && loss == null && now >= jeopardyAt()) {
+            if (begun && isClaimed() && now >= jeopardyAt()) {
                 jeopardy.set(true);
                 if (now >= endsAt()) {
                     lose("deadline", "no renewal was confirmed in time");
@@ -162,41 +185,62 @@ final class Place {
         }
     }
 
+    /** Ends the grant. Its latch passes on as if the program had died. An election's work gets a whole TTL. */
     void lose(String reason, String text) {
+        synchronized (lease) {
+            stop(reason, text);
+            long end = elected ? Clock.now() + lease.ttl : Math.max(deadline, lease.deadline()) + lease.ttl / 1000;
+            releaseAt = Math.min(releaseAt, end);
+        }
+    }
+
+    /** Tells the work that the grant is lost, but goes on renewing it. */
+    void stop(String reason, String text) {
         synchronized (lease) {
             if (loss != null) {
                 return;
             }
             loss = new LatchException(Kind.LOST, reason, request + " is lost (" + reason + "): " + text, rejoinAfter);
-            releaseAt = Math.max(deadline, lease.deadline()) + lease.ttl / 1000;
-            if (!loss.is("deadline")) {
-                deadline = Math.min(deadline, Clock.now());
-            }
+            lostAt = loss.is("deadline") ? deadline : Clock.now();
             lost.set(true);
-            if (begun && !(kept && loss.is("closed"))) {
+            if (begun && !(elected && loss.is("closed"))) {
                 threads.warn(loss.getMessage());
             }
+        }
+    }
+
+    void close(String text) {
+        if (workers == null) {
+            endWithLease("closed", text);
+        } else {
+            workers.awaited.remove(Thread.currentThread());
+            loss();
+            stop("closed", text);
         }
     }
 
     void endWithLease(String reason, String text) {
         loss();
         lose(reason, text);
-        if (!begun) {
+        if (!begun || released) {
             giveUp();
         }
     }
 
-    /** An election knows when its work has ended, so it releases even a lost grant itself. */
-    void keep() {
+    /** The caller promises to release the grant when these workers have ended. */
+    void enclose(Workers work, boolean isElection) {
         synchronized (lease) {
-            kept = true;
+            workers = work;
+            elected = isElection;
         }
     }
 
     /** Does what is due, and returns the time of the next signal. */
     long tick(long now) {
-        if (!begun || isReleased()) {
+        if (released) {
+            giveUp();
+        }
+        if (!begun || released) {
             return Clock.NEVER;
         }
         if (handle != null && handle.refersTo(null)) {
@@ -204,63 +248,74 @@ final class Place {
             threads.warn("nothing refers to the grant of " + request + ", and it was not released");
         }
         // An election has stepped down, so nobody leads. That must end even if the cluster forces nothing.
-        if (kept && now >= drainEndsAt) {
-            lose(drainReason, "the time to drain is over");
+        if (elected && now >= drainEndsAt) {
+            stop(drainReason, "the time to drain is over");
         }
         if (loss() == null) {
             return now < jeopardyAt() ? jeopardyAt() : endsAt();
         }
-        if (now >= releaseAt && !kept) {
+        if (now >= releaseAt || threads.isClosed() && workers != null && !elected && !workers.hasBlock()) {
             giveUp();
         }
         return Clock.NEVER;
     }
 
-    /** Releases in the background. */
+    /** Releases in the background, unless that is under way. */
     void giveUp() {
-        if (finish(false)) {
-            threads.enqueue(this::sendRelease);
+        synchronized (lease) {
+            finish(false);
+            if (!sending) {
+                threads.enqueue(this::sendRelease);
+                sending = true;
+            }
         }
     }
 
     /** Waits for the confirmation, but no longer than the client's timeout. */
-    void release(boolean succeeded) {
-        if (finish(succeeded)) {
-            Threads.uninterruptibly(this::sendRelease);
-        }
-    }
-
-    private boolean finish(boolean succeeded) {
+    void release(boolean isSuccess) {
         synchronized (lease) {
-            if (isReleased()) {
-                return false;
-            }
-            release =
-                lease.call("Release", new Json().put("requestId", id).put("abandoned", loss() != null || !succeeded));
-            if (loss == null) {
-                loss = RELEASED;
-                deadline = Math.min(deadline, Clock.now());
-                lost.set(kept);
-            }
-            return true;
-        }
-    }
-
-    private void sendRelease() throws InterruptedException {
-        try {
-            if (!lease.isOver() || Clock.now() < lease.deadline()) {
-                lease.client.calls.release(release, Clock.now() + lease.client.timeout);
-            }
-        } catch (LatchException failure) {
-            lease.note(failure);
-            if (!threads.isClosed()) {
-                threads.enqueue(() -> {
-                    threads.sleep(200);
-                    sendRelease();
-                });
+            if (released) {
                 return;
             }
+            finish(isSuccess);
+            sending = true;
         }
-        lease.forget(this);
+        sendRelease();
+    }
+
+    /** The flag needs no memory. So the lease sends the release if this thread fails at a full heap. */
+    private void finish(boolean isSuccess) {
+        try {
+            succeeded |= loss() == null && isSuccess;
+        } finally {
+            released = true;
+        }
+        if (loss == null) {
+            loss = RELEASED;
+            lostAt = Clock.now();
+            lost.set(elected);
+        }
+    }
+
+    /** After a failure, the next tick repeats it. */
+    private void sendRelease() {
+        boolean isDone = false;
+        try {
+            if (!lease.isOver() || Clock.now() < lease.deadline()) {
+                Route.Call call = lease.call("Release", new Json().put("requestId", id).put("abandoned", !succeeded));
+                long until = Clock.now() + lease.client.timeout;
+                Threads.uninterruptibly(() -> lease.client.calls.release(call, until));
+            }
+            isDone = true;
+        } catch (LatchException failure) {
+            lease.note(failure);
+        } finally {
+            synchronized (lease) {
+                sending = isDone || lease.isOver();
+                if (sending) {
+                    lease.forget(this);
+                }
+            }
+        }
     }
 }

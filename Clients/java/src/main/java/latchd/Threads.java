@@ -1,6 +1,9 @@
 package latchd;
 
+import java.util.Collections;
 import java.util.List;
+import java.util.Set;
+import java.util.WeakHashMap;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
@@ -10,6 +13,7 @@ import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.locks.LockSupport;
 
 /** The daemon threads of one client. They still take work after the close, for a late release, but none stays idle. */
 final class Threads {
@@ -23,14 +27,21 @@ final class Threads {
     /** A log handler that blocks costs only lines. */
     private final ThreadPoolExecutor log = pool(1, 1, new LinkedBlockingQueue<>(1000));
     private final CountDownLatch closed = new CountDownLatch(1);
+    private final Set<Thread> made = Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()));
 
-    private static ThreadPoolExecutor pool(int core, int most, BlockingQueue<Runnable> queue) {
+    static {
+        // The first use of a class needs memory, which outlastFullHeap does not have.
+        LockSupport.parkNanos(0);
+    }
+
+    private ThreadPoolExecutor pool(int core, int most, BlockingQueue<Runnable> queue) {
         // A thread would inherit the class loader of whichever caller needs it first, and keep that loader alive.
         ClassLoader loader = Thread.currentThread().getContextClassLoader();
         ThreadPoolExecutor pool = new ThreadPoolExecutor(core, most, 20, TimeUnit.SECONDS, queue, work -> {
             Thread thread = new Thread(null, work, "latchd", 0, false);
             thread.setDaemon(true);
             thread.setContextClassLoader(loader);
+            made.add(thread);
             return thread;
         }, new ThreadPoolExecutor.DiscardPolicy());
         pool.allowCoreThreadTimeOut(true);
@@ -65,10 +76,25 @@ final class Threads {
         log.execute(() -> System.getLogger("latchd").log(System.Logger.Level.WARNING, message, cause));
     }
 
-    void flushLog() throws InterruptedException {
-        CountDownLatch written = new CountDownLatch(1);
-        log.execute(written::countDown);
-        written.await(1, TimeUnit.SECONDS);
+    /** Waits after the close for the log and all other threads. A servlet container reports those that are left. */
+    void awaitEnd(long until) throws InterruptedException {
+        for (Thread thread : List.copyOf(made)) {
+            if (thread != Thread.currentThread()) {
+                TimeUnit.MILLISECONDS.timedJoin(thread, until - Clock.now());
+            }
+        }
+    }
+
+    /** Repeats the task while the heap is full. That hits any thread, and passes when the greedy one has failed. */
+    static void outlastFullHeap(Task task) throws InterruptedException {
+        while (true) {
+            try {
+                task.run();
+                return;
+            } catch (OutOfMemoryError full) {
+                LockSupport.parkNanos(50_000_000);
+            }
+        }
     }
 
     /** Returns false as soon as the client is closed. */

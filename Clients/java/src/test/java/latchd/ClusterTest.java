@@ -85,4 +85,13 @@ class ClusterTest extends Fixture {
             assertThrows(IllegalStateException.class, stray::checkUsable);
         }
     }
+
+    @Test
+    void aClientThatOutlivesItsTestNodeNamesTheRemedy() {
+        LatchClient.TEST_NODES.add(relay.endpoint());
+        try (LatchClient cached = at(relay.endpoint()).build()) {
+            LatchClient.TEST_NODES.remove(relay.endpoint());
+            mentions("LatchdExtension.shared()", fails(Kind.UNAVAILABLE, () -> cached.acquire(name)));
+        }
+    }
 }

@@ -142,18 +142,20 @@ class DeadlineTest extends Fixture {
     }
 
     @Test
-    void aLostGrantIsReleasedAtItsDeadlineUnlessAnElectionKeepsIt() throws Exception {
+    void aLostGrantIsReleasedAtItsDeadlineAndThatOfAnElectionAfterATtl() throws Exception {
         for (boolean isKept : List.of(false, true)) {
-            Place place = unattended(PROMISE).begin(0).place;
+            Place place = unattended(PROMISE * 3 / 4).begin(0).place;
             long deadline = place.deadline();
             if (isKept) {
-                place.keep();
+                place.enclose(new Workers(), true);
             }
             place.lose("preempted", "");
             place.tick(deadline);
             assertFalse(place.isReleased());
             place.tick(deadline + LONG.ttl / 1000);
             assertEquals(!isKept, place.isReleased());
+            place.tick(Clock.now() + LONG.ttl);
+            assertTrue(place.isReleased());
         }
     }
 

@@ -9,20 +9,24 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
+import java.util.stream.Collectors;
 import latchd.LatchException.Kind;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.condition.EnabledIf;
 
 class ElectionTest extends Fixture {
     private final BlockingQueue<String> events = new LinkedBlockingQueue<>();
     private final Semaphore gate = new Semaphore(0);
 
-    private record Listener(Runnable begin, Runnable end) implements LeaderLatchListener {
+    record Listener(Runnable begin, Runnable end) implements LeaderLatchListener {
         @Override
         public void isLeader() {
             begin.run();
@@ -74,8 +78,9 @@ class ElectionTest extends Fixture {
         try (LeaderLatch waiter = new LeaderLatch(client, name, LONG)) {
             waiter.start();
             queueBecomes("rival", "me");
+            relay.on("Release", Relay.late(300));
         }
-        queueBecomes("rival");
+        assertEquals(List.of("rival"), rival.get(name).participants());
         LeaderLatch wrong = new LeaderLatch(client, name, LONG.slots(2));
         wrong.start();
         fails(Kind.REFUSED, wrong::await);
@@ -170,5 +175,66 @@ class ElectionTest extends Fixture {
         election.addListener(new Listener(() -> List.of().get(0), election::close));
         assertEquals("follows", events.take());
         queueBecomes();
+    }
+
+    @Test
+    void workThatAwaitBeganKeepsItsLatchBeyondTheTtlAfterAClose() throws Exception {
+        LeaderLatch election = lead(SHORT);
+        Grant grant = election.await();
+        new Thread(election::close).start();
+        grant.lost().await();
+        pass(Clock.now() + SHORT.ttl + 300);
+        // A slow machine may lose so short a grant.
+        assertTrue(!grant.place.isReleased() || grant.jeopardy().isSet());
+        fails(Kind.CLOSED, election::await);
+        queueBecomes();
+    }
+
+    @Test
+    void aLostLatchPassesOnThoughAListenerHangs() throws Exception {
+        lead(SHORT).addListener(new Listener(gate::acquireUninterruptibly, () -> { }));
+        // The lease lives on, so only a release can free the latch.
+        relay.on("Renew", request -> request.forward().substring(0, 5));
+        rival.acquire(name, RIVAL).close();
+        relay.on("Renew", Relay.Seen::forward);
+        assertEquals(List.of("follows"), List.copyOf(events));
+        gate.release(9);
+        until(() -> events.contains("leads"));
+    }
+
+    @Test
+    void standbysLeaveLongPollsToALock() throws Exception {
+        rival.acquire(name, RIVAL);
+        for (int number = 0; number < 16; number++) {
+            rival.acquire(name + number, RIVAL);
+            new LeaderLatch(client, name + number, LONG).start();
+        }
+        until(() -> relay.seen("PollAcquire").stream().collect(Collectors.groupingBy(Relay.Seen::requestId)).values()
+            .stream().filter(requests -> requests.size() > 1).count() == 16);
+        spawn(() -> client.acquire(name, LONG));
+        until(() -> relay.seen("PollAcquire").stream()
+            .anyMatch(request -> request.requestId() == 17 && request.body().number("pollMs") > 0));
+    }
+
+    @Test
+    @EnabledIf("hasVirtualThreads")
+    void waitingVirtualThreadsBlockNoOthers() throws Exception {
+        rival.acquire(name, RIVAL);
+        ExecutorService virtual =
+            (ExecutorService) Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
+        try (LeaderLatch standby = new LeaderLatch(client, name, LONG)) {
+            standby.start();
+            for (int number = 0; number < 300; number++) {
+                virtual.submit(() -> {
+                    gate.release();
+                    return standby.await();
+                });
+            }
+            assertTrue(gate.tryAcquire(300, 1, TimeUnit.MINUTES));
+        }
+    }
+
+    static boolean hasVirtualThreads() {
+        return Runtime.version().feature() >= 21;
     }
 }

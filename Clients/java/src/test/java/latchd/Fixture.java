@@ -19,15 +19,13 @@ import latchd.LatchException.Kind;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.TestInfo;
-import org.junit.jupiter.api.extension.BeforeAllCallback;
 import org.junit.jupiter.api.extension.RegisterExtension;
 import org.junit.jupiter.api.function.Executable;
 
 /** Gives each test its own latch, a client behind a relay, and a rival that goes to the node directly. */
 abstract class Fixture {
-    static final LatchdExtension NODE = new LatchdExtension();
     @RegisterExtension
-    static final BeforeAllCallback FOR_ALL_CLASSES = context -> NODE.beforeAll(context.getRoot());
+    static final LatchdExtension NODE = LatchdExtension.shared();
     static final Duration HOUR = Duration.ofHours(1);
     /** No renewal is due within a test. */
     static final Options LONG = Options.defaults().ttl(HOUR).participant("me");

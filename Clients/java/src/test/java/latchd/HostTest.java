@@ -2,12 +2,12 @@ package latchd;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.nio.file.Path;
-import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
@@ -15,6 +15,8 @@ import java.util.concurrent.Future;
 import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.locks.LockSupport;
+import java.util.stream.Collectors;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
@@ -50,29 +52,89 @@ class HostTest extends Fixture {
         assertEquals(0, relay.connections.get());
     }
 
-    @Test
-    void aLeaderThatCallsExitDoesNotDelayItsShutdownHook() throws Exception {
+    private void runToItsEnd(Class<?> main) throws Exception {
         Process program = new ProcessBuilder(System.getProperty("java.home") + "/bin/java", "-XX:TieredStopAtLevel=1",
-            "-cp", System.getProperty("java.class.path"), ExitingLeader.class.getName(), NODE.endpoint(), name)
-            .redirectError(ProcessBuilder.Redirect.INHERIT).start();
+            "-Xmx16m", "-XX:+UseG1GC", "-cp", System.getProperty("java.class.path"), main.getName(), NODE.endpoint(),
+            name).redirectErrorStream(true).start();
         try {
-            assertEquals(0, program.waitFor());
+            String output = spawn(() -> program.inputReader().lines().collect(Collectors.joining("\n"))).get();
+            assertEquals(0, program.waitFor(), output);
         } finally {
             program.destroyForcibly();
         }
+    }
+
+    @Test
+    void aShutdownHookWaitsForNoThreadThatCallsExit() throws Exception {
+        runToItsEnd(ExitingLeader.class);
         assertEquals(List.of(), rival.get(name).participants());
+        assertEquals(List.of(), rival.get(name + "-block").participants());
+        // The listener has not stopped its work, which may have run until the halt.
+        assertEquals(List.of("me"), rival.get(name + "-listener").participants());
     }
 
     static final class ExitingLeader {
         public static void main(String[] arguments) throws InterruptedException {
-            LatchClient client =
-                LatchClient.builder().endpoints(arguments[0]).tls(null).timeout(Duration.ofMinutes(1)).build();
-            LeaderLatch election = new LeaderLatch(client, arguments[1], Options.defaults().ttl(Duration.ofHours(1)));
-            Runtime.getRuntime().addShutdownHook(new Thread(election::close));
+            LatchClient client = at(arguments[0]).timeout(HOUR).build();
+            LeaderLatch election = new LeaderLatch(client, arguments[1], LONG);
+            LeaderLatch heard = new LeaderLatch(client, arguments[1] + "-listener", LONG);
+            heard.addListener(new ElectionTest.Listener(() -> { }, () -> System.exit(0)));
+            Runtime.getRuntime().addShutdownHook(new Thread(() -> {
+                election.close();
+                heard.close();
+                client.closeAndWait();
+            }));
             election.start();
+            heard.start();
             election.await();
-            System.exit(0);
+            heard.await();
+            client.runWithLatch(arguments[1] + "-block", LONG, grant -> System.exit(0));
         }
+    }
+
+    @Test
+    void aBlockThatFillsTheHeapIsReleasedAndCostsNoOtherGrant() throws Exception {
+        runToItsEnd(GreedyJob.class);
+    }
+
+    static final class GreedyJob {
+        private static Object[] rows;
+
+        public static void main(String[] arguments) throws Exception {
+            LatchClient client = at(arguments[0]).build();
+            LeaderLatch election = new LeaderLatch(client, arguments[1] + "-other", LONG);
+            election.start();
+            Grant other = election.await();
+            renew(other.place.lease);
+            // The first use of a class needs memory.
+            LockSupport.parkNanos(0);
+            try {
+                client.runWithLatch(arguments[1], LONG, grant -> {
+                    while (true) {
+                        rows = new Object[] {rows};
+                    }
+                });
+            } catch (OutOfMemoryError full) {
+                // Each thread of the library wakes once a second, and meets the full heap.
+                LockSupport.parkNanos(1_200_000_000);
+                rows = null;
+            }
+            client.acquire(arguments[1], LONG).close();
+            renew(other.place.lease);
+            other.check();
+        }
+    }
+
+    @Test
+    void theCloseWaitsForTheClientsThreads() throws Exception {
+        CompletableFuture<Thread> action = new CompletableFuture<>();
+        client.acquire(name, LONG).lost().onSet(() -> {
+            action.complete(Thread.currentThread());
+            LockSupport.parkNanos(200_000_000);
+        });
+        long began = Clock.now();
+        client.close();
+        assertTrue(!action.get().isAlive() || Clock.now() >= began + 900);
     }
 
     @Test

@@ -85,4 +85,13 @@ class LockTest extends Fixture {
         }
         assertEquals(8, counter);
     }
+
+    @Test
+    void aSilentClusterDoesNotGetTheClientsTimeoutFromATimedTry() throws Exception {
+        try (LatchClient patient = at(relay.endpoint()).timeout(HOUR).build()) {
+            patient.acquire(name, LONG).close();
+            relay.on("PollAcquire", Relay.SILENCE);
+            fails(Kind.UNAVAILABLE, () -> patient.newLock(name, LONG).tryLock(200, TimeUnit.MILLISECONDS));
+        }
+    }
 }

@@ -228,4 +228,14 @@ class NetworkTest extends Fixture {
         relay.on("*", request -> Relay.response(404, "", "Not Found"));
         mentions("needs latchd 0.4", fails(Kind.REFUSED, () -> client.acquire(name)));
     }
+
+    @Test
+    void writesOfFiveSecondsSucceedWithTheDefaultTimeout() throws Exception {
+        List.of("GrantLease", "PollAcquire", "Release").forEach(write -> relay.on(write, Relay.late(5000)));
+        try (LatchClient usual = LatchClient.builder().endpoints(relay.endpoint()).tls(null).build()) {
+            usual.get(name);
+            assertTrue(usual.tryWithLatch(name, LONG, Grant::check));
+            assertEquals(List.of(), rival.get(name).participants());
+        }
+    }
 }

@@ -76,6 +76,13 @@ final class Relay implements AutoCloseable {
         return seen.stream().filter(request -> request.method().equals(method)).toList();
     }
 
+    static Rule late(long millis) {
+        return request -> {
+            Fixture.pass(request.at() + millis);
+            return request.forward();
+        };
+    }
+
     static String response(int status, String fields, String body) {
         return "HTTP/1.1 " + status + " X\r\n" + fields + "content-length: " + body.length() + "\r\n\r\n" + body;
     }
