@@ -147,15 +147,23 @@ extension Raft {
         into effects: inout Effects
     ) {
         guard append.expectsReply else { return }
+        func reply(_ index: LogIndex) -> Message.Body {
+            .appendEntriesReply(
+                AppendEntriesReply(
+                    result: .matched(index), readRound: append.readRound,
+                    awaitsCommit: awaitsCommit))
+        }
         // The answer to a heartbeat never waits.
         let waits = matchIndex > persistence.durableIndex && !append.entries.isEmpty
-        let reply = AppendEntriesReply(
-            result: .matched(waits ? matchIndex : min(matchIndex, persistence.durableIndex)),
-            readRound: append.readRound, awaitsCommit: awaitsCommit)
-        if waits {
-            sendAfterPersist(.appendEntriesReply(reply), to: leader, into: &effects)
-        } else {
-            send(.appendEntriesReply(reply), to: leader, into: &effects)
+        // A probe takes the place of a heartbeat. So a slow disk must not silence this server, and
+        // a repeated probe must not cost it another sync.
+        let isSlow: Bool =
+            now.milliseconds(since: persistence.busySince) > settings.heartbeatIntervalMilliseconds
+        if !waits || isSlow && isTermDurable {
+            send(reply(min(matchIndex, persistence.durableIndex)), to: leader, into: &effects)
+        }
+        if waits, !isSlow || effects.persist != nil {
+            sendAfterPersist(reply(matchIndex), to: leader, into: &effects)
         }
     }
 

@@ -101,6 +101,7 @@ extension Raft {
         }
         effects.apply.append(contentsOf: entries)
         commitIndex = index
+        pace.committed(index, at: now)
         // D24: the same entries have arrived through the log, so the incomplete snapshot is
         // useless.
         if let incoming = incomingSnapshot, incoming.lastIncludedIndex <= index {
@@ -108,4 +109,30 @@ extension Raft {
         }
         effects.decisions.append(.committed(index))
     }
+}
+
+/// Measures the time from the arrival of an entry to its commit, for one entry at a time.
+struct CommitPace: Sendable {
+    private var probe: (index: LogIndex, since: Instant)?
+    private var samples: (older: UInt64, newer: UInt64) = (0, 0)
+
+    /// The shorter of the last two times. So a lasting slowness counts, and one stall does not.
+    var milliseconds: UInt64 { min(samples.older, samples.newer) }
+
+    mutating func appended(_ index: LogIndex, at now: Instant) {
+        if probe == nil { probe = (index, now) }
+    }
+
+    mutating func committed(_ index: LogIndex, at now: Instant) {
+        guard let (awaited, since) = probe, index >= awaited else { return }
+        (probe, samples) = (nil, (samples.newer, now.milliseconds(since: since)))
+    }
+
+    /// An election says nothing about the speed of a commit.
+    mutating func interrupt() { probe = nil }
+}
+
+extension Raft {
+    /// The time that commits have taken lately. Limits that wait for a write grow with it.
+    package var commitMilliseconds: UInt64 { pace.milliseconds }
 }

@@ -220,6 +220,7 @@ package enum IgnoredReason: String, Sendable {
     case staleTerm = "its term is over"
     case notOurLeader = "this server does not follow the sender"
     case staleReply = "it answers an earlier question"
+    case voteUnderWay = "this server's term or vote waits for the disk"
     case answersNothing = "it answers something that was never sent"
     case unknownPersist = "there was no such write"
 }

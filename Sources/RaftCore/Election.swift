@@ -6,7 +6,14 @@ struct Election: Sendable {
     var lastLeaderContact: Instant
     /// The number of the newest vote round, unique while the process lives.
     var round: UInt64 = 0
-    var ballot = Ballot(round: 0)
+    var ballot = Ballot(round: 0, isPreVote: true, openedAt: Instant(milliseconds: 0))
+    /// The rounds of a pre-candidate that have timed out, oldest first. Each can still win, because
+    /// a voter's disk or link may only be slow.
+    var earlierBallots: [Ballot] = []
+    /// The round of pre-votes that began this server's last election, and how long it took.
+    var canvass: (began: Instant, milliseconds: UInt64) = (Instant(milliseconds: 0), 0)
+    /// After a split vote in this term: the moment until which a better candidate goes first.
+    var givesWayUntil: Instant?
     /// The number of rounds in a row, before the open one, in which another server heard a leader.
     var roundsLeftOut = 0
 
@@ -30,7 +37,15 @@ extension Raft {
         now.advanced(byMilliseconds: generator.draw(from: settings.electionTimeoutMilliseconds))
     }
 
-    /// Notes that a server without a vote hears no leader. It does not campaign, but waits for one.
+    /// Lets a better candidate of this term begin the next one, for twice as long as this election
+    /// has taken. Random timeouts separate two candidates only on a fast network.
+    mutating func giveWay() {
+        guard election.canvass.milliseconds > settings.heartbeatIntervalMilliseconds else { return }
+        election.givesWayUntil = now.advanced(
+            byMilliseconds: 2 &* now.milliseconds(since: election.canvass.began))
+    }
+
+    /// Notes that a server that cannot campaign hears no leader. It waits for one.
     mutating func missLeader(into effects: inout Effects) {
         if let leader { effects.decisions.append(.missedLeader(leader)) }
         leader = nil

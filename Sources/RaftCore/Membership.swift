@@ -278,7 +278,7 @@ extension Raft {
     private func isCaughtUp(_ server: ServerID) -> Bool {
         guard isLiving(server), let position = position(of: server) else { return false }
         return followers[position].catchUp.isDone(
-            within: settings.electionTimeoutMilliseconds.lowerBound)
+            within: settings.electionTimeoutMilliseconds.lowerBound &+ 2 &* commitMilliseconds)
     }
 }
 

@@ -79,6 +79,8 @@ struct Persistence: Sendable {
     private(set) var unwrittenBytes = 0
     /// The durable log equals `Raft.log` up to this index. Invariant: at most `log.lastIndex`.
     var durableIndex: LogIndex
+    /// The last moment at which the disk finished a write, or had none.
+    var busySince: Instant = Instant(milliseconds: 0)
 
     /// Lowers all positions to `index`, because the log changed after it.
     mutating func lower(to index: LogIndex) {
@@ -115,6 +117,9 @@ extension Raft {
     /// Whether `currentTerm` is on disk. Only then may a message state it.
     var isTermDurable: Bool { persistence.durableVote.currentTerm == currentTerm }
 
+    /// Whether `votedFor` is on disk too.
+    var isVoteDurable: Bool { isTermDurable && persistence.durableVote.votedFor == votedFor }
+
     /// Opens a batch in `effects` if there is none. It carries a change, or only holds messages
     /// back.
     mutating func openPersist(into effects: inout Effects) {
@@ -125,6 +130,7 @@ extension Raft {
         }
         let id = PersistID(persistence.lastID.rawValue + 1)
         persistence.lastID = id
+        if persistence.queued.isEmpty { persistence.busySince = now }
         persistence.queued.append(
             Persistence.Queued(id: id, lastIndex: log.lastIndex, vote: nil, compactThrough: nil))
         effects.persist = Persist(id: id)
@@ -139,6 +145,8 @@ extension Raft {
         }
         effects.persist?.vote = vote
         persistence.updateNewest { $0.vote = vote }
+        election.givesWayUntil = nil
+        pace.interrupt()
     }
 
     /// Removes the messages that promise a vote of an earlier term. That vote never reaches the
@@ -169,6 +177,7 @@ extension Raft {
         effects.persist?.append.append(contentsOf: entries)
         persistence.noteAppended(
             bytes: entries.reduce(0) { $0 + $1.payload.count }, lastIndex: log.lastIndex)
+        pace.appended(log.lastIndex, at: now)
     }
 
     /// Deletes the entry at `index` and all that follow it (§5.3).
@@ -230,6 +239,8 @@ extension Raft {
             effects.decisions.append(.ignored(.unknownPersist))
             return
         }
+        persistence.busySince = now
+        if election.givesWayUntil != nil, !isVoteDurable { giveWay() }
         var compactThrough: LogIndex?
         while let oldest = persistence.queued.first, oldest.id <= id {
             let batch = persistence.removeOldest()

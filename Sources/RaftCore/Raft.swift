@@ -31,6 +31,7 @@ package struct Raft: Sendable {
     package internal(set) var awaitsCommit = true
     var election: Election
     var incomingSnapshot: IncomingSnapshot?
+    var pace: CommitPace = CommitPace()
 
     // Volatile state on leaders (Figure 2), reset by each election.
 
@@ -133,14 +134,12 @@ package struct Raft: Sendable {
             }
         case .follower, .preCandidate, .candidate:
             guard now >= deadline else { return }
-            if !isVoter {
-                missLeader(into: &effects)
-            } else if role == .candidate, !isTermDurable {
-                // D20: this server's vote for itself still waits for a slow disk. A new term would
-                // need another such write, and so on without end.
-                election.deadline = electionTimeout()
-            } else {
+            // D20: while a vote waits for a slow disk, its election is not over. A new term would
+            // need another such write, and so on without end.
+            if isVoter, isVoteDurable {
                 startPreVote(into: &effects)
+            } else {
+                missLeader(into: &effects)
             }
         }
     }

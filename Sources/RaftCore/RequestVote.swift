@@ -41,6 +41,8 @@ package struct RequestVoteReply: Hashable, Sendable {
 /// The answers to one round of votes or pre-votes.
 struct Ballot: Sendable {
     let round: UInt64
+    let isPreVote: Bool
+    let openedAt: Instant
     private(set) var granted: [ServerID] = []
     private(set) var refused: [ServerID] = []
     /// Whether a server refused because it hears a leader.
@@ -66,6 +68,7 @@ extension Raft {
         let term = currentTerm.next()
         let reason: CampaignReason = isSuspectGone ? .evidence : .electionTimeout
         effects.decisions.append(.startedPreVote(term: term, reason: reason))
+        keepBallotOpen()
         role = .preCandidate
         leader = nil
         openBallot()
@@ -95,11 +98,21 @@ extension Raft {
         }
     }
 
+    /// Keeps the round that has timed out, unless its campaign is over.
+    private mutating func keepBallotOpen() {
+        if role != .preCandidate { election.earlierBallots = [] }
+        guard role != .follower else { return }
+        // The first round stays, so that no delay is too long. A real election is always the first.
+        if election.earlierBallots.count >= 64 { election.earlierBallots.remove(at: 1) }
+        election.earlierBallots.append(election.ballot)
+    }
+
     private mutating func openBallot() {
         election.roundsLeftOut =
             election.ballot.othersHearLeader ? election.roundsLeftOut + 1 : 0
         election.round &+= 1
-        election.ballot = Ballot(round: election.round)
+        election.ballot = Ballot(
+            round: election.round, isPreVote: role == .preCandidate, openedAt: now)
         election.deadline = campaignTimeout()
         election.hastenedDeadline = nil
     }
@@ -132,6 +145,10 @@ extension Raft {
             adoptTerm(of: message, into: &effects)
         }
         if let refusal = refusalOfVote(request, of: message) {
+            let theirs = LogPosition(index: request.lastLogIndex, term: request.lastLogTerm)
+            if refusal == .alreadyVoted(for: id), (theirs, id) > (lastPosition, message.from) {
+                giveWay()
+            }
             return refuse(request, of: message, because: refusal, into: &effects)
         }
         grantVote(request, of: message, into: &effects)
@@ -164,6 +181,11 @@ extension Raft {
     private mutating func handlePreVote(
         _ request: RequestVote, of message: Message, into effects: inout Effects
     ) {
+        // D20: another election would end the one whose vote is on its way to the disk.
+        guard isVoteDurable else {
+            effects.decisions.append(.ignoredMessage(from: message.from, reason: .voteUnderWay))
+            return
+        }
         if let refusal = refusalOfPreVote(request, of: message) {
             return refuse(request, of: message, because: refusal, into: &effects)
         }
@@ -229,7 +251,7 @@ extension Raft {
 
     // MARK: The candidate counts
 
-    /// Counts a vote, if it answers the open round (Figure 2, RequestVote; C6).
+    /// Counts a vote, if it answers an open round (Figure 2, RequestVote; C6).
     mutating func handleRequestVoteReply(
         _ reply: RequestVoteReply, of message: Message, into effects: inout Effects
     ) {
@@ -238,6 +260,14 @@ extension Raft {
             // B23: this server adopts a higher term in a reply, and never counts that reply as a
             // vote.
             return adoptTerm(of: message, into: &effects)
+        }
+        if role == .preCandidate, reply.voteGranted,
+            message.term == (reply.isPreVote ? currentTerm.next() : currentTerm),
+            let place = election.earlierBallots.firstIndex(where: {
+                $0.round == reply.round && $0.isPreVote == reply.isPreVote
+            })
+        {
+            return countLateVote(of: message, at: place, into: &effects)
         }
         let isOpen: Bool
         switch role {
@@ -263,6 +293,19 @@ extension Raft {
         countBallot(into: &effects)
     }
 
+    private mutating func countLateVote(
+        of message: Message, at place: Int, into effects: inout Effects
+    ) {
+        if configuration.voters.contains(message.from) {
+            election.earlierBallots[place].note(message.from, isGranted: true)
+        }
+        let ballot: Ballot = election.earlierBallots[place]
+        effects.decisions.append(
+            .countedVote(
+                from: message.from, term: message.term, isPreVote: ballot.isPreVote, granted: true))
+        if isWon(ballot) { win(ballot, into: &effects) }
+    }
+
     /// Counts this server's vote for itself once it is durable, as for any other vote (B17).
     mutating func countOwnVote(into effects: inout Effects) {
         guard persistence.durableVote == Persist.Vote(currentTerm: currentTerm, votedFor: id)
@@ -273,19 +316,29 @@ extension Raft {
 
     /// Ends the round once its result is certain. A majority of the votes wins (§5.2).
     private mutating func countBallot(into effects: inout Effects) {
-        let isPreVote = role == .preCandidate
-        // This server's own vote must be among them, so that a leader's term is always durable.
         let ballot = election.ballot
-        if ballot.granted.count >= configuration.majority, ballot.granted.contains(id) {
-            if isPreVote {
-                startElection(isLeadershipTransfer: false, into: &effects)
-            } else {
-                becomeLeader(into: &effects)
-            }
+        if isWon(ballot) {
+            win(ballot, into: &effects)
         } else if ballot.refused.count > configuration.voters.count - configuration.majority {
             // The deadline stays the same. The next attempt starts then.
-            effects.decisions.append(.lostElection(term: ballotTerm, isPreVote: isPreVote))
+            effects.decisions.append(.lostElection(term: ballotTerm, isPreVote: ballot.isPreVote))
             role = .follower
+        }
+    }
+
+    /// This server's own vote must be in the majority, so that a leader's term is always durable.
+    private func isWon(_ ballot: Ballot) -> Bool {
+        ballot.granted.count >= configuration.majority && ballot.granted.contains(id)
+    }
+
+    private mutating func win(_ ballot: Ballot, into effects: inout Effects) {
+        if !ballot.isPreVote {
+            // Pre-votes change no state, so the server is still a candidate of this term.
+            role = .candidate
+            becomeLeader(into: &effects)
+        } else if now >= election.givesWayUntil ?? now {
+            election.canvass = (ballot.openedAt, now.milliseconds(since: ballot.openedAt))
+            startElection(isLeadershipTransfer: false, into: &effects)
         }
     }
 

@@ -71,6 +71,7 @@ extension Raft {
         election.hastenedDeadline = nil
         election.hastenedCampaigns = 0
         election.roundsLeftOut = 0
+        election.givesWayUntil = nil
         election.ballot.othersHearLeader = false
     }
 
@@ -84,6 +85,7 @@ extension Raft {
         role = .leader
         leader = id
         incomingSnapshot = nil
+        election.givesWayUntil = nil
         election.suspect = nil
         election.hastenedDeadline = nil
         election.hastenedCampaigns = 0
@@ -120,9 +122,12 @@ extension Raft {
         return false
     }
 
-    /// One election timeout after the last contact with a majority.
+    /// One election timeout after the last contact with a majority. The first answers of a term
+    /// get two round trips more. Later ones come at the pace of the heartbeats, however late.
     var quorumDeadline: Instant {
-        let heard = majorityValue(own: now.milliseconds) { $0.lastHeard.milliseconds }
+        let heard = majorityValue(own: now.milliseconds) {
+            $0.lastHeard.milliseconds &+ ($0.isHeard ? 0 : 2 &* election.canvass.milliseconds)
+        }
         return Instant(milliseconds: heard).advanced(
             byMilliseconds: settings.electionTimeoutMilliseconds.upperBound)
     }

@@ -21,7 +21,8 @@ extension Raft {
         leadership.transfer = Leadership.Transfer(
             target: target,
             deadline: now.advanced(
-                byMilliseconds: settings.electionTimeoutMilliseconds.upperBound))
+                byMilliseconds: settings.electionTimeoutMilliseconds.upperBound
+                    &+ 3 &* commitMilliseconds))
         effects.decisions.append(.startedTransfer(to: target))
         continueTransfer(into: &effects)
     }
@@ -38,7 +39,8 @@ extension Raft {
         send(.timeoutNow, to: transfer.target, into: &effects)
     }
 
-    /// Gives up a transfer that takes longer than an election timeout (thesis §3.10, C20).
+    /// Gives up a transfer that takes longer than an election timeout and its writes (thesis §3.10,
+    /// C20).
     mutating func abortOverdueTransfer(into effects: inout Effects) {
         guard let transfer = leadership.transfer, now >= transfer.deadline else { return }
         leadership.transfer = nil
@@ -56,6 +58,8 @@ extension Raft {
             effects.decisions.append(.ignoredMessage(from: message.from, reason: reason))
             return
         }
+        // No pre-vote measures the round trip, but a commit includes one.
+        election.canvass = (now, commitMilliseconds)
         startElection(isLeadershipTransfer: true, into: &effects)
     }
 
