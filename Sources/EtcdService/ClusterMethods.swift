@@ -90,7 +90,7 @@ extension EtcdService {
         response.raftIndex = status.raft.commitIndex.rawValue
         response.raftTerm = status.raft.currentTerm.rawValue
         response.raftAppliedIndex = status.lastApplied
-        response.errors = status.problems.map { "latchd: " + $0.text }
+        response.errors = status.problems.filter { $0.kind != .slow }.map { "latchd: " + $0.text }
         if status.raft.leader == nil {
             response.errors.append(EtcdFailure.undecided(.noLeader).status.message)
         }

@@ -34,6 +34,7 @@ package final class LatchNode: @unchecked Sendable {
     var proposals: ProposalQueue = ProposalQueue()
     var committed: CommittedLog
     var duties: LeaderDuties
+    let forecaster: Forecaster = Forecaster()
     /// Draws the ids that no other cluster may give out.
     var ids: SeededGenerator
 
@@ -226,6 +227,7 @@ package final class LatchNode: @unchecked Sendable {
         // A peer's digest may have halted the node. It then forwards no call and begins no read.
         guard life.isRunning else { return }
         dispatch(at: now)
+        forecaster.advance(self, at: now)
         lap(.proposals)
         guard life.isRunning else { return }
         turnObserver?.willExecute(effects, of: self)

@@ -15,6 +15,9 @@ package protocol ReplySink: AnyObject, Sendable {
     var lateSink: (any ReplySink)? { get }
     /// The longest time for which its keep-alive may wait for others.
     var longestDelayMilliseconds: UInt64 { get }
+    /// Whether the caller wants to hear soon that this node cannot decide its keep-alive. The
+    /// clients of Atomix and etcd do not: a failure may end their session.
+    var renewsElsewhere: Bool { get }
     /// The grants that the caller wants to hear about with the renewal of their lease.
     var claims: [GrantClaim] { get }
     func complete(_ result: NodeResult)
@@ -25,6 +28,7 @@ extension ReplySink {
     package var shownLatch: PrimitiveName? { nil }
     package var lateSink: (any ReplySink)? { nil }
     package var longestDelayMilliseconds: UInt64 { .max }
+    package var renewsElsewhere: Bool { false }
     package var claims: [GrantClaim] { [] }
 }
 

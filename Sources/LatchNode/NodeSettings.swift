@@ -43,7 +43,8 @@ package struct NodeSettings: Sendable {
     package var maximumRenewalsPerSecond = 30_000
     package var thresholds: Thresholds = Thresholds()
     /// The time after which an undecided call fails, either not started or with an unknown outcome.
-    package var requestTimeoutMilliseconds: UInt64 = 5_000
+    package var requestTimeoutMilliseconds: UInt64 = Self.usualRequestTimeoutMilliseconds
+    static let usualRequestTimeoutMilliseconds: UInt64 = 5_000
     /// The largest number of entries applied in one turn. Time limits them as well.
     package var maximumEntriesPerTurn = 4_096
     /// Members compare the digests of their states at multiples of this index (I8).
@@ -117,6 +118,10 @@ package struct Thresholds: Sendable {
     package var namesOfRead: Int = 50_000
     /// The size from which on a snapshot waits for a log of a comparable size.
     package var largeSnapshotBytes: Int = 1 << 20
+    /// The wait for a commit after which a leader promises the renewals in its log.
+    package var lateCommitMilliseconds: UInt64 = 100
+    /// The time for one sync above which a disk is slow.
+    package var slowSyncMilliseconds: UInt64 = 250
     /// The wait after which a disk or a commit is stuck, unless an election may take longer.
     package var stuckMilliseconds: UInt64 = 2_000
     /// The wait for the disk after which a leader hands over. The write of a large snapshot takes

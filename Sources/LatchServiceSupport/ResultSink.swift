@@ -6,16 +6,19 @@ package import NIOCore
 package final class ResultSink: ReplySink, @unchecked Sendable {
     package let loop: any EventLoop
     package let canAskElsewhere: Bool
+    package let renewsElsewhere: Bool
     package let shownLatch: PrimitiveName?
     package let lateSink: (any ReplySink)?
     private let receive: (NodeResult) -> Void
 
     package init(
         on loop: any EventLoop, canAskElsewhere: Bool = false, showing name: PrimitiveName? = nil,
-        late: (any ReplySink)? = nil, receive: @escaping (NodeResult) -> Void
+        late: (any ReplySink)? = nil, renewsElsewhere: Bool = false,
+        receive: @escaping (NodeResult) -> Void
     ) {
         self.loop = loop
         self.canAskElsewhere = canAskElsewhere
+        self.renewsElsewhere = renewsElsewhere
         shownLatch = name
         lateSink = late
         self.receive = receive

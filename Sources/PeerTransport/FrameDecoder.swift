@@ -19,7 +19,8 @@ extension PeerFrame {
             let from = try reader.readServerID("message.from")
             let term = try reader.readTerm("message.term")
             let body = try Message.Body(type, in: term, from: &reader)
-            return .raft(Message(from: from, term: term, body: body))
+            let promised: LogPosition = try reader.readPromise(in: term)
+            return .raft(Message(from: from, term: term, body: body, promised: promised))
         case .proposals:
             return .proposals(try ForwardedProposals(from: &reader))
         case .proposalsRefused:
@@ -36,7 +37,35 @@ extension PeerFrame {
             return .stateDigest(
                 index: try reader.readLogIndex("stateDigest.index"),
                 digest: try reader.read(UInt64.self, "stateDigest.digest"))
+        case .renewalsPromised:
+            return .renewalsPromised(try PromisedRenewals(from: &reader))
         }
+    }
+}
+
+extension ByteReader {
+    /// Reads the position that may follow the body of a message of `term`.
+    fileprivate mutating func readPromise(in term: Term) throws(DecodingFailure) -> LogPosition {
+        guard remaining == 16 else { return .zero }
+        let position: LogPosition = LogPosition(
+            index: try readLogIndex("promised.index"), term: try readTerm("promised.term"))
+        guard position.term > .zero, position.term <= term else {
+            throw .invalid(field: "promised.term", reason: "\(position.term) in term \(term)")
+        }
+        return position
+    }
+}
+
+extension PromisedRenewals {
+    fileprivate init(from reader: inout ByteReader) throws(DecodingFailure) {
+        self.init(
+            number: try reader.read(UInt64.self, "renewalsPromised.number"),
+            index: try reader.readLogIndex("renewalsPromised.index"),
+            isPromised: try reader.readArray(
+                "renewalsPromised.count", minimumBytesEach: 1, limit: WireLimits.proposalCount
+            ) { reader throws(DecodingFailure) in
+                try reader.readBool("renewalsPromised.isPromised")
+            })
     }
 }
 
@@ -56,7 +85,7 @@ extension Message.Body {
         case .timeoutNow: self = .timeoutNow
         case .hello, .welcome, .refusal, .confirm, .ping, .pong, .introduction, .join, .admission,
             .proposals, .proposalsRefused,
-            .readIndexRequest, .readIndexReply, .stateDigest:
+            .readIndexRequest, .readIndexReply, .stateDigest, .renewalsPromised:
             throw .invalid(field: "type", reason: "\(type) is not a message")
         }
     }

@@ -43,6 +43,10 @@ extension ByteBuffer {
             writeInteger(message.from.rawValue)
             writeInteger(message.term.rawValue)
             writeBody(message.body)
+            if message.promised != .zero {
+                writeInteger(message.promised.index.rawValue)
+                writeInteger(message.promised.term.rawValue)
+            }
         case .proposals(let forwarded):
             writeInteger(forwarded.term.rawValue)
             writeCount(forwarded.proposals.count)
@@ -64,6 +68,11 @@ extension ByteBuffer {
         case .stateDigest(let index, let digest):
             writeInteger(index.rawValue)
             writeInteger(digest)
+        case .renewalsPromised(let promised):
+            writeInteger(promised.number)
+            writeInteger(promised.index.rawValue)
+            writeCount(promised.isPromised.count)
+            for isPromised in promised.isPromised { writeBool(isPromised) }
         }
     }
 
@@ -181,6 +190,7 @@ extension PeerFrame {
         case .readIndexRequest: .readIndexRequest
         case .readIndexReply: .readIndexReply
         case .stateDigest: .stateDigest
+        case .renewalsPromised: .renewalsPromised
         }
     }
 }

@@ -28,6 +28,7 @@ package enum FrameType: UInt8, CaseIterable, Sendable {
     case readIndexRequest = 0x22
     case readIndexReply = 0x23
     case stateDigest = 0x24
+    case renewalsPromised = 0x25
 }
 
 /// Limits on the bytes that a peer can make this process read or allocate.

@@ -362,7 +362,7 @@ extension FrameType {
         case .hello, .welcome, .refusal, .confirm, .ping, .pong, .introduction, .join, .admission,
             .requestVote, .requestVoteReply,
             .appendEntries, .appendEntriesReply, .installSnapshotReply, .timeoutNow, .proposals,
-            .proposalsRefused, .readIndexRequest, .readIndexReply, .stateDigest:
+            .proposalsRefused, .readIndexRequest, .readIndexReply, .stateDigest, .renewalsPromised:
             .main
         }
     }

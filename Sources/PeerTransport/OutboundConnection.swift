@@ -206,7 +206,7 @@ extension OutboundConnection {
             case .hello, .confirm, .ping, .pong, .requestVote, .requestVoteReply, .appendEntries,
                 .appendEntriesReply, .installSnapshot, .installSnapshotReply, .timeoutNow,
                 .proposals, .proposalsRefused, .readIndexRequest, .readIndexReply, .stateDigest,
-                .introduction, .join, .admission:
+                .renewalsPromised, .introduction, .join, .admission:
                 throw .invalid(field: "type", reason: "\(type) instead of a Welcome")
             }
         }

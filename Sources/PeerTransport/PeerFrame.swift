@@ -13,6 +13,22 @@ package enum PeerFrame: Hashable, Sendable {
     /// The sender's state digest after it applied the entry at `index`. If the nodes' digests
     /// differ, one node must halt (I8).
     case stateDigest(index: LogIndex, digest: UInt64)
+    case renewalsPromised(PromisedRenewals)
+}
+
+/// The renewals of one forwarded command that its node may answer before their commit.
+package struct PromisedRenewals: Hashable, Sendable {
+    /// That node's number for the command.
+    package let number: UInt64
+    /// The index to apply before the answer.
+    package let index: LogIndex
+    /// One value for each renewal of the command.
+    package let isPromised: [Bool]
+    package init(number: UInt64, index: LogIndex, isPromised: [Bool]) {
+        self.number = number
+        self.index = index
+        self.isPromised = isPromised
+    }
 }
 
 /// A batch of commands. The leader appends them only while its `currentTerm` is `term`. So the

@@ -59,7 +59,7 @@ package struct ClusterConfiguration: Hashable, Sendable {
     package var level: UInt8
 
     /// The newest level that this version of latchd knows.
-    package static let newestLevel: UInt8 = 4
+    package static let newestLevel: UInt8 = 5
 
     /// Sorts the members. Their ids must be distinct, and at least one member must vote.
     ///

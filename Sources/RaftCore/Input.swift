@@ -13,6 +13,9 @@ package enum Input: Sendable, Equatable {
     case propose([Proposal])
     /// A batch of linearizable reads. One quorum round confirms all of them.
     case read(ReadID)
+    /// The leader's host wants to answer commands up to this one before their commit. It may do so
+    /// once a later read of this term is granted. See ``Raft/lacksPromisedCommand``.
+    case promise(through: LogIndex)
     case snapshotTaken(MachineImage)
     /// A request to change the members. The host has asked ``Raft/objection(to:)`` before.
     case reconfigure(ClusterConfiguration)

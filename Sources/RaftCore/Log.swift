@@ -20,7 +20,7 @@ package struct Entry: Hashable, Sendable {
 }
 
 /// The term and index of an entry, ordered by the rule of §5.4.1.
-package struct LogPosition: Sendable, Equatable, Comparable, CustomStringConvertible {
+package struct LogPosition: Sendable, Hashable, Comparable, CustomStringConvertible {
     package let index: LogIndex
     package let term: Term
 
@@ -28,6 +28,8 @@ package struct LogPosition: Sendable, Equatable, Comparable, CustomStringConvert
         self.index = index
         self.term = term
     }
+
+    package static var zero: LogPosition { LogPosition(index: .zero, term: .zero) }
 
     /// Compares the terms first, then the indexes (§5.4.1). The greater position is more up to
     /// date.

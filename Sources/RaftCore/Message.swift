@@ -5,11 +5,14 @@ package struct Message: Hashable, Sendable {
     /// ``RequestVote``).
     package let term: Term
     package let body: Body
+    /// In a vote and in a leader's message: see ``Promises``.
+    package let promised: LogPosition
 
-    package init(from: ServerID, term: Term, body: Body) {
+    package init(from: ServerID, term: Term, body: Body, promised: LogPosition = .zero) {
         self.from = from
         self.term = term
         self.body = body
+        self.promised = promised
     }
 
     package enum Body: Hashable, Sendable {
@@ -56,6 +59,7 @@ extension Raft {
 
     private static func isPlausible(_ message: Message) -> Bool {
         let term = message.term
+        guard message.promised.term <= term else { return false }
         switch message.body {
         case .requestVote(let request):
             return isPlausible(request.lastLogIndex, request.lastLogTerm, in: term)

@@ -220,16 +220,14 @@ extension Raft {
         let isFull: Bool = persistence.queued.count >= settings.maximumQueuedBatches
         if effects.persist == nil, isFull { return }
         openPersist(into: &effects)
-        effects.sendAfterPersist.append(
-            Envelope(to: server, message: Message(from: id, term: currentTerm, body: body)))
+        effects.sendAfterPersist.append(Envelope(to: server, message: message(body)))
     }
 
     /// Sends `body` once `currentTerm` is durable. Everything else that it promises must be durable
     /// already.
     mutating func send(_ body: Message.Body, to server: ServerID, into effects: inout Effects) {
         guard isTermDurable else { return sendAfterPersist(body, to: server, into: &effects) }
-        effects.sendNow.append(
-            Envelope(to: server, message: Message(from: id, term: currentTerm, body: body)))
+        effects.sendNow.append(Envelope(to: server, message: message(body)))
     }
 
     /// Notes that the batch `id` and all earlier ones are durable. Only now does this server count

@@ -32,6 +32,7 @@ package struct Raft: Sendable {
     var election: Election
     var incomingSnapshot: IncomingSnapshot?
     var pace: CommitPace = CommitPace()
+    var promises: Promises
 
     // Volatile state on leaders (Figure 2), reset by each election.
 
@@ -70,6 +71,7 @@ package struct Raft: Sendable {
         votedFor = state.votedFor
         snapshot = state.snapshot
         commitIndex = log.snapshotIndex
+        promises = Promises(forgottenTerm: state.currentTerm)
         generator = SeededGenerator(seed: seed)
         persistence = Persistence(
             durableVote: Persist.Vote(currentTerm: state.currentTerm, votedFor: state.votedFor),
@@ -96,6 +98,7 @@ package struct Raft: Sendable {
         case .persisted(let id): handlePersisted(id, into: &effects)
         case .propose(let proposals): propose(proposals, into: &effects)
         case .read(let id): read(id, into: &effects)
+        case .promise(let index): promise(through: index)
         case .snapshotTaken(let image): handleSnapshotTaken(image, into: &effects)
         case .reconfigure(let next): reconfigure(next, into: &effects)
         case .transferLeadership(let target): transferLeadership(to: target, into: &effects)
@@ -188,6 +191,7 @@ package struct Raft: Sendable {
             leader == nil || leader == message.from,
             "Election Safety (§5.2): two leaders in term \(currentTerm)")
         follow(message.from, into: &effects)
+        promises.note(message)
         return true
     }
 

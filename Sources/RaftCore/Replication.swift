@@ -185,8 +185,7 @@ extension Raft {
             else { continue }
             guard let merged = earlier.followed(by: append, within: settings) else { return false }
             effects.sendNow[position] = Envelope(
-                to: server,
-                message: Message(from: id, term: currentTerm, body: .appendEntries(merged)))
+                to: server, message: self.message(.appendEntries(merged)))
             return true
         }
         return false

@@ -261,6 +261,7 @@ extension Raft {
             // vote.
             return adoptTerm(of: message, into: &effects)
         }
+        if !reply.isPreVote { promises.note(message) }
         if role == .preCandidate, reply.voteGranted,
             message.term == (reply.isPreVote ? currentTerm.next() : currentTerm),
             let place = election.earlierBallots.firstIndex(where: {

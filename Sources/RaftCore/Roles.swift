@@ -27,6 +27,7 @@ struct Leadership: Sendable {
     var transfer: Transfer?
     /// The change of voters that waits for answers, and the round that asks for them.
     var rollCall: RollCall?
+    var lacksPromisedCommand: Bool = false
 }
 
 extension Raft {
@@ -92,6 +93,7 @@ extension Raft {
         let noOp = Entry(index: log.lastIndex.next(), term: currentTerm, payload: [])
         leadership = Leadership()
         leadership.noOpIndex = noOp.index
+        inheritPromises()
         leadership.uncommittedBytes = log.payloadBytes(after: commitIndex)
         matchFollowers(nextIndex: noOp.index)
         leadership.quorumDeadline = quorumDeadline

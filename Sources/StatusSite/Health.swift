@@ -38,6 +38,10 @@ package struct Health: Sendable, Equatable {
     /// Whether all checks pass.
     package var passes: Bool { checks.allSatisfy(\.passes) }
 
+    /// Whether clients should come here. A lack of progress alone keeps none away: all nodes share
+    /// it, and they still confirm renewals.
+    var takesClients: Bool { failing.allSatisfy { $0 == .progress } }
+
     /// The names of the checks that fail.
     package var failing: [Name] { checks.filter { !$0.passes }.map(\.name) }
 
@@ -134,7 +138,8 @@ package struct Health: Sendable, Equatable {
         var lines = checks.filter { verbose || !$0.passes }
             .map { "[\($0.passes ? "+" : "-")]\($0.name.rawValue): \($0.reason)" }
         lines.append(
-            passes ? "ready" : "not ready: \(failing.map(\.rawValue).joined(separator: ", "))")
+            takesClients
+                ? "ready" : "not ready: \(failing.map(\.rawValue).joined(separator: ", "))")
         return lines.joined(separator: "\n") + "\n"
     }
 }

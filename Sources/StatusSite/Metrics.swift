@@ -57,7 +57,7 @@ enum Metrics {
         if let read = reading.node {
             page.gauges(
                 "latchd_problem",
-                "1 if the node has the problem: disk, commit, state, clients or rival.",
+                "1 if the node has the problem: disk, commit, state, clients, rival or slow.",
                 NodeProblem.Kind.allCases.map { kind in
                     let isThere = read.status.problems.contains { $0.kind == kind }
                     return (["kind": kind.rawValue], isThere ? 1 : 0)

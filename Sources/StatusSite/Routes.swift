@@ -89,7 +89,7 @@ struct Routes: Sendable {
         let health = health(await readings.current())
         let isVerbose = request.query["verbose"] != nil
         return plain(
-            health.passes ? .ok : .serviceUnavailable, health.text(verbose: isVerbose))
+            health.takesClients ? .ok : .serviceUnavailable, health.text(verbose: isVerbose))
     }
 
     private func metrics(_ request: PageRequest, for caller: Caller) async -> PageAnswer {

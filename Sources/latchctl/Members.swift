@@ -210,7 +210,7 @@ private func memberState(
         if isGone { return (silence(of: member) + rest, .bad) }
     }
     guard problems.isEmpty else {
-        let isMild = problems.allSatisfy { $0.kind == "links" }
+        let isMild = problems.allSatisfy { $0.kind == "links" || $0.kind == "slow" }
         return (problems.map(\.text).joined(separator: "; "), isMild ? .doubtful : .bad)
     }
     guard let leader = status.leader else { return (noLeaderState, .doubtful) }

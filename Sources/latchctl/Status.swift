@@ -189,7 +189,7 @@ private func alarm(of own: NodeStatus, in status: ClusterStatus) -> String? {
     let kinds = status.problems(of: own.id).map(\.kind)
     let alarms: KeyValuePairs<String, String> = [
         "disk": "DISK HANGS", "state": "STATE DIFFERS", "commit": "CANNOT COMMIT",
-        "clients": "REFUSES CLIENTS",
+        "clients": "REFUSES CLIENTS", "slow": "DISK IS SLOW",
     ]
     return alarms.first { kinds.contains($0.key) }?.value
 }

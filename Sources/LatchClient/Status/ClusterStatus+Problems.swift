@@ -20,7 +20,7 @@ extension ClusterStatus {
     package func problems(of id: UInt32) -> [Problem] {
         let own = answer(of: id)
         var found = own?.problems ?? [:]
-        if let trial, trial.stalled.contains(id), found["disk"] == nil {
+        if let trial, trial.stalled.contains(id), found["disk"] == nil, found["slow"] == nil {
             found["disk"] = "the disk has not stored a write in \(milliseconds(trial.time)) ms"
         }
         if let own, hasDiverged(own) {

@@ -38,7 +38,7 @@ final class PendingCall {
     let level: UInt8
     /// Whether the call passes those of clients that wait.
     let isUrgent: Bool
-    let waiter: Waiter
+    var waiter: Waiter
     /// The session and request id of a sequenced command. The answer to an early command comes
     /// under them.
     let request: (session: SessionID, id: UInt64)?
@@ -200,6 +200,11 @@ struct CallTable {
     }
 
     func contains(_ number: UInt64) -> Bool { calls[number] != nil }
+
+    subscript(number: UInt64) -> PendingCall? { calls[number] }
+
+    /// Oldest first.
+    var all: [PendingCall] { calls.all }
 
     mutating func remove(_ number: UInt64) -> PendingCall? {
         guard let call = calls.remove(number) else { return nil }

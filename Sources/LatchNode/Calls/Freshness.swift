@@ -18,7 +18,7 @@ struct Freshness {
     private var next: Report?
     private var newest: Report?
     /// Reports that are heard before this moment may be old.
-    private var deafUntil = Instant(milliseconds: 0)
+    private(set) var deafUntil = Instant(milliseconds: 0)
 
     /// Notes that the process was paused until now. Messages in its sockets are as old as the
     /// pause, and are read within moments.

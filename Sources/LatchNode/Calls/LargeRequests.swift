@@ -72,7 +72,7 @@ extension LatchNode {
     /// Begins waiting requests while there is room, and ends those that have waited too long.
     func serveLargeRequests(at now: Instant) {
         guard !requests.large.isEmpty else { return }
-        while let oldest = requests.large.oldest, oldest.deadline <= now {
+        while let oldest = requests.large.oldest, oldest.deadline <= timeOfCalls(at: now) {
             _ = requests.large.removeOldest()
             if raft.leader == nil {
                 outbox.complete(oldest.sink, with: .failed(.noLeader))

@@ -137,7 +137,7 @@ extension LatchNode {
     func dispatch(at now: Instant) {
         flushRenewals(at: now)
         if raft.role == .leader {
-            if acceptsCommands, !isBacklogFull, leadership.isServing || !lacksIDPrefix {
+            if acceptsCommands, !isBacklogFull, !awaitsFirstCommand {
                 if !isTransferring { proposeWaiting() }
                 let isHeldBack: Bool = proposals.holdsBack(
                     patience: settings.releasePatienceMilliseconds, at: now,
@@ -158,6 +158,10 @@ extension LatchNode {
                 requests.reads.restartUnconfirmed()
             }
             forwardWaiting(to: leader, raft.currentTerm)
+            guard !requests.reads.isEmpty else { return }
+            for number in requests.reads.takeOverdue(at: now) {
+                _ = transport.send(.readIndexRequest(number: number), to: leader)
+            }
             if requests.reads.canBegin {
                 let frame = PeerFrame.readIndexRequest(number: requests.reads.begin(at: now))
                 _ = transport.send(frame, to: leader)

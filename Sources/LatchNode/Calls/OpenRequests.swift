@@ -1,5 +1,6 @@
 import DequeModule
 import LatchMachine
+import PeerTransport
 import RaftCore
 
 /// All requests that a node has taken and not answered. Each table has a limit of its own, so that
@@ -16,6 +17,10 @@ final class OpenRequests {
     var reads: ReadTable
     var wishes: MemberWishes = MemberWishes()
     var lateAnswers: LateAnswers = LateAnswers()
+    /// The leader's promises that wait until their index is applied.
+    var promised: [PromisedRenewals] = []
+    /// The next moment at which a node without a leader looks for renewals to give up.
+    var nextLookAtRenewals: Instant = Instant(milliseconds: 0)
     let listBacklog: Backlog
 
     init(_ settings: NodeSettings, numbers: inout SeededGenerator) {
@@ -77,7 +82,6 @@ final class OpenRequests {
             outbox.fail(call.waiter, call.state == .waiting ? .noLeader : .outcomeUnknown)
         }
         if !reads.isEmpty {
-            reads.restartOverdue(at: now)
             for (read, wasParked) in reads.removeExpired(at: now) {
                 outbox.complete(read.sink, with: .failed(wasParked ? .gap : .noLeader))
             }

@@ -33,7 +33,7 @@ struct ReadTable {
     private struct Round {
         let number: UInt64
         /// The moment to ask again, if the leader has not answered.
-        let retry: Instant
+        var retry: Instant
         var reads: [PendingRead]
         /// The highest number of the new observers that need this round's index; nil if there are
         /// none.
@@ -110,6 +110,12 @@ struct ReadTable {
         return number
     }
 
+    /// The number for a round that this table does not keep.
+    mutating func takeNumber() -> UInt64 {
+        defer { nextNumber &+= 1 }
+        return nextNumber
+    }
+
     /// Begins a round on behalf of another node, and returns its number here.
     mutating func begin(_ number: UInt64, of server: ServerID) -> UInt64 {
         defer { nextNumber &+= 1 }
@@ -126,7 +132,8 @@ struct ReadTable {
     /// Notes the leader's answer to a round. A nil index means that the leader could not confirm
     /// it, and the reads wait again. An unknown number is a late answer, which is ignored.
     mutating func resolve(_ number: UInt64, _ index: LogIndex?) {
-        guard let position = rounds.firstIndex(where: { $0.number == number }) else { return }
+        guard let position = rounds.firstIndex(where: { $0.number == number && $0.index == nil })
+        else { return }
         if let index {
             rounds[position].index = index
         } else {
@@ -141,13 +148,19 @@ struct ReadTable {
     }
 
     /// Makes unconfirmed rounds wait again, because the leader changed or the link to it broke.
-    mutating func restartUnconfirmed() { restartOverdue(at: .never) }
-
-    /// Makes the rounds wait again that the leader has not answered in time.
-    mutating func restartOverdue(at now: Instant) {
-        for position in rounds.indices.reversed()
-        where rounds[position].index == nil && rounds[position].retry <= now {
+    mutating func restartUnconfirmed() {
+        for position in rounds.indices.reversed() where rounds[position].index == nil {
             restart(position)
+        }
+    }
+
+    /// The rounds to ask for again. They keep their numbers, because the first answer may only be
+    /// slow.
+    mutating func takeOverdue(at now: Instant) -> [UInt64] {
+        rounds.indices.compactMap { position in
+            guard rounds[position].index == nil, rounds[position].retry <= now else { return nil }
+            rounds[position].retry = now.advanced(byMilliseconds: patienceMilliseconds)
+            return rounds[position].number
         }
     }
 

@@ -12,14 +12,24 @@ extension LatchNode {
     }
 
     /// Whether the next command would be the first of a cluster that draws the prefix of its ids.
-    /// That one must come before those of clients.
     var lacksIDPrefix: Bool { ask { $0.isNew } && raft.configuration.level >= 3 }
 
-    /// Adds the prefix to the first command of a new cluster. Ids stay below 2⁶³.
-    private func withIDPrefix(_ command: Command) -> Command {
-        guard case .leaderElected(let grace, _) = command, lacksIDPrefix else { return command }
+    /// Whether a renewal that an earlier leader has promised may be lost.
+    private var owesGrace: Bool {
+        askRaft { $0.lacksPromisedCommand && $0.configuration.level >= Forecaster.level }
+    }
+
+    /// Whether the leader's first command must come before those of clients, and has not come.
+    var awaitsFirstCommand: Bool {
+        !duties.hasBegun(raft.currentTerm) && (lacksIDPrefix || owesGrace)
+    }
+
+    /// Adds that grace and that prefix to the first command. Ids stay below 2⁶³.
+    private func completed(_ command: Command) -> Command {
+        guard case .leaderElected(let grace, _) = command else { return command }
         return .leaderElected(
-            graceMilliseconds: grace, idPrefix: UInt16(ids.draw(from: 1...32_767)))
+            graceMilliseconds: owesGrace ? max(grace, machine.graceForPromisesMilliseconds) : grace,
+            idPrefix: lacksIDPrefix ? UInt16(ids.draw(from: 1...32_767)) : 0)
     }
 
     /// Does the work of a serving leader in each turn: log time runs, and the leader proposes its
@@ -36,11 +46,11 @@ extension LatchNode {
             in: raft.currentTerm, at: now, logTimeMilliseconds: logTime, for: &machine,
             mayExpire: !peers.route.isPaused(at: now) && !peers.rivalWatch.rivalry.standsBack)
         for (duty, plain) in due {
-            let command: CommandEnvelope = atClusterLevel(CommandEnvelope(withIDPrefix(plain)))
+            let command: CommandEnvelope = atClusterLevel(CommandEnvelope(completed(plain)))
             let number = requests.calls.takeNumber()
             duties.proposed(duty, number: number)
             // The first command of a term comes before this turn's client commands: see
-            // `acceptsCommands`.
+            // `awaitsFirstCommand`.
             proposals.addDuty(
                 (settings.server, number, raft.currentTerm, command.level, command.encoded()),
                 isFirst: duty == .leaderElected)
@@ -80,10 +90,11 @@ extension LatchNode {
             duties.clock.stop()
         }
         leadership.isServing = serves
-        let canDecide =
+        leadership.isInTouch =
             role == .leader
             ? serves : isCurrent(at: now) && leader.map { transport.isConnected($0) } == true
-        let isReady = canDecide && !isStuck(at: now) && !peers.rivalWatch.rivalry.standsBack
+        let isReady =
+            leadership.isInTouch && !isDiskBehind(at: now) && !peers.rivalWatch.rivalry.standsBack
         leadership.readiness = life.isStopping ? .stopping : isReady ? .ready : .notReady
     }
 

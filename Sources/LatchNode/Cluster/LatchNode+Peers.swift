@@ -103,6 +103,8 @@ extension LatchNode {
         case .readIndexReply(let reply):
             requests.reads.resolve(reply.number, reply.index)
             if reply.index == nil { peers.route.pause(at: now) }
+        case .renewalsPromised(let promised):
+            requests.promised.append(promised)
         case .stateDigest(let index, let digest):
             judge(peers.digests.compare(digest, of: server, at: index, among: raft.configuration))
         }
@@ -117,6 +119,6 @@ extension Message {
         let heartbeat = AppendEntries(
             prevLogIndex: .zero, prevLogTerm: .zero, entries: [], leaderCommit: append.leaderCommit,
             readRound: append.readRound, expectsReply: append.expectsReply)
-        return Message(from: from, term: term, body: .appendEntries(heartbeat))
+        return Message(from: from, term: term, body: .appendEntries(heartbeat), promised: promised)
     }
 }

@@ -31,6 +31,9 @@ struct LeaderDuties {
 
     func isProposed(_ duty: Duty) -> Bool { underWay.values.contains(duty) }
 
+    /// Whether the first command of `term` is proposed or applied.
+    func hasBegun(_ term: Term) -> Bool { graceTerm == term || isProposed(.leaderElected) }
+
     /// The commands that the leader of `term` must propose now. One of them expires sessions and
     /// forgets unused latches, and one does a portion of long work. No session expires before the
     /// grace of this term's election is in the log.

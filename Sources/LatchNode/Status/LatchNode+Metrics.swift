@@ -27,7 +27,8 @@ extension LatchNode {
             meters.refusals = gate.refusals
             return NodeReading(
                 status: currentStatus, meters: meters, diskWaitMilliseconds: diskWait(at: now),
-                commitWaitMilliseconds: commitWait(at: now), longestWaitMilliseconds: longestWait,
+                commitWaitMilliseconds: commitWait(at: now),
+                longestWaitMilliseconds: longestCommitWait,
                 ageMilliseconds: age(at: now), nanoseconds: loop.now.uptimeNanoseconds)
         }.get()
     }

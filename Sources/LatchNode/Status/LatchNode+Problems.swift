@@ -17,6 +17,8 @@ package struct NodeProblem: Sendable, Equatable {
         case clients
         /// The node meets another cluster of its name.
         case rival
+        /// The disk answers, but slowly. The node still does its part.
+        case slow
     }
 
     package let kind: Kind
@@ -68,20 +70,34 @@ extension LatchNode {
 
     private var hasUncommitted: Bool { askRaft { $0.log.lastIndex > $0.commitIndex } }
 
-    private func isDiskStuck(at now: Instant) -> Bool { diskWait(at: now) > longestWait }
-
-    private func isCommitStuck(at now: Instant) -> Bool {
-        raft.role == .leader && commitWait(at: now) > longestWait
+    /// By how much the present sync has outlasted the usual ones, in milliseconds.
+    private func diskDelay(at now: Instant) -> UInt64 {
+        guard let began = meters.syncBegan else { return 0 }
+        let due: UInt64 = began / 1_000_000 + meters.syncMilliseconds
+        return now.milliseconds(since: Instant(milliseconds: due))
     }
 
-    /// Whether a write would wait for too long here.
-    func isStuck(at now: Instant) -> Bool { isDiskStuck(at: now) || isCommitStuck(at: now) }
+    private func isDiskStuck(at now: Instant) -> Bool { diskDelay(at: now) > longestWait }
+
+    /// The longest wait for a commit. It grows while all commits are slow.
+    var longestCommitWait: UInt64 { longestWait + askRaft { $0.commitMilliseconds } }
+
+    private func isCommitStuck(at now: Instant) -> Bool {
+        raft.role == .leader && commitWait(at: now) > longestCommitWait
+    }
+
+    /// Whether the others have gone on without this node's disk. A majority has stored each
+    /// committed entry, so this never holds for all nodes together.
+    func isDiskBehind(at now: Instant) -> Bool {
+        isDiskStuck(at: now) && raft.commitIndex > raft.status.durableIndex
+    }
 
     /// Why this node can decide no call, although the others have a leader. Nil if it may.
     func reasonToAskElsewhere(at now: Instant) -> NodeFailure? {
         if askRaft({ $0.isLeftOut }) { return .leftOut }
         // The leader sends only a few entries to a follower that stores none.
-        guard isDiskStuck(at: now), raft.role == .follower, raft.leader != nil, !isCurrent(at: now)
+        guard diskWait(at: now) > longestWait, raft.role == .follower, raft.leader != nil,
+            !isCurrent(at: now)
         else { return nil }
         return .stuckDisk
     }
@@ -106,6 +122,9 @@ extension LatchNode {
             add(.clients, "it turns new clients away: \(reason)")
         }
         if !peers.rivalWatch.rivalry.rivals.isEmpty { add(.rival, peers.rivalWatch.rivalry.reason) }
+        if meters.syncMilliseconds > settings.thresholds.slowSyncMilliseconds {
+            add(.slow, "the disk takes \(meters.syncMilliseconds) ms for a sync")
+        }
         return problems
     }
 
@@ -145,9 +164,12 @@ extension LatchNode {
     /// Hands leadership over (thesis §3.10), which needs no write of this node. This node cannot
     /// vote without its disk. So it stays leader unless the other voters alone are a majority.
     private func handOverIfStuck(at now: Instant) {
+        // After a stall of all disks, this one may only be the last to come back.
+        if isCommitStuck(at: now) {
+            watch.nextHandOver = max(watch.nextHandOver, now.advanced(byMilliseconds: longestWait))
+        }
         guard raft.role == .leader, !raft.isTransferring, now >= watch.nextHandOver,
-            diskWait(at: now) > max(settings.thresholds.handOverMilliseconds, longestWait),
-            !isCommitStuck(at: now)
+            diskDelay(at: now) > settings.thresholds.handOverMilliseconds, isDiskBehind(at: now)
         else { return }
         let patience = settings.raft.electionTimeoutMilliseconds.lowerBound
         let able = raft.status.followers.count { follower in

@@ -2,8 +2,8 @@ import RaftCore
 
 /// Whether a node can bring a call to a decision.
 package enum Readiness: Sendable, Equatable {
-    /// It has applied what is committed, and it leads or has a link to the leader. No write is
-    /// stuck.
+    /// It has applied what is committed, and it leads or has a link to the leader. The others do not
+    /// go on without its disk.
     case ready
     case notReady
     /// It still brings calls to a decision, but will soon be gone. Use another node.
@@ -17,5 +17,7 @@ struct Leadership: Equatable {
     var leader: ServerID?
     /// Whether this node leads and has applied an entry of its term. Log time then runs here.
     var isServing = false
+    /// Whether this node serves as leader, or has a link to the leader and is not behind it.
+    var isInTouch: Bool = false
     var readiness = Readiness.notReady
 }

@@ -5,7 +5,7 @@ package import RaftCore
 import Sockets
 
 /// The counters of a node since its start. The node's loop updates them, and readers get a copy
-/// (``LatchNode/read()``). Only the watch of the disk decides by one of them.
+/// (``LatchNode/read()``). Only the watch of the disk decides by them.
 package struct NodeMeters: Sendable {
     /// Changes from one leader to another, as seen by this node.
     package var leaderChanges: UInt64 = 0
@@ -59,6 +59,8 @@ package struct NodeMeters: Sendable {
     /// The steps that the disk has not confirmed, oldest first. Their start is in nanoseconds on
     /// the loop's clock.
     var persistsUnderWay: [(id: PersistID, began: UInt64)] = []
+    /// The end of the disk's last sync, and the durations of its last two, in nanoseconds.
+    var syncs: (ended: UInt64, older: UInt64, newer: UInt64) = (0, 0, 0)
     var snapshotBegan: UInt64 = 0
     var lastLeader: ServerID?
     /// Decides when to warn that there is no leader.
@@ -85,12 +87,21 @@ package struct NodeReading: Sendable {
 }
 
 extension NodeMeters {
+    /// The start of the sync that is under way, in nanoseconds. It has waited for the one before.
+    var syncBegan: UInt64? { persistsUnderWay.first.map { max($0.began, syncs.ended) } }
+
+    /// The shorter of the last two syncs. So a lasting slowness counts, and one stall does not.
+    var syncMilliseconds: UInt64 { min(syncs.older, syncs.newer) / 1_000_000 }
+
     mutating func persistBegan(_ persist: Persist, at nanoseconds: UInt64) {
         persistsUnderWay.append((persist.id, nanoseconds))
         if !persist.append.isEmpty { persistedEntries.record(UInt64(persist.append.count)) }
     }
 
     mutating func persistEnded(_ id: PersistID, at nanoseconds: UInt64) {
+        if let began = syncBegan {
+            syncs = (nanoseconds, syncs.newer, nanoseconds - min(nanoseconds, began))
+        }
         var count = 0
         while count < persistsUnderWay.count, persistsUnderWay[count].id <= id {
             persists.record(nanoseconds &- persistsUnderWay[count].began)

@@ -10,8 +10,27 @@ extension LatchNode {
             // link or disk.
             requests.sendElsewhere(with: failure, into: &outbox)
         }
-        requests.expire(at: now, into: &outbox)
+        if !leadership.isInTouch, now >= requests.nextLookAtRenewals {
+            requests.nextLookAtRenewals = now.advanced(byMilliseconds: 50)
+            // A process that stood still has had no chance to hear its leader meanwhile.
+            let awake: UInt64 = now.milliseconds(since: committed.freshness.deafUntil)
+            let newest: Instant = now.advanced(byMilliseconds: settings.requestTimeoutMilliseconds)
+            requests.giveUpRenewals(
+                of: machine, waited: { min(awake, newest.milliseconds(since: $0)) }, into: &outbox)
+        }
+        requests.expire(at: timeOfCalls(at: now), into: &outbox)
         closeOverdueGaps(at: now)
+    }
+
+    /// The moment to compare with the deadlines of calls. It lags while a cluster is slow, so that
+    /// each call has the time of four commits. A shorter timeout than the usual one is strict.
+    func timeOfCalls(at now: Instant) -> Instant {
+        let needed: UInt64 = 4 * askRaft { $0.commitMilliseconds }
+        let timeout: UInt64 = settings.requestTimeoutMilliseconds
+        guard needed > timeout, timeout >= NodeSettings.usualRequestTimeoutMilliseconds,
+            raft.leader != nil
+        else { return now }
+        return Instant(milliseconds: now.milliseconds - min(now.milliseconds, needed - timeout))
     }
 
     /// The moment at which a call that begins to wait for missing request ids gives them up. That
@@ -49,6 +68,7 @@ extension LatchNode {
         // A node that is behind still checks its deadlines.
         var next = timerDeadline ?? soon
         next = min(next, requests.nextDeadline(soon: soon))
+        if !leadership.isInTouch, requests.calls.urgentBytes > 0 { next = min(next, soon) }
         next = min(next, proposals.deadline(after: now))
         if !watchers.isCutShort, let pass = watchers.contenders.nextPass { next = min(next, pass) }
         if leadership.isServing {

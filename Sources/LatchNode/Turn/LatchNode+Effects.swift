@@ -39,7 +39,8 @@ extension LatchNode {
         if hasAppliedInTerm { committed.freshness.settle(lastApplied: lastApplied) }
         followRules()
         if requests.delayed.count > 0, isCurrent(at: now) { queueTurn() }
-        for grant in effects.reads { resolve(grant) }
+        for grant in effects.reads where !forecaster.resolve(grant, of: self) { resolve(grant) }
+        if !requests.promised.isEmpty { requests.answerPromised(from: machine, into: &outbox) }
         answerReads(at: now)
         answerUnfinishedCalls(at: now)
         serveLargeRequests(at: now)
@@ -50,7 +51,12 @@ extension LatchNode {
     }
 
     func send(_ envelope: Envelope) {
-        _ = transport.send(.raft(envelope.message), to: envelope.to)
+        var message: Message = envelope.message
+        // An older node cannot read the position. No leader promises while it is a member.
+        if message.promised != .zero, transport.level(of: envelope.to) ?? .max < Forecaster.level {
+            message = Message(from: message.from, term: message.term, body: message.body)
+        }
+        _ = transport.send(.raft(message), to: envelope.to)
     }
 
     /// Applies the next committed entry and delivers its outcomes, which take the place of the last
@@ -194,7 +200,7 @@ extension LatchNode {
 
     private func answerUnfinishedCalls(at now: Instant) {
         guard !requests.calls.unfinished.isEmpty else { return }
-        for call in requests.calls.unfinished.removeDue(at: now, by: machine) {
+        for call in requests.calls.unfinished.removeDue(at: timeOfCalls(at: now), by: machine) {
             if machine.isUnfinished(call.command) {
                 outbox.fail(call.waiter, .outcomeUnknown)
             } else {
@@ -224,35 +230,14 @@ extension LatchNode {
                 return outbox.fail(waiter, .outcomeUnknown)
             }
             for (position, isAlive) in zip(batch.sinks.indices, alive) {
-                let result = result(of: batch.renewals[position], isAlive: isAlive)
-                for sink in batch.sinks[position] {
-                    let lease: LeaseID = batch.renewals[position].session
-                    outbox.complete(sink, with: judging(sink.claims, of: lease, in: result))
+                ask {
+                    $0.answer(
+                        batch.renewals[position], isAlive: isAlive, to: batch.sinks[position],
+                        into: &outbox)
                 }
             }
         case .nobody, .probe:
             break
-        }
-    }
-
-    private func judging(
-        _ claims: [GrantClaim], of lease: LeaseID, in result: NodeResult
-    ) -> NodeResult {
-        guard !claims.isEmpty, case .lease(var report) = result else { return result }
-        report.verdicts = ask { machine in claims.map { machine.verdict(on: $0, of: lease) } }
-        return .lease(report)
-    }
-
-    private func result(of renewal: Renewal, isAlive: Bool) -> NodeResult {
-        if renewal.primitive == .lease {
-            return .lease(
-                isAlive ? ask { $0.report(of: renewal.session) } : .over(at: lastApplied))
-        }
-        guard isAlive else { return .renewed(false, timeoutMilliseconds: 0, nil) }
-        return ask {
-            .renewed(
-                true, timeoutMilliseconds: $0.timeoutMilliseconds(of: renewal.session) ?? 0,
-                $0.view(renewal.primitive))
         }
     }
 

@@ -10,32 +10,19 @@ struct KeepAliveBeats {
         let number: UInt64
         var response: Latchd_V1_KeepAliveResponse
         var unsettled: Int
-        /// The time in milliseconds at which a node that is not ready answers an incomplete beat.
-        var deadline: UInt64
-        /// The time at which a ready node does so too.
-        let lastDeadline: UInt64
     }
 
     private var beats: CircularBuffer<Beat> = []
     private var nextNumber: UInt64 = 0
     /// The number of sessions in unanswered beats. A beat without sessions counts as one.
     private(set) var sessions = 0
-    /// The shortest timeout of the sessions that the stream keeps alive, and the time of its last
-    /// renewal, in milliseconds. The stream does not learn of every session's end. But a session
-    /// with a timeout below `window` is renewed within each window.
-    private var shortestTimeout = UInt64.max
-    private var shortestRenewedAt: UInt64 = 0
-
-    /// In milliseconds.
-    private static let window: UInt64 = 5_000
 
     var isEmpty: Bool { beats.isEmpty }
 
     /// Adds a beat and returns its number. Its sessions are in jeopardy until they are decided. Its
     /// leases count as sessions.
     mutating func begin(
-        _ sequence: UInt64, _ sessions: [SessionID], leases: [LeaseID] = [],
-        at milliseconds: UInt64 = 0
+        _ sequence: UInt64, _ sessions: [SessionID], leases: [LeaseID] = []
     ) -> UInt64 {
         let number = nextNumber
         nextNumber &+= 1
@@ -44,11 +31,7 @@ struct KeepAliveBeats {
         response.sessions = sessions.map { Latchd_V1_SessionLife($0, .jeopardy) }
         response.leases = leases.map(Latchd_V1_LeaseState.init(undecided:))
         let count = sessions.count + leases.count
-        beats.append(
-            Beat(
-                number: number, response: response, unsettled: count,
-                deadline: milliseconds + patienceMilliseconds(at: milliseconds),
-                lastDeadline: milliseconds + patienceMilliseconds(at: milliseconds, isReady: true)))
+        beats.append(Beat(number: number, response: response, unsettled: count))
         self.sessions += max(1, count)
         return number
     }
@@ -64,45 +47,12 @@ struct KeepAliveBeats {
         case denied
         /// There is no decision, and none will follow.
         case unknown
-
-        /// The timeout of a session that is alive.
-        fileprivate var timeout: UInt64? {
-            switch self {
-            case .renewed(let timeout, _): timeout
-            case .lease(let report, _): report.losses == nil ? nil : report.timeoutMilliseconds
-            case .lost, .denied, .unknown: nil
-            }
-        }
     }
 
     /// Records the decision about one session. Does nothing if the beat is already answered.
-    mutating func settle(
-        _ number: UInt64, _ position: Int, _ decision: Decision, at milliseconds: UInt64
-    ) {
-        if let timeout = decision.timeout,
-            timeout <= shortestTimeout || milliseconds >= shortestRenewedAt + Self.window
-        {
-            (shortestTimeout, shortestRenewedAt) = (timeout, milliseconds)
-        }
+    mutating func settle(_ number: UInt64, _ position: Int, _ decision: Decision) {
         guard let place = place(of: number) else { return }
         beats.modify(place) { $0.settle(position, decision) }
-    }
-
-    /// The deadline of the oldest beat. Later beats are answered after it anyway.
-    var deadline: UInt64? { beats.first?.deadline }
-
-    /// Completes all beats whose deadline has passed. Their undecided sessions stay in jeopardy. A
-    /// ready node moves the deadlines instead, as far as it may.
-    mutating func giveUp(at milliseconds: UInt64, isReady: Bool) {
-        let later: UInt64 = milliseconds + patienceMilliseconds(at: milliseconds)
-        var place = beats.startIndex
-        while place != beats.endIndex, beats[place].deadline <= milliseconds {
-            beats.modify(place) { beat in
-                beat.deadline = min(later, beat.lastDeadline)
-                if !isReady || beat.deadline <= milliseconds { beat.unsettled = 0 }
-            }
-            beats.formIndex(after: &place)
-        }
     }
 
     /// Removes and returns the oldest beat's response if it is complete.
@@ -111,15 +61,6 @@ struct KeepAliveBeats {
         beats.removeFirst()
         sessions -= max(1, first.response.sessions.count + first.response.leases.count)
         return first.response
-    }
-
-    /// Returns the time limit for a beat in milliseconds: a fifth of the shortest session timeout.
-    /// So the client can still ask other nodes before a session expires. A ready node waits for
-    /// half of the timeout. Otherwise a cluster that is only slow would never confirm a beat.
-    func patienceMilliseconds(at milliseconds: UInt64, isReady: Bool = false) -> UInt64 {
-        let isOutdated = milliseconds >= shortestRenewedAt + 2 * Self.window
-        let (parts, longest): (UInt64, UInt64) = isReady ? (2, 5_000) : (5, 1_000)
-        return isOutdated ? longest : min(max(shortestTimeout / parts, 50), longest)
     }
 
     /// Returns the position of an unanswered beat.
@@ -144,7 +85,8 @@ extension KeepAliveBeats.Beat {
         case .lease(let report, let known):
             var state = Latchd_V1_LeaseState(
                 response.leases[position].leaseID, report, after: known)
-            state.validForMs = decision.timeout.map(Latchd_V1_SessionLife.certainLife) ?? 0
+            state.validForMs = Latchd_V1_SessionLife.certainLife(
+                ofTimeout: report.losses == nil ? 0 : report.timeoutMilliseconds)
             response.leases[position] = state
         case .denied:
             response.sessions[position].denied = true

@@ -13,8 +13,6 @@ final class KeepAliveStream: @unchecked Sendable {
     private let others: OpenCalls
     private var beats = KeepAliveBeats()
     private var isHalfClosed = false
-    /// The time at which the timer next checks the deadline of the oldest beat.
-    private var timerDue = UInt64.max
 
     /// The limit on undecided sessions. Above it, the stream takes no further beats. Many clients
     /// send one beat per session, and a node collects beats for a tenth of a second or more. So one
@@ -64,17 +62,18 @@ final class KeepAliveStream: @unchecked Sendable {
         for session in request.sessions {
             sessions.append(try LatchRequest.session(session, isPresent: true))
         }
-        let number = beats.begin(
-            request.sequence, sessions.map(\.id), leases: leases, at: milliseconds)
+        let number = beats.begin(request.sequence, sessions.map(\.id), leases: leases)
         for (position, session) in sessions.enumerated() {
             let renewal = Renewal(
                 primitive: session.name, session: session.id, acknowledgedRequestID: 0, streams: [])
-            let sink = ResultSink(on: call.loop) { [self] in settle(number, position, $0) }
+            let sink = ResultSink(on: call.loop, renewsElsewhere: true) { [self] in
+                settle(number, position, $0)
+            }
             node.submit(.renew(renewal, sink), from: call.caller)
         }
         for (position, lease) in leases.enumerated() {
             let known = request.leases[position].knownLosses
-            let sink = ResultSink(on: call.loop) { [self] in
+            let sink = ResultSink(on: call.loop, renewsElsewhere: true) { [self] in
                 settle(number, position, $0, knownLosses: known)
             }
             node.submit(.renew(Renewal(lease: lease), sink), from: call.caller)
@@ -82,24 +81,6 @@ final class KeepAliveStream: @unchecked Sendable {
         if beats.sessions >= Self.maximumSessions { call.hold() }
         answer()
     }
-
-    /// Starts the timer for the oldest beat. At its deadline, undecided sessions are answered as
-    /// unknown. One timer serves the whole stream, because most beats are answered long before.
-    private func limitPatience() {
-        guard let deadline = beats.deadline, deadline < timerDue else { return }
-        timerDue = deadline
-        let patience = Int64(deadline - min(deadline, milliseconds))
-        let due: NIODeadline = call.loop.now + .milliseconds(patience + 1)
-        call.loop.scheduleTask(deadline: due) { [self] in
-            if timerDue == deadline { timerDue = .max }
-            let isReady: Bool = node.status.readiness.keepsRenewal(late: call.loop.now - due)
-            beats.giveUp(at: milliseconds, isReady: isReady)
-            answer()
-        }
-    }
-
-    /// The time of the event loop in milliseconds.
-    private var milliseconds: UInt64 { call.loop.now.uptimeNanoseconds / 1_000_000 }
 
     /// - Parameter knownLosses: Nil for a session.
     private func settle(
@@ -117,14 +98,13 @@ final class KeepAliveStream: @unchecked Sendable {
                 .access:
                 .unknown
             }
-        beats.settle(number, position, decision, at: milliseconds)
+        beats.settle(number, position, decision)
         answer()
     }
 
     /// Sends all complete responses, and takes further beats if the limit allows it.
     private func answer() {
         while let response = beats.takeComplete() { call.send(response) }
-        limitPatience()
         if beats.isEmpty, isHalfClosed {
             others.remove(call)
             call.finish()

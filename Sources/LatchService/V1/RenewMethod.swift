@@ -23,19 +23,11 @@ extension LatchService {
     }
 }
 
-extension Readiness {
-    /// Whether a renewal waits on when its timer fires. A ready node's cluster may only be slow. A
-    /// late timer shows that the node stood still. Such a node is not ready at first, but its
-    /// answer is likely to come before that of a new connection.
-    func keepsRenewal(late: TimeAmount) -> Bool { self == .ready || late > .milliseconds(100) }
-}
-
 /// One Renew call. Only the call's event loop may touch it.
 private final class RenewalSink: ReplySink, @unchecked Sendable {
     private let call: Call
     private let service: LatchService
     private let subject: Subject
-    private var timer: Scheduled<Void>?
     let claims: [GrantClaim]
 
     init(_ call: Call, of service: LatchService, _ lease: LeaseID, _ claims: [GrantClaim]) {
@@ -43,25 +35,13 @@ private final class RenewalSink: ReplySink, @unchecked Sendable {
         self.service = service
         self.claims = claims
         subject = Subject(session: lease, isLease: true)
-        watchNode()
-    }
-
-    /// Looks each second whether the client should ask another node. An election takes less.
-    private func watchNode() {
-        let due: NIODeadline = loop.now + .seconds(1)
-        timer = loop.scheduleTask(deadline: due) { [self] in
-            guard call.isOpen else { return }
-            let readiness: Readiness = service.node.status.readiness
-            if readiness.keepsRenewal(late: loop.now - due) { return watchNode() }
-            call.fail(Failure(.outcomeUnknown, "this node is not ready; renew at another one"))
-        }
     }
 
     var loop: any EventLoop { call.loop }
     var canAskElsewhere: Bool { true }
+    var renewsElsewhere: Bool { true }
 
     func complete(_ result: NodeResult) {
-        timer?.cancel()
         guard call.isOpen else { return }
         guard case .lease(let report) = result else { return call.fail(subject.failure(result)) }
         guard report.losses != nil else { return call.fail(subject.unknownSession) }

@@ -32,7 +32,7 @@ function card(member, overview, me) {
   const troubles = [
     (node?.checks ?? []).filter((check) => !check.passes).map((check) => check.name + ": " + check.reason),
     // A failed check has shown the other kinds.
-    ["state", "clients", "rival"].filter((kind) => node?.problems?.[kind]).map((kind) => kind + ": " + node.problems[kind]),
+    ["state", "clients", "rival", "slow"].filter((kind) => node?.problems?.[kind]).map((kind) => kind + ": " + node.problems[kind]),
     node?.certificateWarnings,
     // Without a leader no node can join.
     (leader || me.leader) && tone === "bad" && !node && member.standing !== "leaving"

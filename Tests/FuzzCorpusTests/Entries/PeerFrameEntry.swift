@@ -29,7 +29,7 @@ func fuzzPeerFrame(_ input: [UInt8]) throws(FuzzFinding) {
         ) { $0.write(to: &$1) }
     case .confirm, .ping, .pong, .introduction, .requestVote, .requestVoteReply, .appendEntries,
         .appendEntriesReply, .installSnapshot, .installSnapshotReply, .timeoutNow, .proposals,
-        .proposalsRefused, .readIndexRequest, .readIndexReply, .stateDigest:
+        .proposalsRefused, .readIndexRequest, .readIndexReply, .stateDigest, .renewalsPromised:
         try fuzzFrameBody(body, type)
     }
 }
