@@ -81,7 +81,7 @@ extension LatchNode {
         // An overloaded node writes all the time, so waiting would save no write.
         let collects = isCrowded && requests.calls.deadlineOfOldestBlocked() == nil
         let delay: UInt64 =
-            collects ? min(renewalDelay(of: ownership), sink.longestDelayMilliseconds) : 0
+            collects ? min(renewalDelay(of: renewal, ownership), sink.longestDelayMilliseconds) : 0
         requests.calls.renewals.add(renewal, sink, due: now.advanced(byMilliseconds: delay))
     }
 
@@ -110,10 +110,12 @@ extension LatchNode {
     /// The client counts its TTL from the moment it sent the keep-alive, and the cluster from the
     /// entry. So this delay only makes the session live longer. Near its end, a session gets the
     /// shortest delay.
-    private func renewalDelay(of session: LatchMachine.Ownership) -> UInt64 {
+    private func renewalDelay(of renewal: Renewal, _ session: LatchMachine.Ownership) -> UInt64 {
         let bounds = settings.renewalDelayMilliseconds
         guard case .own(let left) = session else { return bounds.lowerBound }
-        return min(max(left / 20, bounds.lowerBound), bounds.upperBound)
+        // A client takes its renewal for late after a twentieth of the TTL.
+        let timeout: UInt64 = ask { $0.timeoutMilliseconds(of: renewal.session) } ?? 0
+        return min(max(min(left / 20, timeout / 30), bounds.lowerBound), bounds.upperBound)
     }
 
     func flushRenewals(at now: Instant) {
