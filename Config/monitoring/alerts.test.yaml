@@ -202,7 +202,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: latchd, instance: b}
             exp_annotations:
-              summary: "Writes of b take more than 100 ms; elections are near."
+              summary: "Writes of b take more than 100 ms; grants and elections are slow."
               runbook: Runbooks.md#the-disk-hangs
       - eval_time: 7m
         alertname: LatchdDiskStuck

@@ -79,7 +79,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "Writes of {{ $labels.instance }} take more than 100 ms; elections are near."
+          summary: "Writes of {{ $labels.instance }} take more than 100 ms; grants and elections are slow."
           runbook: Runbooks.md#the-disk-hangs
       - alert: LatchdDiskStuck
         expr: latchd_disk_wait_seconds > 2
