@@ -25,7 +25,7 @@ LAN ?=
 TEST_FLAGS ?=
 
 .PHONY: package examples site help setup build release test verify lint fix demo bench sim soak mutants chaos fuzz proto up down containers service clean
-.PHONY: upgrade clients etcd dist fresh lan
+.PHONY: upgrade clients etcd dist fresh lan model
 
 help: ## Print this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -44,9 +44,10 @@ test: setup ## Build and run all tests, up to real processes
 	@.ci/setup clients
 	@.ci/test $(TEST_FLAGS)
 
-verify: setup lint ## The gate: linters, no warnings, long tests, 10,000 seeds, the budget; edits nothing
+verify: setup lint ## The gate: linters, no warnings, long tests, 10,000 seeds, the model, the budget; edits nothing
 	@.ci/setup clients
 	@.ci/setup counts
+	@.ci/setup model
 	@LATCH_LONG=1 .ci/test --seeds 10000 $(STRICT)
 
 lint: ## Run the linters only: Swift, Python, Go, Java and shell
@@ -71,6 +72,10 @@ bench: release ## Lock cycles beside etcd, ZooKeeper and latchd 0.3; BENCH='cycl
 sim: setup ## Simulate: SEED=42 tells one seed's story, SEEDS=20000 runs that many
 	@.ci/build -c release --product latchsim
 	.build/release/latchsim $(if $(SEED),--seed $(SEED),--seeds $(SEEDS) --threads 2 --marks)
+
+model: ## Check the formal model of late renewals with spin
+	@.ci/setup model
+	Tests/Tools/Model/check.py
 
 soak: setup ## Simulate new seeds for MINUTES=10
 	@.ci/soak $(MINUTES)
