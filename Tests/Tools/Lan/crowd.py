@@ -84,7 +84,7 @@ def play(options, way):
     os.sched_setaffinity(0, cores[len(cores) // 2:])
     with Stage(options, 3, has_faulty_disks=True) as stage:
         stage.client_cores = ["taskset", "-c", ",".join(map(str, cores[:len(cores) // 2] or cores))]
-        period, phases, failures = stage.ttl / 3, [], []
+        period, phases, failures = stage.period, [], []
         for machine in stage.nodes.machines.values():
             machine.set_rules("dials", f"""chain in {{
                 type filter hook input priority 0; ip saddr != 10.0.0.0/24 tcp dport {CLIENT_PORT} tcp flags == syn counter

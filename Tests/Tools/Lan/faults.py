@@ -76,7 +76,7 @@ def disk(stage, nodes, victims):
         nodes.machines[node].delay_syncs(3600)
     yield
     for node in victims:
-        expect(f"node {node} hangs in one sync", nodes.machines[node].delayed_syncs() == 1)
+        expect(f"node {node} hangs in a sync", nodes.machines[node].delayed_syncs())
 
 
 @fault

@@ -41,10 +41,13 @@ class Job:
                 self.program.release(self)
 
     @property
+    def ended_at(self):
+        return min(self.seen.get(word, float("inf")) for word in ("lost", "error", "crash", "done"))
+
+    @property
     def has_failed(self):
         """Whether it has ended without an order. After one, `lost` is only the signal to stop."""
-        ends = [self.seen[word] for word in ("lost", "error", "crash", "done") if word in self.seen]
-        return bool(ends) and min(ends) < self.seen.get("release", float("inf"))
+        return self.ended_at < self.seen.get("release", float("inf"))
 
     @property
     def has_answer(self):
@@ -56,6 +59,10 @@ class Program:
         self.stage, self.way, self.kind, self.enter, self.endpoints = stage, way, kind, enter, endpoints
         self.name, self.ttl_ms = f"{way}-{kind}{next(NUMBERS)}", round(stage.ttl * 1000)
         self.processes = stage.nodes.clients
+
+    def sibling(self):
+        """The same program in another process."""
+        return type(self)(self.stage, self.way, self.kind, self.enter, self.endpoints)
 
     def spawn(self, name, command, hear, end):
         environment = dict(os.environ, LATCHCTL_ENDPOINTS=self.endpoints, LATCHCTL_TLS=f"{self.stage.nodes.folder}/app",
@@ -120,7 +127,7 @@ class Etcdctl(Program):
     """One `etcdctl lock` for each job. It has no command, because only then does it end at a loss."""
 
     def take(self, job):
-        command = [*self.stage.etcdctl(self.endpoints), "lock", f"--ttl={round(self.stage.ttl)}", job.latch]
+        command = [*self.stage.etcdctl(self.endpoints), "lock", f"--ttl={self.ttl_ms // 1000}", job.latch]
         self.spawn(job.name, command, lambda key: key and job.hear("begin"), job.hear)
 
     def release(self, job):

@@ -17,14 +17,19 @@ import crowd
 import installed
 import report
 import scene
+import slowness
 from faults import FAULTS
 from harness import ROOT, Failure, expect, team
 from harness.network import PATH, isolation, must
 from stage import WAYS
 
 TOOLS = ROOT / "Tests" / "Tools"
-DEFAULT_TTL = 10
-CHOICES = {"parts": ("table", "crowd", "runbooks"), "ways": WAYS, "faults": tuple(FAULTS), "roles": ("leader", "follower"),
+DEFAULT_TTL, SHORT_TTL = 10, 3
+# The ways of the parts `short-ttl` and `slow`.
+PLAIN_WAYS = ["list", "name"]
+ETCD = {"etcd": True, "kinds": ["etcdctl"]}
+CHOICES = {"parts": ("table", "short-ttl", "slow", "crowd", "runbooks"), "scenes": tuple(slowness.SCENES),
+           "ways": WAYS, "faults": tuple(FAULTS), "roles": ("leader", "follower"),
            "sizes": ("3", "5"), "kinds": ("run", "swift", "python", "go", "java")}
 # This way leaves nothing to chance, and with this TTL a stall of some seconds costs no latch.
 SHORT = {"parts": ["table"], "ways": ["name"], "faults": ["frozen"], "roles": ["follower"], "sizes": ["3"],
@@ -73,7 +78,7 @@ def parse_options():
     if options.by_hand:
         options.parts = ["runbooks"]
     elif options.release:
-        options.parts = [part for part in options.parts if part != "runbooks"]
+        options.parts = [part for part in options.parts if part in ("table", "crowd")]
         # 0.3 has no library for Java.
         options.kinds = [kind for kind in options.kinds if kind != "java"]
     return options
@@ -101,6 +106,7 @@ def prepare_clients(options):
     if "java" in options.kinds:
         must(f"{TOOLS}/Clients/java/build")
     needed = [commands[kind][0] for kind in options.kinds] + [way for way in options.ways if way in ("haproxy", "nginx")]
+    needed += ["etcd", "etcdctl"] * ("slow" in options.parts)
     for program in ["etcd" if options.etcd else f"{options.bin}/latchd", f"{options.bin}/latchctl", *needed]:
         expect(f"the program {program} is missing", shutil.which(program, path=PATH))
     return commands
@@ -115,7 +121,10 @@ def play_inside(options):
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     first, *words = options.title.split("-")
     try:
-        result = crowd.play(options, *words) if first == "crowd" else scene.play(options, first, words[0], int(words[1]))
+        if options.title in slowness.SCENES:
+            result = slowness.play(options)
+        else:
+            result = crowd.play(options, *words) if first == "crowd" else scene.play(options, first, words[0], int(words[1]))
     except Failure as failure:
         result = {"verdicts": [], "failure": str(failure)}
     print(json.dumps(result))
@@ -130,28 +139,35 @@ def main():
             raise
         print(f"NO LAN, because {failure}\nThe scene plays on loopback, and the clients have a list.")
         prefix, options.on_loopback, options.ways = [], True, ["list"]
-    table = list(map("-".join, itertools.product(options.faults, options.roles, options.sizes))) * ("table" in options.parts)
+    titles = list(map("-".join, itertools.product(options.faults, options.roles, options.sizes)))
+    table, slow = titles * ("table" in options.parts), list(options.scenes) * ("slow" in options.parts)
+    plain_ways = [way for way in options.ways if way in PLAIN_WAYS]
+    short_table = titles if "short-ttl" in options.parts and plain_ways else []
     has_crowd = "crowd" in options.parts and options.kinds != ["run"]
     crowds = [f"crowd-{way}" for way in ("list", "dnat") if has_crowd and way in options.ways]
     books = ["runbooks"] * ("runbooks" in options.parts)
-    expect("no scene is chosen: the crowd needs a library, and the way list or dnat", table + crowds + books)
-    if table + crowds:
+    scenes = table + short_table + slow + crowds
+    expect("no scene is chosen: the crowd needs a library, and the way list or dnat; short-ttl needs list or name", scenes + books)
+    if scenes:
         options.commands, options.flood = prepare_clients(options), f"{ROOT}/.build/lockload"
     if crowds:
         must("env", "-C", f"{TOOLS}/Bench/lockload", f"{ROOT}/Clients/go/debian-go", "build", "-o", options.flood)
     folder = f"{options.logs}/lan-{options.seed}"
-    print(f"lan: seed {options.seed}, {len(table + crowds + books)} scenes, TTL {options.ttl} s; a figure is failed/all", flush=True)
+    print(f"lan: seed {options.seed}, {len(scenes + books)} scenes, TTL {options.ttl} s; a figure is failed/all", flush=True)
 
-    def play_ways(title, ways, name):
-        own = vars(options) | {"title": title, "ways": ways, "logs": f"{folder}/{name}"}
+    is_judged = options.ttl >= DEFAULT_TTL and not options.etcd
+
+    def play_ways(title, ways, name, is_judged=is_judged, **changes):
+        own = vars(options) | {"title": title, "ways": ways, "logs": f"{folder}/{name}"} | changes
         # The start of a scene needs the most processor time, so two do not start together.
         with turn:
             process = subprocess.Popen([*prefix, sys.executable, os.path.abspath(__file__), "--inside", json.dumps(own)],
                                        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
-            time.sleep(20 / options.width)
+            started = time.monotonic()
+            time.sleep(20 / options.width if options.width > 1 else 0)
         output = process.communicate()[0]
         result = json.loads(output) if output else {"verdicts": [], "failure": f"it ended with {process.returncode}"}
-        report.print_scene(name, result)
+        report.print_scene(name, result | {"seconds": time.monotonic() - started}, is_judged)
         if not report.bad(result["verdicts"]) and not result.get("failure"):
             shutil.rmtree(own["logs"])
         return result
@@ -163,19 +179,39 @@ def main():
         first, second = (play_ways(title, options.ways[half::2], f"{title}{'ab'[half]}") for half in (0, 1))
         return title, {"verdicts": first["verdicts"] + second["verdicts"], "failure": first.get("failure") or second.get("failure")}
 
+    def play_short(title):
+        return title, play_ways(title, plain_ways, f"{title}-ttl{SHORT_TTL}", is_judged=True, ttl=SHORT_TTL)
+
+    def play_slow(title):
+        """etcd plays at the same time, on a network of its own. Both mostly wait."""
+        with ThreadPoolExecutor() as beside:
+            theirs = beside.submit(play_ways, title, PLAIN_WAYS, f"{title}-etcd", is_judged=False, **ETCD)
+            slow_results[title], etcd_results[title] = ours, theirs = play_ways(title, PLAIN_WAYS, title), theirs.result()
+        if "next grant" in ours and "next grant" in theirs and ours["next grant"] >= theirs["next grant"]:
+            ours["failure"] = "the next grant does not come before etcd's"
+            print(f"✘ {title}: {ours['failure']}", flush=True)
+
     # The scenes end with this process.
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     with ThreadPoolExecutor(options.width) as pool:
         results = dict(pool.map(play, table))
+        short_results = dict(pool.map(play_short, short_table))
+    slow_results, etcd_results = {}, {}
+    for title in slow:
+        play_slow(title)
     results.update(map(play, crowds))
-    report.print_tables(results)
+    report.print_tables(results, options.ttl)
+    report.print_tables(short_results, SHORT_TTL)
+    report.print_figures(slow_results, etcd_results)
     for title in books:
         results[title] = {"verdicts": [], "failure": not installed.play(options, f"{folder}/{title}")}
-    is_judged = options.ttl >= DEFAULT_TTL and not options.etcd
-    failed = sum(bool(one.get("failure") or (is_judged and report.bad(one["verdicts"]))) for one in results.values())
+    failures = [report.has_failed(one, is_judged) for one in results.values()]
+    failures += [report.has_failed(one, True) for one in short_results.values()]
+    failures += [report.has_failed(one, is_judged) or report.has_failed(etcd_results[title], False) for title, one in slow_results.items()]
+    failed = sum(failures)
     if os.path.isdir(folder):
         print(f"\nThe stories and logs are in {folder}") if os.listdir(folder) else os.rmdir(folder)
-    print(f"\n{time.monotonic() - began:.0f} s; {len(results) - failed} {'passed' if is_judged else 'reported'}, {failed} failed")
+    print(f"\n{time.monotonic() - began:.0f} s; {len(failures) - failed} {'passed' if is_judged else 'reported'}, {failed} failed")
     return 1 if failed else 0
 
 

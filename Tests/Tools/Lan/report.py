@@ -7,6 +7,10 @@ def bad(verdicts):
     return [one for one in verdicts if not one["is_good"]]
 
 
+def has_failed(result, is_judged):
+    return bool(result.get("failure") or (is_judged and bad(result["verdicts"])))
+
+
 def share(verdicts, **wanted):
     chosen = [one for one in verdicts if wanted.items() <= one.items()]
     return f"{len(bad(chosen))}/{len(chosen)}"
@@ -23,11 +27,13 @@ def table(title, head, rows):
         print("|", " | ".join(str(cell).ljust(width) for cell, width in zip(row, widths)), "|")
 
 
-def print_scene(title, result):
+def print_scene(title, result, is_judged):
     verdicts = result["verdicts"]
     parts = [f"{check} {share(verdicts, check=check)}" for check in distinct(verdicts, "check")]
-    parts += [result.get("remark"), result.get("failure"), verdicts and f"longest stall {result['stall']:.1f} s"]
-    lines = [f"{'✘' if bad(verdicts) or result.get('failure') else '✔'} {title}: {'; '.join(filter(None, parts))}"]
+    parts += [result.get("remark"), result.get("failure"), verdicts and f"longest stall {result['stall']:.1f} s",
+              f"{result['seconds']:.0f} s"]
+    mark = "✘" if has_failed(result, is_judged) else "✔" if is_judged else "➜"
+    lines = [f"{mark} {title}: {'; '.join(filter(None, parts))}"]
     # One story of each sort.
     for one in {(one["check"], one["way"], one["kind"]): one for one in bad(verdicts)}.values():
         name = one["story"][0].split()[1]
@@ -35,14 +41,22 @@ def print_scene(title, result):
     print("\n".join(lines), flush=True)
 
 
-def print_tables(results):
+def print_figures(ours, theirs):
+    """The slow scenes of latchd and of etcd, side by side."""
+    left, right = ({what: text for one in results.values() for what, text in one.get("figures", {}).items()}
+                   for results in (ours, theirs))
+    if left:
+        table("A cluster that is slow.", ["", "latchd", "etcd"], [[what, left.get(what, ""), right.get(what, "")] for what in left | right])
+
+
+def print_tables(results, ttl):
     everything = [one | {"scene": title} for title, result in results.items() for one in result["verdicts"]]
     for check, title in CHECKS.items():
         verdicts = [one for one in everything if one["check"] == check]
         if not verdicts:
             continue
         ways, slowest = distinct(verdicts, "way"), max((one["seconds"] for one in verdicts if one["is_good"]), default=0)
-        title += f": {share(verdicts)}." + (f" The slowest success took {slowest:.1f} s." if slowest > 0 else "")
+        title += f", with a TTL of {ttl} s: {share(verdicts)}." + (f" The slowest success took {slowest:.1f} s." if slowest > 0 else "")
         if repetitions := sum(one["repetitions"] for one in verdicts):
             title += f" Calls that were repeated behind nginx: {repetitions}."
         keys = ("scene", "kind") if check == "holders" else ("kind",)

@@ -33,6 +33,11 @@ def expect_health(stage, jobs):
     expect(f"no job fails before the fault, but {len(failed)} did: {failed and stage.told(failed[0].name)}", not failed)
 
 
+def expect_nodes(stage):
+    for node, process in stage.nodes.processes.items():
+        expect(f"node {node} runs, but it ended with {process.poll()}", process.poll() is None)
+
+
 def allow(seconds, condition):
     """The verdicts tell what has not come."""
     with contextlib.suppress(Failure):
@@ -132,7 +137,6 @@ def play(options, fault, role, size):
             verdicts += [verdict(stage, "releases", job, ends.get(job) == "closed" and not job.has_failed,
                                  job.seen.get("done", 0) - job.seen.get("release", float("inf")))
                          for job in leavers + kept]
-        for node, process in nodes.processes.items():
-            expect(f"node {node} runs, but it ended with {process.poll()}", process.poll() is None)
+        expect_nodes(stage)
         remark = "" if options.etcd else f"{streams[0]} of {streams[1]} renewal streams were at the victims"
         return {"verdicts": verdicts, "stall": stage.stall, "remark": remark}

@@ -25,11 +25,12 @@ class Stage(contextlib.ExitStack):
     def __init__(self, options, size, has_faulty_disks):
         super().__init__()
         self.options, self.ttl, self.dice = options, options.ttl, random.Random(f"{options.seed} {options.title}")
+        self.period = min(self.ttl / 3, 0.5) if self.ttl < 5 else self.ttl / 3
         self.network = None if options.on_loopback else Network()
         machines = [Machine(self.network, f"10.0.0.{11 + number}") for number in range(size)] if self.network else []
         for machine in machines if has_faulty_disks else ():
             machine.add_faulty_disk()
-        self.client_cores = []
+        self.client_cores, self.client_machines = [], {}
         aliases = [*NAMES.values(), *BALANCERS.values()]
         if options.etcd:
             self.nodes = Etcd(on=machines, certified_by=options.bin, aliases=aliases)
@@ -108,7 +109,7 @@ class Stage(contextlib.ExitStack):
         """Makes a client machine that uses this way. Returns its programs."""
         endpoints, enter = self.open_way(way, first), []
         if self.network:
-            machine = Machine(self.network, f"10.0.2.{1 + WAYS.index(way)}")
+            machine = self.client_machines[way] = Machine(self.network, f"10.0.2.{1 + WAYS.index(way)}")
             enter = machine.enter + self.client_cores
             if way in BALANCERS:
                 machine.drop(self.hosts(self.nodes.ids))

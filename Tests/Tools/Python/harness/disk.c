@@ -5,21 +5,33 @@
 #include <errno.h>
 #include <linux/filter.h>
 #include <linux/seccomp.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stddef.h>
+#include <stdint.h>
 #include <stdio.h>
 #include <sys/ioctl.h>
 #include <sys/prctl.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
-static void hinder(const char *orders) {
+static const char *orders;
+static int calls;
+
+static void hinder(void) {
     long left = 0;
     FILE *file = fopen(orders, "r+");
     if (!file) return;
     if (fscanf(file, "%ld", &left) == 1 && fseek(file, 0, SEEK_END) == 0) fputs("sync\n", file);
     fclose(file);
     for (; left > 0 && access(orders, F_OK) == 0; left -= 50) usleep(1000 * (left < 50 ? left : 50));
+}
+
+static void *serve(void *id) {
+    hinder();
+    struct seccomp_notif_resp answer = {.id = (uintptr_t)id, .flags = SECCOMP_USER_NOTIF_FLAG_CONTINUE};
+    ioctl(calls, SECCOMP_IOCTL_NOTIF_SEND, &answer);
+    return NULL;
 }
 
 int main(int count, char **words) {
@@ -33,7 +45,8 @@ int main(int count, char **words) {
     struct sock_fprog filter = {sizeof steps / sizeof *steps, steps};
     if (count < 3) return fputs("usage: disk ORDERS PROGRAM [ARGUMENT...]\n", stderr), 2;
     prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
-    int calls = syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, SECCOMP_FILTER_FLAG_NEW_LISTENER, &filter);
+    orders = words[1];
+    calls = syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER, SECCOMP_FILTER_FLAG_NEW_LISTENER, &filter);
     pid_t program = getpid(), child = calls < 0 ? -1 : fork();
     // The program keeps the pid, so signals reach it.
     if (child > 0) execvp(words[2], words + 2);
@@ -46,8 +59,10 @@ int main(int count, char **words) {
             if (errno == ENOENT || errno == EINTR) continue;
             return perror("disk"), 1;
         }
-        hinder(words[1]);
-        struct seccomp_notif_resp answer = {.id = call.id, .flags = SECCOMP_USER_NOTIF_FLAG_CONTINUE};
-        ioctl(calls, SECCOMP_IOCTL_NOTIF_SEND, &answer);
+        // etcd syncs two files at once, and neither may wait for the other.
+        pthread_t thread;
+        void *id = (void *)(uintptr_t)call.id;
+        if (access(orders, F_OK) == 0 && pthread_create(&thread, NULL, serve, id) == 0) pthread_detach(thread);
+        else serve(id);
     }
 }

@@ -111,11 +111,16 @@ class Machine:
             chain in {{ type filter hook input priority 0; ip saddr {{ {listed} }} counter drop; }}
             chain out {{ type filter hook output priority 0; ip daddr {{ {listed} }} counter drop; }}""")
 
+    def drop_some(self, percent: int) -> None:
+        """Loses this share of the packets that arrive."""
+        self.set_rules("lost", f"""
+            chain in {{ type filter hook input priority 0; iif eth0 numgen random mod 100 < {percent} counter drop; }}""")
+
     def add_faulty_disk(self) -> None:
         """Programs that start from now on obey `delay_syncs`."""
         program = self.folder.parent / "disk"
         if not program.exists():
-            must("cc", "-o", str(program), str(Path(__file__).with_name("disk.c")))
+            must("cc", "-pthread", "-o", str(program), str(Path(__file__).with_name("disk.c")))
         self.enter += [str(program), str(self.disk_orders)]
 
     def delay_syncs(self, seconds: float) -> None:
