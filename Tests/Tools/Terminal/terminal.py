@@ -75,7 +75,10 @@ class Terminal:
         self.until("the prompt", lambda: len(self.lines("prompts")) >= self.prompts)
 
     def await_calm(self):
-        self.until("the end of all processes", lambda: set(self.processes()) <= {self.shell.pid})
+        """Only the shell may stay. After `exec` its process id belongs to another program."""
+        def is_calm():
+            return all(pid == self.shell.pid and pid in self.named("bash") for pid in self.processes())
+        self.until("the end of all processes", is_calm)
 
     def resize(self):
         termios.tcsetwinsize(self.master, (31, 101))
