@@ -50,18 +50,25 @@ class AsyncGrant(BaseGrant):
             self.check()
 
     async def _release(self, kind: type[BaseException] | None) -> None:
-        one, job, steps = self._one, self._releasing(), self._steps.close()
-        # A block that has given a step up, and has come to its own end, does not want to wait for it.
-        if steps and (kind is asyncio.CancelledError or one.must_step_down or one.fault()):
+        if self._waits_for_steps():
+            return
+        if kind is GeneratorExit:
+            # A coroutine that is being closed can await nothing.
+            self._abandon()
+        elif job := self._releasing():
+            await job.wait_async()
+
+    def _waits_for_steps(self) -> bool:
+        """Leaves the release to the last step in an executor, if any still runs."""
+        one = self._one
+        one.note_release()
+        if steps := self._steps.close(bool(one.is_finished)):
+            one.is_block = True
             one.signal(one.fault() or loss("released"))
             text = "the release of the latch %r, taken at %s, waits for a step in an executor"
             self._core.runtime.log.warning(text, one.wish.latch.name, one.wish.site)
             after(steps, self._abandon)
-        elif job and kind is GeneratorExit:
-            # A coroutine that is being closed can await nothing.
-            self._abandon()
-        elif job:
-            await job.wait_async()
+        return bool(steps)
 
 
 class _Hold:
@@ -147,8 +154,9 @@ class AsyncLock(BaseLock[AsyncGrant]):
             entry.grant._one.note_exit(raised)
         # A cancellation may come during the wait, so the others go first.
         for grant in grants[1:]:
-            grant._steps.close()
-            grant._abandon()
+            grant._one.is_finished = bool(grant._one.is_finished)
+            if not grant._waits_for_steps():
+                grant._abandon()
         for grant in grants[:1]:
             await grant._release(kind)
         if error and (is_own or kind is None):
@@ -266,7 +274,7 @@ class AsyncClient(BaseClient):
             observer.stop()
 
     async def close(self) -> None:
-        """Ends all waits and grants. A latch whose block still runs stays held until its TTL has passed."""
+        """Ends all waits and grants. A block that still runs keeps its latch until it and its steps have ended."""
         if job := self._closing():
             await job.wait_async()
 

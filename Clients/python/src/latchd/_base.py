@@ -166,6 +166,7 @@ class BaseGrant:
         raise TypeError("a grant cannot be copied, or sent to another process; pass its token")
 
     def __del__(self) -> None:
+        self._one.is_block = False
         if not self._core.runtime.is_finalizing() and not self._one.fault():
             text = "nothing refers to the grant of the latch %r, taken at %s. It stays held until the client is closed"
             self._core.runtime.log.warning(text, self._one.wish.latch.name, self._one.wish.site)

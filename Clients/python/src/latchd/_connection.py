@@ -298,6 +298,10 @@ class Call(Generic[Response]):
         self._messages: collections.deque[bytes] = collections.deque()
         self._failure: Failure | None = None
         self._arrival: asyncio.Future[None] | None = None
+        #: With this, the call outlasts a silence before its first response. It is called at that response, or a failure.
+        self.on_news: Callable[[], None] | None = None
+        #: Whether its `with` block has ended.
+        self.is_left: bool = False
         self.may_send = request is None
         self.stream = connection.begin(self, metadata)
         if request is not None:
@@ -306,6 +310,11 @@ class Call(Generic[Response]):
     @property
     def has_failed(self) -> bool:
         return self._failure is not None
+
+    @property
+    def has_answer(self) -> bool:
+        """Whether `read` has a response, or a refusal that another attempt would get too."""
+        return bool(self._messages or (self._failure and self._failure.final))
 
     @property
     def is_awaited(self) -> bool:
@@ -327,9 +336,13 @@ class Call(Generic[Response]):
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.close()
+        self.is_left = True
+        self._pass_on(False)
+        if not self.on_news or self._failure:
+            self.close()
 
     def close(self) -> None:
+        self.on_news = None
         self._pass_on(False)
         if not self.is_done:
             self.connection.cancel(self)
@@ -352,8 +365,8 @@ class Call(Generic[Response]):
             del buffer[: 5 + size]
         if len(buffer) >= 5 and size > _LONGEST_MESSAGE:
             self.fail(Failure(BROKEN, "the answer is too long, or it is not gRPC"))
-        elif self._messages and self._arrival:
-            fulfil(self._arrival)
+        elif self._messages:
+            self._wake()
 
     def outcome(self) -> Failure:
         """The end of a stream is a failure for a caller that wants more."""
@@ -369,11 +382,18 @@ class Call(Generic[Response]):
     def fail(self, failure: Failure) -> None:
         """Makes `read` fail after the responses that have come."""
         self._failure = self._failure or failure
+        self._wake()
+
+    def _wake(self) -> None:
         if self._arrival:
             fulfil(self._arrival)
+        if self.on_news:
+            self.on_news()
 
     def _time_out(self, arrival: asyncio.Future[None]) -> None:
-        if not arrival.done():
+        if self.on_news and self.connection.has_heard:
+            fulfil(arrival)
+        elif not arrival.done():
             self.fail(Failure(SILENT, "no answer in time"))
 
     async def read(self, patience: float) -> Response:
@@ -394,10 +414,10 @@ class Call(Generic[Response]):
                 return self.method.parse(self._messages.popleft())
             except DecodeError as error:
                 self._failure = Failure(BROKEN, f"the answer cannot be decoded: {error}")
-        assert self._failure
-        if self._failure.reason in (BROKEN, SILENT):
-            self.connection.doubt(self._failure)
-        raise self._failure
+        failure: Failure = self._failure or Failure(SILENT, "no answer in time")
+        if failure.reason in (BROKEN, SILENT):
+            self.connection.doubt(failure)
+        raise failure
 
 
 def _framed(message: bytes) -> bytes:

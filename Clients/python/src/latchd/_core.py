@@ -197,7 +197,9 @@ class Core:
                 self.runtime.spawn(self.runtime.flush_log(), loop.releases).add_done_callback(end)
             else:
                 fulfil(done)
-                if self._is_dropped:
+                if self._closing:
+                    self.runtime.spawn(self.close())
+                elif self._is_dropped:
                     self.drop()
 
         timer = loop.call_later(_RELEASE_TIME, end)
@@ -238,7 +240,8 @@ class Core:
         retry = Retry(self.nodes, None, self.nodes.settings.timeout)
         request = wire.GrantLeaseRequest(ttl_ms=round(ttl * 1000))
         try:
-            granted, sent = await self._open(retry, _calls.GRANT_LEASE, request)
+            with retry:
+                granted, sent = await self._open(retry, _calls.GRANT_LEASE, request)
         finally:
             del self._granting[ttl]
         idle = sorted((one for one in self._leases if not one.participants), key=lambda one: -one.last_use)
@@ -256,7 +259,7 @@ class Core:
                 try:
                     answer = await call.read(retry.patience)
                     if retry.era == self.nodes.era:
-                        return answer, retry.sent
+                        return answer, call.began
                 except Failure as failure:
                     if failure.reason in ("upgrade-needed", UNIMPLEMENTED) and method is _calls.GRANT_LEASE:
                         self._level_1_until = now() + _LEVEL_1_TIME
@@ -323,13 +326,27 @@ class Core:
             self.runtime.spawn(self.close())
 
     async def close(self) -> None:
-        self._closing = self._closing or self.runtime.spawn(self._close())
+        """The connections stay while a block runs, so each later release calls this again."""
+        self._closing = self.runtime.spawn(self._close(self._closing))
         await asyncio.shield(self._closing)
 
-    async def _close(self) -> None:
+    def _log_blocks(self) -> None:
+        for one in (one for lease in self._leases for one in lease.participants.values() if one.is_running_block):
+            text = "the client is closed, but keeps the latch %r, taken at %s, until its work has ended"
+            self.runtime.log.warning(text, one.wish.latch.name, one.wish.site)
+
+    async def _close(self, earlier: asyncio.Task[None] | None) -> None:
+        if earlier:
+            await earlier
+            if self not in self.runtime.tenants:
+                return
         for task in self._tasks:
             task.cancel()
-        await asyncio.gather(*(lease.revoke(_CLOSE_TIME) for lease in list(self._leases)))
+        await asyncio.gather(*(lease.close(_CLOSE_TIME) for lease in list(self._leases)))
+        if self._leases:
+            if not earlier:
+                self.runtime.loop.call_later(LONG_WAIT, self._log_blocks)
+            return await self.runtime.flush_log()
         self.nodes.close()
         await self.runtime.flush_log()
         self.runtime.tenants.discard(self)

@@ -33,10 +33,10 @@ class Steps:
         self._running[step] = wait
         step.add_done_callback(self._running.pop)
 
-    def close(self) -> list[Future[Any]]:
-        """Returns the steps that go on although their wait was cancelled. Others are meant to outlast the block."""
+    def close(self, is_finished: bool) -> list[Future[Any]]:
+        """Returns the steps that still run. Finished work has left those behind on purpose that it did not cancel."""
         self.is_open = False
-        return [step for step, wait in self._running.copy().items() if wait.cancelled()]
+        return [step for step, wait in self._running.copy().items() if wait.cancelled() or not is_finished]
 
 
 def after(steps: list[Future[Any]], callback: Callable[[], object]) -> None:

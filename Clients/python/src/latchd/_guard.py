@@ -34,6 +34,7 @@ class Guard:
         self._is_on, self._is_logged, self._may_be_dropped = True, False, False
         self._alarm = functools.partial(call_in, self._loop, self._look)
         self._timer: asyncio.TimerHandle | None = None
+        one.is_block = True
         one.alarms.append(self._alarm)
         self._look()
 

@@ -134,8 +134,9 @@ class Lease:
         assert task
         try:
             try:
-                while not member.has_begun and not member.end:
-                    await self._wait(one, retry, on_wait)
+                with retry:
+                    while not member.has_begun and not member.end:
+                        await self._wait(one, retry, on_wait)
             except asyncio.CancelledError:
                 # The end of the member cancels the task, wherever it waits.
                 if not one.is_told or task.uncancel():
@@ -233,16 +234,19 @@ class Lease:
     async def _confirm(self, one: Participant) -> None:
         """Repeats the Acquire of a grant that is in doubt."""
         retry = self._retry(self.nodes.releases, math.inf)
+        # A late answer settles only the doubts from before its request.
+        asks: dict[Call[Any], int] = {}
         try:
-            while one.member.must_ask:
-                with await retry.attempt(lambda: self._request(one)) as call:
-                    doubts = self.rules.ask(now(), one.member)
-                    try:
-                        self._follow(one, doubts, call, await call.read(retry.patience))
-                    except Failure as failure:
-                        self._fail(one, retry, call, failure)
-                if one.member.must_ask:
-                    await asyncio.sleep(min(self.ttl / 20, 0.5))
+            with retry:
+                while one.member.must_ask:
+                    with await retry.attempt(lambda: self._request(one)) as call:
+                        doubts = asks.setdefault(call, self.rules.ask(now(), one.member))
+                        try:
+                            self._follow(one, doubts, call, await call.read(retry.patience))
+                        except Failure as failure:
+                            self._fail(one, retry, call, failure)
+                    if one.member.must_ask:
+                        await asyncio.sleep(min(self.ttl / 20, 0.5))
         finally:
             one.asking = None
 
@@ -336,7 +340,7 @@ class Lease:
         self.rules.news(now(), news.loss_count, news.index, losses, drains)
         for drain in news.drains:
             if member := self.rules.living(drain.request_id):
-                self.participants[member.number].is_drain_over = not drain.remaining_ms
+                self.participants[member.number].note_drain(drain)
 
     # The end
 
@@ -356,6 +360,19 @@ class Lease:
                 work.cancel()
         self._renewer.close()
         self._forget(self)
+
+    async def close(self, timeout: float) -> None:
+        """Ends all grants for the program. The lease lives on while a block runs under it."""
+        everyone = list(self.participants.values())
+        if not any(one.is_running_block for one in everyone):
+            return await self.revoke(timeout)
+        for one in everyone:
+            if one.is_running_block:
+                one.signal(one.fault() or loss("closed"))
+            else:
+                self.give_up(one, "closed")
+        if releases := [one.releasing for one in everyone if one.releasing]:
+            await asyncio.wait(releases, timeout=timeout)
 
     async def revoke(self, timeout: float) -> None:
         """Ends the lease, and frees its latches. A grant that is not released stays until the TTL has passed."""

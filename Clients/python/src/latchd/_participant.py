@@ -2,8 +2,11 @@
 
 import asyncio
 import copy
+import itertools
+import math
 import sys
 import time
+import traceback
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
@@ -32,6 +35,10 @@ _LOSSES = {
     "forked": "the grant belongs to the parent process",
 }
 LOSS = "the latch %r was lost (token %d, taken at %s): %s"
+_OVERDUE = (
+    "a preemptor still waits for the latch %r, taken at %s. To yield, watch grant.draining, use elect(), or pass"
+    " priority=-1. To refuse, pass preemptible=False"
+)
 _PUBLIC_REASONS = {"unconfirmed": "deadline", "used-up": "ended"}
 
 
@@ -50,6 +57,18 @@ def _words(pause: wire.PauseState) -> str:
     return f"paused by {pause.by!r} since {since}: {pause.reason!r}"
 
 
+def _is_good_exit(raised: object) -> bool:
+    """Whether the work itself has called `sys.exit(0)`. A signal handler that does so cuts the work short."""
+    if not isinstance(raised, SystemExit) or raised.code not in (None, 0):
+        return False
+    # A handler gets the frame that it interrupts as an argument.
+    for (outer, _), (inner, _) in itertools.pairwise(traceback.walk_tb(raised.__traceback__)):
+        for value in list(inner.f_locals.values()):
+            if value is outer or (type(value) is tuple and value and value[-1] is outer):
+                return False
+    return True
+
+
 class Participant:
     def __init__(self, lease: "Lease", member: Member, wish: Wish) -> None:
         self.lease, self.member, self.wish = lease, member, wish
@@ -64,6 +83,10 @@ class Participant:
         self.drain_alarms: list[Callable[[], object]] = []
         #: Whether the time of the drain has run out, so that somebody waits only for the release.
         self.is_drain_over = False
+        #: The last reported end of that time. It stays if the drain is called off.
+        self.drain_end: float = math.inf
+        #: Whether the package will see the end of the work. A closed client keeps the latch until then.
+        self.is_block: bool = False
         #: What the Release reports about the work.
         self.exit_status: int | None = None
         #: Whether the work has come to its own end under a valid grant. None until the program has ended it.
@@ -118,7 +141,7 @@ class Participant:
 
     def _judge(self, raised: object) -> None:
         if self.is_finished is None:
-            is_well: bool = raised.code in (None, 0) if isinstance(raised, SystemExit) else raised is None
+            is_well: bool = raised is None or _is_good_exit(raised)
             self.is_finished, self.handled = is_well and not self.fault() and not self.must_step_down, None
 
     def note(self, told: wire.AcquireResponse) -> None:
@@ -131,6 +154,17 @@ class Participant:
             awaited = wish.names[told.waits_for % len(wish.names)]
             wish.awaited, wish.holder = awaited, told.holder or (wish.holder if awaited == wish.awaited else "")
             wish.pause = _words(told.pauses[0]) if told.pauses else ""
+
+    def note_drain(self, drain: wire.DrainState) -> None:
+        was_over, wish = self.is_drain_over, self.wish
+        self.is_drain_over, self.drain_end = not drain.remaining_ms, now() + drain.remaining_ms / 1000
+        yields = wish.steps_down or wish.is_ranked
+        if self.is_drain_over and not was_over and not yields and self.member.drain == "preemption":
+            self.lease.runtime.log.warning(_OVERDUE, wish.latch.name, wish.site)
+
+    @property
+    def is_running_block(self) -> bool:
+        return self.is_block and not self.member.must_release
 
     def signal_drain(self) -> None:
         if self.member.drain and not self.is_asked:

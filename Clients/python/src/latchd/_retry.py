@@ -3,7 +3,7 @@
 import asyncio
 import math
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Self
 
 from google.protobuf.message import Message
 
@@ -12,6 +12,7 @@ from ._connection import Call, Method, Response
 from ._errors import INTERRUPTED, Failure, MixedClusters, Unavailable
 from ._hosts import chance
 from ._nodes import Nodes
+from ._overlap import Overlap
 from ._rules import ATTEMPT, backoff
 from ._runtime import now
 
@@ -24,6 +25,8 @@ class Retry:
 
     A call under a lease passes `check`, which raises when the call has lost its purpose. Such a call goes on in its
     own cluster. All other calls wait until the endpoints are known to be one cluster.
+
+    Inside a `with` block the attempts overlap, so `attempt` may return an earlier one that has its answer now.
     """
 
     def __init__(
@@ -40,8 +43,17 @@ class Retry:
         self._objection: MixedClusters | None = None
         self._tried: set[str] = set()
         self._rounds = 0
-        #: `Nodes.era` at the newest attempt, and the moment when that was sent.
-        self.era, self.sent = nodes.era, 0.0
+        self._overlap: Overlap | None = None
+        #: `Nodes.era` at the newest attempt.
+        self.era = nodes.era
+
+    def __enter__(self) -> Self:
+        self._overlap = Overlap()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self._overlap:
+            self._overlap.close()
 
     @property
     def patience(self) -> float:
@@ -52,28 +64,42 @@ class Retry:
 
     async def ask(self, method: Method[Response], request: Message) -> Response:
         """Repeats a call until a node answers."""
-        while True:
-            with await self.attempt(lambda: (method, request)) as call:
-                try:
-                    return await call.read(self.patience)
-                except Failure as failure:
-                    self.note(call, failure)
+        with self:
+            while True:
+                with await self.attempt(lambda: (method, request)) as call:
+                    try:
+                        return await call.read(self.patience)
+                    except Failure as failure:
+                        self.note(call, failure)
 
     async def attempt(self, make: Callable[[], tuple[Method[Response], Message]]) -> Call[Response]:
         """Sends the call to the next node. `make` runs at that moment."""
         gate = self._gate
         while True:
+            if late := self._late_answer():
+                return late
             if gate and not gate.try_enter():
                 await self._take_turn(gate)
             call = None
             try:
                 if endpoint := await self.next():
+                    if late := self._late_answer():
+                        return late
                     call = self._nodes.call(endpoint, *make(), gate)
+                    if self._overlap:
+                        self._overlap.add(call, PATIENCE)
                     return call
             finally:
                 if gate and not call:
                     gate.leave(False)
             await self.pause()
+
+    def _late_answer(self) -> Call[Any] | None:
+        if not self._overlap or not (call := self._overlap.winner):
+            return None
+        self._overlap.winner = None
+        self._nodes.order.sort(key=lambda endpoint: endpoint != call.endpoint)
+        return call
 
     async def _take_turn(self, gate: Gate) -> None:
         """The time limit does not run while the cluster answers the calls in front."""
@@ -94,7 +120,9 @@ class Retry:
             raise self._objection or self.error()
         if not (self._check or nodes.is_settled or await self._settle()):
             return None
-        self.era, self.sent = nodes.era, now()
+        if self._overlap and self.era != nodes.era:
+            self._overlap.close()
+        self.era = nodes.era
         return next((endpoint for endpoint in nodes.order if endpoint not in self._tried), None)
 
     async def pause(self) -> None:

@@ -271,7 +271,8 @@ def _at_exit() -> None:
     for runtime in _runtimes[-1:]:
         if runtime.can_wait:
             bell = Bell()
-            runtime.post(None, runtime.spawn, runtime.close(bell))
+            # It comes after the releases of the threads that have just ended.
+            runtime.post(runtime.loop.releases, runtime.spawn, runtime.close(bell))
             bell.wait(_EXIT_TIME)
 
 

@@ -18,6 +18,7 @@ from ._jobs import Job, finale
 from ._locks import BaseLock, Entry
 from ._participant import Participant
 from ._rules import DRAIN_ENDS, Rejoin
+from ._runtime import now
 from ._settings import Seconds, Wish, modes
 from ._signals import Draining, Lost
 from ._state import LatchState
@@ -38,18 +39,25 @@ class Grant(BaseGrant):
     def __init__(self, core: Core, one: Participant) -> None:
         super().__init__(core, one)
         self._entry = [None]
-        self._knows_drain = False
+        self._knows_drain = self._is_out_of_time = False
 
     @property
     def valid(self) -> bool:
         """Whether the work may go on, by the clock and without the network. Once false, it stays false.
 
-        A drain ends the grant of an election when the program asks this or `lost`. Until then `check` lets a step
-        finish within the time of the drain.
+        A drain ends the grant of an election when the program asks this or `lost`. `check` passes for the
+        time of the drain, so that the work can save its state.
         """
         if self._one.must_step_down:
             self._knows_drain = True
         return super().valid
+
+    def check(self) -> None:
+        """Raises `GrantLost` if the latch is not held, or if an election has used up the time of its drain."""
+        one = self._one
+        self._is_out_of_time |= one.is_drain_over or now() >= one.drain_end
+        if self._is_out_of_time or super()._fault():
+            super().check()
 
     def _fault(self) -> LatchError | None:
         one, error = self._one, super()._fault()
@@ -87,7 +95,8 @@ class Grant(BaseGrant):
             raise RuntimeError("the grant is in use; for a lock that many blocks share, call client.lock()") from None
         if self._fault():
             self.release()
-            self.check()
+            super().check()
+        self._one.is_block = True
         return self
 
     def __exit__(self, *raised: object) -> None:
@@ -157,6 +166,7 @@ class Lock(BaseLock[Grant]):
         try:
             grant = self._held_again() or Grant(core, job.wait()).__enter__()
             self._entries.append(Entry(caller(), grant, frame))
+            grant._one.is_block = any(entry.frame for entry in self._entries.copy() if entry.grant is grant)
             return grant
         except BaseException:
             job.abort()
@@ -217,6 +227,7 @@ class Election:
                 self._grant.release()
             if one := Job(core.runtime, core.runtime.loop.calls, self._begin_turn, give_back).wait():
                 grant = self._grant = Grant(core, one)
+                one.is_block = self._has_block or self._has_loop
                 if not self._is_closed:
                     return grant
                 one.is_finished = False
@@ -382,7 +393,7 @@ class Client(BaseClient):
             observer.stop()
 
     def close(self) -> None:
-        """Ends all waits and grants. A latch that was not released stays held until its TTL has passed."""
+        """Ends all waits and grants. A running block keeps its latch until it ends, and any other grant for its TTL."""
         if job := self._closing():
             job.wait()
 

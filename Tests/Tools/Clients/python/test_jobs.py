@@ -5,6 +5,8 @@
 import asyncio
 import contextlib
 import json
+import signal
+import sys
 import threading
 
 import latchd
@@ -76,6 +78,16 @@ class Jobs(Case):
             for way in self.ways(work):
                 self.assertRaises(type(error), way)
         self.assertIsNone(self.last_success())
+
+    def test_an_exit_with_0_succeeds_unless_a_signal_handler_makes_it(self):
+        self.addCleanup(signal.signal, signal.SIGUSR1, signal.SIG_DFL)
+        lock = self.client.lock(self.name)
+        for handler in (lambda *_: sys.exit(0), lambda _number, _frame: sys.exit()):
+            signal.signal(signal.SIGUSR1, handler)
+            self.assertRaises(SystemExit, lock(signal.raise_signal), signal.SIGUSR1)
+        self.assertIsNone(self.last_success())
+        self.assertRaises(SystemExit, lock(lambda: sys.exit(0)))
+        self.assertTrue(self.last_success())
 
     def test_work_that_is_cut_off_or_never_begins_has_no_success(self):
         self.assertRaises(TypeError, self.client.latch(self.name), print)

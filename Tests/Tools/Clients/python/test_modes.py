@@ -221,13 +221,44 @@ class Modes(unittest.IsolatedAsyncioTestCase):
             while self.released != [2, 1]:
                 await asyncio.sleep(0.01)
 
-    async def test_a_block_that_gives_a_thread_up_releases_at_its_end(self):
-        gate = threading.Event()
+    async def test_a_block_that_gives_a_thread_up_keeps_its_latch_for_that_thread(self):
+        gate, begun = threading.Event(), threading.Event()
         self.addCleanup(gate.set)
-        async with self.tasks.latch("a"):
+        async with self.tasks.latch("a", ttl=RENEWED):
+            step = asyncio.get_running_loop().run_in_executor(None, lambda: (begun.set(), gate.wait()))
+            begun.wait(PATIENCE)
             with self.assertRaises(TimeoutError):
-                await asyncio.wait_for(asyncio.to_thread(gate.wait), 0.05)
-        self.assertEqual(self.released, [1])
+                await asyncio.wait_for(step, 0.01)
+        await self.renewals()
+        self.assertEqual(self.released, [])
+        gate.set()
+        until("the release", PATIENCE, lambda: self.released == [1])
+
+    async def test_a_closed_client_renews_until_its_last_block_has_ended(self):
+        with self.client.latch("a", ttl=RENEWED) as grant:
+            with self.client.latch("b", ttl=RENEWED):
+                self.client.close()
+                self.assertRaisesRegex(latchd.GrantLost, "closed", grant.check)
+            await asyncio.wait_for(self.renewals(), PATIENCE)
+            self.assertEqual((self.released, self.node.seen["revoke"]), ([2], []))
+        self.assertEqual(self.released, [2, 1])
+        until("the end of the lease", PATIENCE, lambda: self.node.seen["revoke"])
+
+    async def test_a_block_that_keeps_a_preemptor_waiting_is_warned_once(self):
+        with self.assertLogs("latchd") as logs, self.client.latch("a", ttl=RENEWED) as grant:
+            self.drain(1, wire.DRAIN_KIND_PREEMPTION, left=0)
+            until("the warning", PATIENCE, lambda: logs.output)
+            await self.renewals()
+            self.assertTrue(grant.valid)
+        self.assertEqual(["use elect()" in line for line in logs.output], [True])
+
+    def test_an_election_that_has_seen_its_drain_stops_in_time_although_nobody_asks_any_more(self):
+        with self.client.elect("a", ttl=RENEWED) as election, self.assertRaisesRegex(latchd.GrantLost, "steps down"):
+            grant = next(election)
+            self.drain(1, left=100)
+            self.assertTrue(grant.lost.wait(PATIENCE))
+            self.node.news = {}
+            until("the end of the drain's time", PATIENCE, grant.check)
 
     def test_a_decorated_function_has_its_own_grant(self):
         lock = self.client.lock("a")
@@ -249,7 +280,8 @@ class Modes(unittest.IsolatedAsyncioTestCase):
             # The running step may finish.
             grant.check()
             self.assertEqual((grant.valid, grant.lost.is_set(), grant.remaining), (False, True, 0))
-            self.assertRaisesRegex(latchd.GrantLost, "steps down", grant.check)
+            # So may a checkpoint.
+            grant.check()
             self.node.on_publish = lambda *_: wire.PublishResponse()
             grant.publish("the last word")
             self.assertEqual(self.released, [])
