@@ -2,6 +2,7 @@ package latchd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -9,7 +10,35 @@ import (
 	pb "example.com/latchd/latchdv1"
 )
 
-// Acquire waits for a latch. The caller must release the grant, also after a loss.
+// WithLatch waits for a latch, runs work, and releases the latch when work has returned or panicked.
+// So work must wait for the goroutines that it starts. Its context ends with ctx and with the grant.
+// A drain only closes [Grant.Draining].
+//
+// It returns the error of the wait or of work. If the grant or ctx ends under work, which then returns
+// nil or its cancellation, the result is [ErrLost] or the error of ctx. Only nil is a success for
+// `latchctl expect`.
+func (c *Client) WithLatch(
+	ctx context.Context, name string, work func(context.Context, *Grant) error, options ...Option,
+) error {
+	r, err := c.newRequest(name, options)
+	if err != nil {
+		return err
+	}
+	r.isBlock = true
+	defer c.leaveBlock()
+	grant, err := c.take(ctx, r)
+	if err != nil {
+		return err
+	}
+	loss, err := grant.run(ctx, work)
+	if loss != nil && (err == nil || errors.Is(err, context.Canceled)) {
+		return loss
+	}
+	return err
+}
+
+// Acquire waits for a latch. The caller must release the grant, also after a loss. Prefer
+// [Client.WithLatch], which sees when and how the work ends.
 //
 // ctx limits only the wait, and the participant leaves the queue when it ends. A participant keeps
 // its place through an outage, and joins again if it loses its place before the grant.
@@ -105,7 +134,7 @@ func (w *wait) pause(ctx context.Context, setback *Error, round int, shortest, l
 	w.note(setback)
 	w.report(setback)
 	pause := rules.Rejoin(round, setback.Reason == LostEvicted, dice())
-	return w.c.sleep(ctx, least(most(pause, shortest), longest))
+	return sleep(ctx, least(most(pause, shortest), longest), w.c.closed)
 }
 
 func (c *Client) acquire(ctx context.Context, w *wait) (*Grant, error) {
@@ -147,7 +176,8 @@ func (c *Client) Elect(
 	if err != nil {
 		return err
 	}
-	r.isElection = true
+	r.isElection, r.isBlock = true, true
+	defer c.leaveBlock()
 	w := c.startWait(ctx, r, false)
 	defer w.timer.Stop()
 	for round := 1; ; round++ {
@@ -175,23 +205,26 @@ func (c *Client) Elect(
 	}
 }
 
-// run releases the grant even if work panics. loss is nil if the grant has lasted without a drain.
+// run releases the grant even if work panics. loss is nil if the grant has lasted, and no election
+// steps down.
 func (g *Grant) run(ctx context.Context, work func(context.Context, *Grant) error) (loss *Error, result error) {
 	hasFailed := true
 	defer func() {
 		if hasFailed && ctx.Err() == nil {
 			g.handle.look(g.handle.noteFailure)
 		}
-		_ = g.release(!hasFailed && ctx.Err() == nil)
+		_ = g.release(!hasFailed)
 	}()
-	result = work(g.bind(ctx), g)
+	if result = work(g.bind(ctx), g); result == nil {
+		result = ctx.Err()
+	}
 	hasFailed = result != nil
 	if loss, _ = g.Err().(*Error); loss == errReleased {
 		// The work has released its grant itself.
 		loss = nil
 	}
 	g.handle.look(func(m *rules.Member) {
-		if kind := m.Drain(); loss == nil && kind != "" {
+		if kind := m.Drain(); loss == nil && kind != "" && m.IsElection {
 			loss = newError(ErrLost, either(drainReasons[kind], LostOther), "the election has stepped down (%s)", kind)
 		}
 	})

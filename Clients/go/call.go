@@ -66,6 +66,13 @@ type attempt struct {
 	isOvertaken bool
 	// sentAt is the sending of its newest request. c.mu guards it.
 	sentAt instant
+
+	// A write is silent after patience, and then stays in its overlap until longest has passed.
+	patience, longest time.Duration
+	overlap           *overlap
+	outcome           *outcome
+	// hasLost is set if an earlier attempt got its answer before this one was late.
+	isSilent, hasLost bool
 }
 
 func (a *attempt) latches() pb.LatchServiceClient { return pb.NewLatchServiceClient(a.conn) }
@@ -92,16 +99,21 @@ func receive[Response any](a *attempt, stream interface {
 	Trailer() metadata.MD
 }) (*Response, error) {
 	response, err := stream.Recv()
-	a.leaveGate()
+	if a.outcome == nil {
+		// A write leaves the gate in the goroutine of its call.
+		a.leaveGate()
+	}
 	if err != nil && a.ctx.Err() == nil {
 		a.trailer = stream.Trailer()
 	}
 	return response, err
 }
 
+func errSilent() *Error { return passing(ErrUnavailable, "", "no answer in time") }
+
 func (a *attempt) judge(err error) *Error {
-	if _, isOwn := err.(*Error); !isOwn && a.ctx.Err() != nil && len(a.trailer) == 0 {
-		return passing(ErrUnavailable, "", "no answer in time")
+	if _, isOwn := err.(*Error); a.isSilent || !isOwn && a.ctx.Err() != nil && len(a.trailer) == 0 {
+		return errSilent()
 	}
 	return a.conn.judge(err, a.trailer)
 }
@@ -110,10 +122,15 @@ func (a *attempt) judge(err error) *Error {
 func (c *Client) call(ctx context.Context, p plan, try func(*attempt) error) error {
 	p.Began = now()
 	var failed failures
+	o := &overlap{c: c, answered: make(chan struct{}, 1)}
+	defer o.close()
 	for {
-		a, err := c.attempt(ctx, &p, try)
+		a, err := c.attempt(ctx, &p, o, try)
 		if err == nil {
 			return nil
+		}
+		if a != nil && a.isSilent && a.hasLost {
+			continue
 		}
 		if a != nil && a.isEstablished {
 			p.Establish(now())
@@ -166,19 +183,34 @@ func interrupted(err error, failed failures, began instant) error {
 }
 
 // attempt frees its stream even if a callback of the program panics in try.
-func (c *Client) attempt(ctx context.Context, p *plan, try func(*attempt) error) (a *attempt, err error) {
-	if err := c.awaitTurn(ctx, p); err != nil {
-		return nil, err
-	}
-	a = &attempt{gate: p.gate}
-	defer a.leaveGate()
-	a.ctx, a.cancel = context.WithCancel(ctx)
-	defer a.cancel()
-	if err := c.begin(a, p); err != nil {
-		return nil, err
+func (c *Client) attempt(ctx context.Context, p *plan, o *overlap, try func(*attempt) error) (a *attempt, err error) {
+	if a = o.winner(); a != nil {
+		c.resume(a, p)
+	} else {
+		if err := c.awaitTurn(ctx, p); err != nil {
+			return nil, err
+		}
+		a = &attempt{gate: p.gate, overlap: o}
+		defer a.leaveGate()
+		a.ctx, a.cancel = context.WithCancel(ctx)
+		if err := c.begin(a, p); err != nil {
+			a.cancel()
+			return nil, err
+		}
 	}
 	defer func() { err = c.finish(ctx, a, p, err) }()
 	return a, try(a)
+}
+
+// resume goes back to a node that was only slow.
+func (c *Client) resume(a *attempt, p *plan) {
+	c.mu.lock(p.isUrgent())
+	defer c.mu.Unlock()
+	a.isSilent, a.hasLost = false, false
+	c.cluster.promote(a.node)
+	if p.lease != nil {
+		p.lease.attempts[a] = struct{}{}
+	}
 }
 
 // awaitTurn returns nil when the call has passed its gate.
@@ -234,7 +266,9 @@ func (c *Client) begin(a *attempt, p *plan) (err error) {
 		// Slow renewals keep the place of a waiter, so its answer may be as slow.
 		patience = most(patience, 2*c.roundTrip)
 	}
-	a.watchdog = time.AfterFunc(least(patience, p.Left(now())), a.cancel)
+	left := p.Left(now())
+	a.patience, a.longest = least(patience, left), least(most(patience, streamPatience), left)
+	a.watchdog = time.AfterFunc(a.patience, a.cancel)
 	a.ctx = metadata.NewOutgoingContext(a.ctx, k.signature)
 	if p.lease != nil {
 		p.lease.attempts[a] = struct{}{}
@@ -248,8 +282,12 @@ func (c *Client) finish(ctx context.Context, a *attempt, p *plan, err error) err
 	if err != nil {
 		failure = a.judge(err)
 	}
-	a.watchdog.Stop()
-	a.cancel()
+	if a.isSilent {
+		a.overlap.silent = append(a.overlap.silent, a)
+	} else {
+		a.watchdog.Stop()
+		a.cancel()
+	}
 	if deadline, ok := ctx.Deadline(); err != nil && ok && time.Until(deadline) < time.Millisecond {
 		// The node knows this deadline too, and may report it before the context does.
 		<-ctx.Done()
@@ -258,7 +296,9 @@ func (c *Client) finish(ctx context.Context, a *attempt, p *plan, err error) err
 
 	c.mu.lock(p.isUrgent())
 	defer c.mu.Unlock()
-	defer a.node.free(a.conn)
+	if !a.isSilent {
+		defer a.node.free(a.conn)
+	}
 	if p.lease != nil {
 		delete(p.lease.attempts, a)
 	}
@@ -273,7 +313,7 @@ func (c *Client) finish(ctx context.Context, a *attempt, p *plan, err error) err
 	case p.lease != nil && failure.status.EndsLease():
 		p.lease.end(failure)
 	}
-	if (failure.passing || p.isStubborn) && !a.isOvertaken {
+	if (failure.passing || p.isStubborn) && !a.isOvertaken && !a.hasLost {
 		c.blame(a.node, a.conn, a.sentAt, failure)
 	}
 	return failure

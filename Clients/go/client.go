@@ -1,7 +1,7 @@
 // Package latchd takes latches of a latchd cluster: locks and elections with a fencing token and a
 // deadline that is safe.
 //
-// [Client.Acquire] takes a latch once. [Client.Elect] takes it again after every loss. Both give a
+// [Client.WithLatch] runs work under a latch once, and [Client.Elect] again after every loss. Both give a
 // [Grant], whose context is cancelled before another participant can get the latch, even without
 // the network. Only an operator can pass a latch on earlier.
 //
@@ -44,9 +44,10 @@ type Client struct {
 	certificate *certificate
 	participant string
 	network     network
-	// ctx ends with Close.
-	ctx  context.Context
-	stop context.CancelFunc
+	// Close closes closed at once. ctx ends when no block runs any more.
+	closed chan struct{}
+	ctx    context.Context
+	stop   context.CancelFunc
 	// The gates of the program's calls, of releases, and of confirmations. cleaning limits the releases
 	// that are repeated in the background.
 	asking, releasing, confirming, cleaning gate
@@ -58,11 +59,15 @@ type Client struct {
 	log      journal
 	hadLease atomic.Bool
 	closing  sync.Once
+	// isLingering is set if Close has met a running block.
+	isLingering atomic.Bool
 
 	// mu guards all state of the client, its nodes, leases and grants. No code of the program runs
 	// under it, and that includes the methods of its contexts.
 	mu       mutex
 	isClosed bool
+	// windings counts the running calls of windDown.
+	windings int
 	cluster  cluster
 	leases   map[*lease]struct{}
 	// roundTrip is the time that the last confirmed renewal took. It is zero without leases.
@@ -103,6 +108,7 @@ func New(config Config) (*Client, error) {
 		timeout:     config.Timeout,
 		participant: either(host, "go") + "-" + strconv.Itoa(os.Getpid()),
 		network:     network{net.DefaultResolver.LookupHost, new(net.Dialer).DialContext},
+		closed:      make(chan struct{}),
 		asking:      make(gate, gateWidth),
 		releasing:   make(gate, gateWidth),
 		confirming:  make(gate, gateWidth),
@@ -143,37 +149,57 @@ func New(config Config) (*Client, error) {
 // Close ends all grants and calls, and closes the connections. It waits at most a second for the
 // cluster and the log, and always returns nil.
 //
-// Release the grants first. The work of any other grant may still run, so its latch stays held
-// until the TTL has passed.
+// The work of [Client.WithLatch] and [Client.Elect] is cancelled, and keeps its latch and the
+// connections until it has returned. Close does not wait for that. Release other grants first: their
+// work may still run, so their latches stay held until the TTL has passed.
 func (c *Client) Close() error {
-	c.closing.Do(func() {
-		var farewells []func(context.Context)
-		c.mu.Lock()
+	c.closing.Do(c.windDown)
+	return nil
+}
+
+// leaveBlock goes on with a Close that has met running work.
+func (c *Client) leaveBlock() {
+	if c.isLingering.Load() {
+		c.windDown()
+	}
+}
+
+// windDown ends the leases under which no block runs. After the last one it closes the connections.
+func (c *Client) windDown() {
+	var farewells []func(context.Context)
+	c.mu.Lock()
+	if !c.isClosed {
 		c.isClosed = true
-		for l := range c.leases {
-			farewells = append(farewells, l.farewell()...)
-		}
-		c.mu.Unlock()
+		close(c.closed)
+	}
+	for l := range c.leases {
+		farewells = append(farewells, l.farewell()...)
+	}
+	if len(c.leases) > 0 {
+		c.isLingering.Store(true)
+	}
+	c.windings++
+	c.mu.Unlock()
 
-		ctx, cancel := context.WithTimeout(context.Background(), c.closeTime)
-		defer cancel()
-		together(ctx, farewells)
-		c.log.flush(ctx.Done())
+	ctx, cancel := context.WithTimeout(context.Background(), c.closeTime)
+	defer cancel()
+	together(ctx, farewells)
+	c.log.flush(ctx.Done())
 
+	var connections []*connection
+	c.mu.Lock()
+	if c.windings--; c.windings == 0 && len(c.leases) == 0 {
 		c.stop()
-		var connections []*connection
-		c.mu.Lock()
 		for _, n := range c.cluster.nodes {
 			connections = append(connections, n.disconnect()...)
 		}
-		c.mu.Unlock()
-		go func() {
-			closeAll(connections)
-			cancel()
-		}()
-		<-ctx.Done()
-	})
-	return nil
+	}
+	c.mu.Unlock()
+	go func() {
+		closeAll(connections)
+		cancel()
+	}()
+	<-ctx.Done()
 }
 
 // together makes the calls at the same time, and waits for all.
@@ -191,6 +217,10 @@ func together(ctx context.Context, calls []func(context.Context)) {
 
 // sleep returns the error of ctx, or ErrClosed, if one of them ends the pause.
 func (c *Client) sleep(ctx context.Context, pause time.Duration) error {
+	return sleep(ctx, pause, c.ctx.Done())
+}
+
+func sleep(ctx context.Context, pause time.Duration, closed <-chan struct{}) error {
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
 	select {
@@ -198,7 +228,7 @@ func (c *Client) sleep(ctx context.Context, pause time.Duration) error {
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-c.ctx.Done():
+	case <-closed:
 		return errClosed()
 	}
 }

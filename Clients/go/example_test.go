@@ -19,6 +19,18 @@ func connect() *latchd.Client {
 	return client
 }
 
+func ExampleClient_WithLatch() {
+	client := connect()
+	defer client.Close()
+
+	err := client.WithLatch(context.Background(), "export", func(ctx context.Context, grant *latchd.Grant) error {
+		// Pass ctx and grant.Token to the store here.
+		return errors.New("the store is full")
+	}, latchd.Wait(30*time.Second))
+	fmt.Println(err)
+	// Output: the store is full
+}
+
 func ExampleClient_Acquire() {
 	client := connect()
 	defer client.Close()
@@ -131,15 +143,15 @@ func ExampleMinInterval() {
 	defer client.Close()
 
 	for machine := 1; machine <= 2; machine++ {
-		grant, err := client.Acquire(context.Background(), "nightly", latchd.MinInterval(20*time.Hour), latchd.NoPreempt())
+		err := client.WithLatch(context.Background(), "nightly", func(context.Context, *latchd.Grant) error {
+			fmt.Println("machine", machine, "runs the job")
+			return nil
+		}, latchd.MinInterval(20*time.Hour), latchd.NoPreempt())
 		if errors.Is(err, latchd.ErrSkipped) {
 			fmt.Println("machine", machine, "skips the job")
-			continue
 		} else if err != nil {
 			log.Fatal(err)
 		}
-		fmt.Println("machine", machine, "runs the job")
-		grant.Release()
 	}
 	// Output:
 	// machine 1 runs the job

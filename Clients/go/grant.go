@@ -139,7 +139,7 @@ func (g *Grant) Publish(ctx context.Context, value string) error {
 // goes on trying in the background, so most callers can ignore the error.
 //
 // The term counts as a success for `latchctl expect`, unless the grant was lost or a panic runs the
-// deferred call. After work that has failed, call [Grant.Abandon].
+// deferred call. After work that has failed, call [Grant.Abandon]. [Client.WithLatch] does both.
 func (g *Grant) Release() error { return g.release(!isUnwinding()) }
 
 // Abandon is Release for work that has failed or was cut short. Its term is no success.
@@ -235,17 +235,17 @@ func (p *place) publish(ctx context.Context, value string) error {
 	plan := l.c.newPlan()
 	plan.lease, plan.isNew = l, false
 	return l.c.call(ctx, plan, func(a *attempt) error {
-		_, err := a.latches().Publish(a.ctx, request, a.withTrailer())
+		_, err := write(a, func() (*pb.PublishResponse, error) { return a.latches().Publish(a.ctx, request, a.withTrailer()) })
 		return err
 	})
 }
 
-// bind returns the context of the work, which ends with parent, with the grant, and at a drain.
+// bind returns the context of the work, which ends with parent, with the grant, and at an election's drain.
 func (g *Grant) bind(parent context.Context) context.Context {
 	ctx, cancel := context.WithCancel(parent)
 	p := g.handle.place
 	p.look(func(*rules.Member) {
-		if p.cancelWork = cancel; p.over != nil || p.isDraining {
+		if p.cancelWork = cancel; p.over != nil || p.isDraining && p.isElection {
 			go cancel()
 		}
 	})

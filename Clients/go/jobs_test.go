@@ -36,7 +36,7 @@ func realLatch(t *testing.T) (context.Context, *Client, pb.ClusterClient, *pb.La
 }
 
 func TestOnlyWorkThatEndsWellIsASuccess(t *testing.T) {
-	for _, way := range []string{"elect", "defer", "closure"} {
+	for _, way := range []string{"block", "elect", "defer", "closure"} {
 		for _, end := range []string{"well", "error", "panic", "goexit", "cancel"} {
 			way, end := way, end
 			t.Run(way+"-"+end, func(t *testing.T) {
@@ -60,6 +60,12 @@ func TestOnlyWorkThatEndsWellIsASuccess(t *testing.T) {
 				go func() {
 					defer func() { raised <- recover() }()
 					defer client.Close()
+					if way == "block" {
+						if err := client.WithLatch(working, latch.Name, work); (err == nil) != (end == "well") {
+							t.Error("the result is", err)
+						}
+						return
+					}
 					if way == "elect" {
 						_ = client.Elect(working, latch.Name, work)
 						return
@@ -142,5 +148,37 @@ func TestAGrantThatWasLostOrNeverSeenIsAbandoned(t *testing.T) {
 	f.onAcquire(func(*pb.AcquireRequest, acquireStream) error { cancel(); return nil })
 	if _, err := client.Acquire(waiting, "a"); err == nil || !next(t, f.released).Abandoned || !next(t, f.released).Abandoned {
 		t.Error("a release claims a success", err)
+	}
+}
+
+func TestAClosedClientRenewsUntilItsBlockHasEnded(t *testing.T) {
+	f, client, ctx := start(t)
+	client.closeTime = long
+	err := client.WithLatch(ctx, "a", func(work context.Context, grant *Grant) error {
+		must(t, client.Close())
+		next(t, work.Done())
+		_, err := client.Acquire(ctx, "b")
+		expect(t, err, ErrClosed, "")
+		if f.awaitBeat(t, client); len(f.released)+len(f.revoked) != 0 {
+			t.Error("the latch of a running work was freed")
+		}
+		return work.Err()
+	})
+	if expect(t, err, ErrLost, LostReleased); len(f.revoked) != 1 || client.ctx.Err() == nil {
+		t.Error("the end of the block has not finished the Close")
+	}
+}
+
+func TestABlockThatKeepsAPreemptorWaitingGoesOnWithAWarning(t *testing.T) {
+	f, client, ctx := start(t)
+	lines := logOf(client)
+	must(t, client.WithLatch(ctx, "a", func(work context.Context, grant *Grant) error {
+		f.losses <- drain(1, pb.DrainKind_DRAIN_KIND_PREEMPTION)
+		expectText(t, next(t, lines), `"a"`, "jobs_test.go", "use Elect")
+		next(t, grant.Draining())
+		return work.Err()
+	}))
+	if next(t, f.released).Abandoned {
+		t.Error("finished work is no success")
 	}
 }

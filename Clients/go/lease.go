@@ -77,6 +77,7 @@ func (c *Client) admit(ctx context.Context, p *place) error {
 		case <-ctx.Done():
 			return interrupted(ctx.Err(), failures{{"", passing(ErrUnavailable, "", "no lease was granted")}}, began)
 		}
+		isOlder := !isOwn && awaited == nil
 		awaited = current
 		failure, _ := current.err.(*Error)
 		switch {
@@ -86,6 +87,8 @@ func (c *Client) admit(ctx context.Context, p *place) error {
 			return errNoModes()
 		case failure != nil && failure.passing && !isOwn && now()-began < c.timeout/2:
 			// The call of another participant had used up most of its time before this one came.
+		case failure != nil && failure.Kind == ErrMixedClusters && isOlder:
+			// The mixture may have ended before this participant came.
 		case c.ctx.Err() != nil:
 			return errClosed()
 		default:
@@ -104,9 +107,10 @@ func (c *Client) grantLease(into *pool, ttl time.Duration) {
 	plan := c.newPlan()
 	plan.lane, plan.gate = ownLane, nil
 	err := c.call(c.ctx, plan, func(a *attempt) error {
-		sentAt := now()
-		response, err := a.latches().GrantLease(a.ctx, &pb.GrantLeaseRequest{TtlMs: milliseconds(ttl)}, a.withTrailer())
-		if err != nil && judge(err, a.trailer).Reason == "unimplemented" {
+		response, err := write(a, func() (*pb.GrantLeaseResponse, error) {
+			return a.latches().GrantLease(a.ctx, &pb.GrantLeaseRequest{TtlMs: milliseconds(ttl)}, a.withTrailer())
+		})
+		if err != nil && a.judge(err).Reason == "unimplemented" {
 			return newError(ErrRefused, "upgrade-needed", "slots and intervals need level 2; upgrade the cluster")
 		}
 		if err != nil {
@@ -114,7 +118,7 @@ func (c *Client) grantLease(into *pool, ttl time.Duration) {
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		into.lease, err = c.startLease(a, &lease{id: response.LeaseId}, ttl, response.ValidForMs, sentAt)
+		into.lease, err = c.startLease(a, &lease{id: response.LeaseId}, ttl, response.ValidForMs, a.sentAt)
 		return err
 	})
 	if err == nil {
@@ -176,7 +180,7 @@ func (c *Client) startLease(a *attempt, l *lease, ttl time.Duration, validForMs 
 func (l *lease) add(p *place) {
 	p.lease, p.member = l, l.core.JoinGroup(now(), p.until, 1+len(p.also), p)
 	p.member.HasInterval = p.minInterval > 0
-	p.member.KeepsGrant, p.member.IsElection = p.keepsGrant(), p.isElection
+	p.member.KeepsGrant, p.member.IsElection, p.member.IsBlock = p.keepsGrant(), p.isElection, p.isBlock
 	l.settle()
 }
 
@@ -242,10 +246,15 @@ func (l *lease) end(why *Error) {
 	l.settle()
 }
 
-// farewell ends the lease for Close. It returns the calls that free what no work can use any more.
+// farewell ends the lease for Close, unless a block runs under it. It returns the calls that free what
+// no work can use any more.
 func (l *lease) farewell() (calls []func(context.Context)) {
-	l.over = newError(ErrLost, LostReleased, "the client is closed")
-	unused, areAll := l.core.Close(now())
+	blocks, unused := l.core.Linger(now())
+	areAll := false
+	if len(blocks) == 0 {
+		l.over = errLostByClose()
+		unused, areAll = l.core.Close(now())
+	}
 	l.settle()
 	for _, m := range unused {
 		// Only a Release can tell how the work has ended.

@@ -132,7 +132,9 @@ func (c *Client) Observe(ctx context.Context, name string, see func(Latch) error
 			if response, err = receive[pb.ObserveResponse](a, stream); err != nil {
 				break
 			}
-			a.watchdog.Stop()
+			if a.watchdog.Stop(); c.isLingering.Load() {
+				return errClosed()
+			}
 			if !response.Heartbeat && response.Index >= index {
 				index, stopped = response.Index, see(newLatch(response.State))
 			}

@@ -57,6 +57,8 @@ type request struct {
 	limit                         time.Duration
 	onRetry                       func(error)
 	refusesPreemption, isElection bool
+	// isBlock says that the client calls the work, and so sees its end.
+	isBlock bool
 	modes
 	// caller is the place of the call in the program.
 	caller [1]uintptr

@@ -38,11 +38,11 @@ type place struct {
 	isReleasing, isConfirming bool
 
 	// The signals of the grant are made at their first use. jeopardy is closed while isInJeopardy is set.
-	isHeld, isInJeopardy bool
-	isDraining           bool
-	jeopardy, draining   chan struct{}
-	ctx                  context.Context
-	cancel, cancelWork   context.CancelFunc
+	isHeld, isInJeopardy  bool
+	isDraining, isOverdue bool
+	jeopardy, draining    chan struct{}
+	ctx                   context.Context
+	cancel, cancelWork    context.CancelFunc
 }
 
 // A seat is one slot of a latch.
@@ -120,8 +120,17 @@ func (p *place) beginDrain() {
 	if p.isDraining = true; p.draining != nil {
 		close(p.draining)
 	}
-	if p.cancelWork != nil {
+	if p.cancelWork != nil && p.isElection {
 		go p.cancelWork()
+	}
+}
+
+// warnOverdue tells the program once that its work keeps a preemptor waiting.
+func (p *place) warnOverdue() {
+	if !p.isOverdue {
+		p.isOverdue = true
+		p.lease.c.log.add(roomForLosses, "a preemptor still waits for %v. To yield, watch Grant.Draining, "+
+			"use Elect, or pass Priority(-1). To refuse, pass NoPreempt()", p.request)
 	}
 }
 
@@ -154,12 +163,16 @@ var (
 	}
 )
 
+func errLostByClose() *Error { return newError(ErrLost, LostReleased, "the client is closed") }
+
 func errEnded() *Error { return newError(ErrLost, LostEnded, "the lease has ended on the servers") }
 
 // explain returns the error for the end of the member.
 func (p *place) explain() *Error {
 	name, end := p.latch.Name, p.member.End
 	switch {
+	case end == rules.Closed:
+		return errLostByClose()
 	case end == rules.Released:
 		return errReleased
 	case losses[end] != nil:
@@ -260,7 +273,7 @@ func (p *place) sendRelease(ctx context.Context, timeout time.Duration) error {
 		release := &pb.ReleaseRequest{
 			LeaseId: l.id, RequestId: p.member.ID, ExitStatus: p.exitStatus.Load(), Abandoned: !p.isFinished.Load(),
 		}
-		_, err := a.latches().Release(a.ctx, release, a.withTrailer())
+		_, err := write(a, func() (*pb.ReleaseResponse, error) { return a.latches().Release(a.ctx, release, a.withTrailer()) })
 		return err
 	})
 	if err == nil {

@@ -122,6 +122,13 @@ var places = map[pb.AcquireState]rules.State{
 	pb.AcquireState_ACQUIRE_STATE_OUT: rules.Out,
 }
 
+// An opening is an Acquire with its first answer.
+type opening struct {
+	ticket rules.Ticket
+	stream placeStream
+	answer *pb.AcquireResponse
+}
+
 // follow asks for the place, and applies the answers while goesOn is true. With nil it applies one.
 func (p *place) follow(a *attempt, goesOn func(rules.State, *pb.AcquireResponse) bool) error {
 	l, m := p.lease, p.member
@@ -130,7 +137,7 @@ func (p *place) follow(a *attempt, goesOn func(rules.State, *pb.AcquireResponse)
 	isOver := false
 	l.step(func(at instant) {
 		// A request after the end would outlive a member that needed no Release.
-		if l.core.Advance(at); m.End == "" {
+		if l.core.Advance(at); m.End == "" && a.outcome == nil {
 			ticket = m.Ask(at)
 		}
 		isOver = m.End != ""
@@ -138,13 +145,15 @@ func (p *place) follow(a *attempt, goesOn func(rules.State, *pb.AcquireResponse)
 	if isOver {
 		return nil
 	}
-	stream, err := p.open(a)
-	for err == nil {
-		var answer *pb.AcquireResponse
-		if answer, err = receive[pb.AcquireResponse](a, stream); err != nil {
-			break
+	begun, err := write(a, func() (begun opening, err error) {
+		if begun.stream, err = p.open(a); err == nil {
+			begun.answer, err = receive[pb.AcquireResponse](a, begun.stream)
 		}
-		place, unknown := p.read(a, stream, answer)
+		begun.ticket = ticket
+		return begun, err
+	})
+	for answer := begun.answer; err == nil; answer, err = receive[pb.AcquireResponse](a, begun.stream) {
+		place, unknown := p.read(a, begun.stream, answer)
 		if unknown != nil {
 			return unknown
 		}
@@ -161,7 +170,7 @@ func (p *place) follow(a *attempt, goesOn func(rules.State, *pb.AcquireResponse)
 			}
 			if !answer.Heartbeat {
 				p.cause = answer.Cause
-				m.Place(at, ticket, place)
+				m.Place(at, begun.ticket, place)
 			}
 			state = m.State()
 		})

@@ -54,7 +54,7 @@ func (c *Client) reach(s *survey, n *node) reply {
 		var err error
 		c.mu.Lock()
 		switch {
-		case c.isClosed:
+		case c.ctx.Err() != nil:
 			err = errClosed()
 		case isFirst:
 			conn, err = c.connect(n, ownLane)

@@ -152,7 +152,9 @@ func (l *lease) applyLosses(at instant, news *pb.LeaseState) {
 	for _, drain := range news.Drains {
 		l.core.Drain(at, drain.RequestId, drain.FencingToken, drainKind(drain.Kind))
 		if drain.RemainingMs == 0 {
-			l.core.Overdue(drain.RequestId, drain.FencingToken)
+			if m := l.core.Overdue(drain.RequestId, drain.FencingToken); m != nil {
+				m.Owner.(*place).warnOverdue()
+			}
 		}
 	}
 	losses := make([]rules.Loss, len(news.Losses))

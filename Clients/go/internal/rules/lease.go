@@ -190,6 +190,39 @@ func (l *Lease) Close(now Instant) (unused []*Member, areAll bool) {
 	return unused, areAll
 }
 
+// Closed is the end of a member whose lease outlives its client.
+const Closed State = "closed"
+
+// Linger takes the place of Close if blocks run, and otherwise does nothing. It ends all members, but
+// not the lease, so a block keeps its latch until its Release.
+func (l *Lease) Linger(now Instant) (blocks, unused []*Member) {
+	l.Advance(now)
+	for _, m := range l.members {
+		if m.IsBlock && m.HasBegun && !m.MustRelease {
+			blocks = append(blocks, m)
+		}
+	}
+	if len(blocks) == 0 {
+		return nil, nil
+	}
+	for _, m := range l.members {
+		switch {
+		case m.End != "":
+		case !m.HasBegun:
+			m.leave(Closed)
+		case m.IsBlock:
+			m.end(Closed)
+			m.setAlarm(Never)
+		default:
+			m.endUnderWork(Closed)
+		}
+		if m.MustRelease {
+			unused = append(unused, m)
+		}
+	}
+	return blocks, unused
+}
+
 // A Renewal is the result of a beat.
 type Renewal string
 
@@ -271,13 +304,17 @@ func (l *Lease) Drain(now Instant, id, token uint64, kind DrainKind) {
 }
 
 // Overdue follows a Drain whose time is over. The work of an election may watch only its grant, so
-// that ends now. The latch stays held until the Release.
-func (l *Lease) Overdue(id, token uint64) {
+// that ends now. The latch stays held until the Release. It returns a member that goes on instead.
+func (l *Lease) Overdue(id, token uint64) *Member {
 	m := l.living(id)
-	if m != nil && m.KeepsGrant && m.IsElection && m.Drain() == Preemption && m.drainKey(token) == m.drainKey(m.Token) {
+	if m != nil && m.KeepsGrant && m.Drain() == Preemption && m.drainKey(token) == m.drainKey(m.Token) {
+		if !m.IsElection {
+			return m
+		}
 		m.end(Preempted)
 		m.setAlarm(Never)
 	}
+	return nil
 }
 
 var drainEnds = map[DrainKind]State{HandOver: HandedOver, Eviction: Evicted, Preemption: Preempted}

@@ -57,7 +57,9 @@ type Member struct {
 	HasInterval bool
 	// KeepsGrant says that no preemptor causes a loss. IsElection says that a drain ends the work.
 	KeepsGrant, IsElection bool
-	HasBegun               bool
+	// IsBlock is set if the driver sees the end of the work.
+	IsBlock  bool
+	HasBegun bool
 	// End says why the participation is over, since EndedAt.
 	End     State
 	EndedAt Instant
