@@ -9,22 +9,23 @@ import { parseArgs } from "node:util";
 
 const text = (value) => ({ type: "string", default: value });
 const { values: options } = parseArgs({ options: {
-  endpoints: text(process.env.LATCHCTL_ENDPOINTS || "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403"),
+  endpoints: text(process.env.LATCHCTL_ENDPOINTS || ""),
   tls: text(process.env.LATCHCTL_TLS || ""),
   name: text(`${os.hostname()}-${process.pid}`),
   latch: text("node-worker"),
   ttl: text("5"),
 } });
+const file = (name) => fs.readFileSync(`${options.tls}/${name}`);
+const isListed = options.tls && fs.existsSync(`${options.tls}/endpoints`);
+options.endpoints ||= isListed ? `${file("endpoints")}`.replace(/#.*/g, "") : "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403";
 const endpoints = options.endpoints.split(/[\s,]+/).filter(Boolean).map((one) => one.replace(/^\w+:\/\/|\/$/g, ""));
 const ttl = Math.round(options.ttl * 1000);
 if (!(ttl >= 1000 && ttl <= 86_400_000)) throw new Error("--ttl takes seconds, from 1 to 86400");
-const file = (name) => fs.readFileSync(`${options.tls}/${name}`);
 
 // On Linux, performance.now() stands still while the machine sleeps.
 const now = () => (process.platform === "linux" ? os.uptime() * 1000 : performance.now());
-const stopped = new Promise((resolve) => process.once("SIGINT", resolve).once("SIGTERM", resolve));
 let isStopping = false, isMixed = false, favourite = 0;
-stopped.then(() => (isStopping = true));
+const stopped = new Promise((stop) => process.once("SIGINT", stop).once("SIGTERM", stop)).then(() => (isStopping = true));
 
 /** Your work. It must ask the grant before each step, and send the token with each write. */
 async function work(grant) {
@@ -100,7 +101,6 @@ async function queue(lease) {
   for (;;) {
     const place = await call(lease, "PollAcquire", { acquire, pollMs });
     if (place.state !== "ACQUIRE_STATE_QUEUED") return place.fencingToken;
-    await renew(lease, []);
   }
 }
 
@@ -122,7 +122,7 @@ async function hold(lease, token) {
   await confirm();
   keep().catch(() => (deadline = -Infinity));
   await work(grant);
-  return grant.isValid() && !isStopping;
+  return grant.isValid() && !grant.isDraining && !isStopping;
 }
 
 // Each term has a lease of its own. If its release fails, the latch passes on when that lease expires.
@@ -132,7 +132,8 @@ while (!isStopping) {
   async function join() {
     lease.identity = await identify();
     lease.id = (await call(lease, "GrantLease", { ttlMs: ttl })).leaseId;
-    return queue(lease);
+    const renewing = setInterval(() => renew(lease, []).catch(() => {}), ttl / 3);
+    return queue(lease).finally(() => clearInterval(renewing));
   }
   try {
     const token = await Promise.race([join(), stopped]);

@@ -21,8 +21,8 @@ def main():
     parser.add_argument("--latch", default="python-worker")
     parser.add_argument("--ttl", type=float, default=5, help="seconds; default: 5")
     options = parser.parse_args()
-    # An exit leaves the latch, so the next worker need not wait for the TTL.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+    # SIGTERM ends the block as Ctrl-C does. That frees the latch at once, and is no success.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
 
     with (
         latchd.Client(options.endpoints, tls=options.tls) as client,
