@@ -1,7 +1,6 @@
 package latchd;
 
 import java.util.concurrent.BlockingQueue;
-import java.util.concurrent.Future;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
@@ -110,7 +109,7 @@ final class Calls {
             routes.threads.sleep(500);
         }
         // At a balancer, only a new connection leaves a node that keeps failing.
-        routes.drop(Lane.POLL, routes.of(Lane.POLL));
+        routes.leave(Lane.POLL);
         routes.threads.sleep(routes.mayPoll() ? 0 : 1000);
         return ask(withPoll(call, 0), Clock.now() + timeout);
     }
@@ -122,22 +121,21 @@ final class Calls {
 
     /** Returns null if the poll brings no answer, and throws a final refusal. */
     private Json pollOnce(Route.Call call, long millis, long until) throws InterruptedException {
-        routes.threads.checkOpen();
         BlockingQueue<Route.Reply> replies = new LinkedBlockingQueue<>();
-        Route route = routes.of(Lane.POLL);
-        Future<?> task = route.start(withPoll(call, millis), replies::add);
+        Route route = routes.take(Lane.POLL, call);
         try {
             routes.threads.checkOpen();
+            route.start(withPoll(call, millis), replies::add);
             Route.Reply reply = replies.poll(until - Clock.now(), TimeUnit.MILLISECONDS);
             if (reply == null) {
-                routes.drop(Lane.POLL, route);
+                routes.leave(Lane.POLL);
                 return null;
             } else if (reply.failure() != null && reply.failure().retryAfter < 0) {
                 throw reply.failure().here();
             }
             return reply.body();
         } finally {
-            task.cancel(true);
+            routes.putBack(route);
         }
     }
 }

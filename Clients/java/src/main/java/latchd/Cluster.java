@@ -16,7 +16,7 @@ import latchd.Routes.Lane;
 
 /** Makes sure that all endpoints belong to one cluster, because two would grant the same latch twice. */
 final class Cluster {
-    /** The time between two comparisons. Newer JDKs close a connection that was idle for 30 s. */
+    /** The time between two comparisons. They also keep the spare connections in use. */
     static final long PERIOD = 25_000;
     /** The time that an endpoint has for its answer. */
     private static final long WITHIN = 10_000;
@@ -140,23 +140,22 @@ final class Cluster {
         strangers.keySet().retainAll(others);
         Json question = new Json().put("identity", first.body().text("identity")).put("withinMs", took + WITHIN);
         Map<String, CountDownLatch> answers = new HashMap<>();
-        List<Future<?>> tries = new ArrayList<>();
+        Route.Call call = new Route.Call("Identify", question, "");
         for (String address : others) {
             CountDownLatch answered = new CountDownLatch(1);
             answers.put(address, answered);
-            tries.add(routes.spareOrFresh(address).start(new Route.Call("Identify", question, ""), reply -> {
-                if (reply.failure() == null) {
+            // A name may lead the next connection elsewhere.
+            routes.idle(call, one -> one.lane == null && one.address.equals(address) && Endpoints.isNumeric(address))
+                .orElseGet(() -> routes.fresh(call, address)).start(call, reply -> {
+                    judge(first, reply, isOwn, Clock.now() - began <= WITHIN);
+                    routes.close(one -> one == reply.route() && reply.failure() != null);
                     routes.putBack(reply.route());
-                } else {
-                    reply.route().retire();
-                }
-                judge(first, reply, isOwn, Clock.now() - began <= WITHIN);
-                answered.countDown();
-            }));
+                    answered.countDown();
+                });
         }
         client.threads.start(() -> {
             client.threads.sleep(WITHIN);
-            tries.forEach(task -> task.cancel(true));
+            routes.close(one -> one.owner == call);
         });
         for (String address : others) {
             long least = routes.endpoints.isMember(address) ? 100 : 1000;

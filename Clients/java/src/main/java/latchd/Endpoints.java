@@ -25,7 +25,7 @@ final class Endpoints {
 
     private final List<String> listed;
     private final Threads threads;
-    /** HttpClient dials only the first address of a name, and none while the name service is down. */
+    /** A socket dials only the first address of a name, and none while the name service is down. */
     final Map<String, List<String>> resolved = new ConcurrentHashMap<>();
     private final Set<String> resolving = ConcurrentHashMap.newKeySet();
     private volatile List<String> members = List.of();
@@ -87,14 +87,11 @@ final class Endpoints {
         return listed.stream().anyMatch(name -> name.equals(address) || numbers(name).contains(address));
     }
 
-    /**
-     * All endpoints and members, and then the addresses of those names that have at least so many. HttpClient refuses
-     * a name with an underscore, so its addresses always count.
-     */
+    /** All endpoints and members, and then the addresses of those names that have at least so many. */
     List<String> all(int least) {
         Set<String> all = new LinkedHashSet<>(listed);
         all.addAll(members);
-        List.copyOf(all).stream().filter(name -> name.contains("_") || numbers(name).size() >= least)
+        List.copyOf(all).stream().filter(name -> numbers(name).size() >= least)
             .map(this::numbers).forEach(all::addAll);
         return List.copyOf(all);
     }

@@ -55,6 +55,7 @@ public final class LatchClient implements Closeable {
             Endpoints.find(usesEnvironment ? variable("LATCHCTL_ENDPOINTS").orElse(null) : endpoints, folder);
         timeout = settings.timeout;
         routes = new Routes(listed, new Tls(folder), settings.cluster, threads);
+        routes.setUser(this, true);
         calls = new Calls(routes);
         cluster = new Cluster(this);
     }
@@ -256,13 +257,14 @@ public final class LatchClient implements Closeable {
 
     private void close(long until) {
         threads.close();
+        routes.leave(Routes.Lane.POLL);
         List<Lease> last = leases();
         last.forEach(Lease::close);
         Threads.uninterruptibly(() -> {
             for (Lease lease : last) {
                 lease.leave(until);
             }
-            routes.close();
+            routes.setUser(this, false);
             threads.awaitEnd(Clock.now() + 900);
         });
     }

@@ -126,7 +126,12 @@ final class Lease {
         granted.complete(null);
         start(() -> Threads.outlastFullHeap(this::guard));
         start(() -> Threads.outlastFullHeap(this::watch));
-        Threads.outlastFullHeap(this::keepAlive);
+        try {
+            client.routes.setUser(this, true);
+            Threads.outlastFullHeap(this::keepAlive);
+        } finally {
+            client.routes.setUser(this, false);
+        }
     }
 
     private void keepAlive() throws InterruptedException {

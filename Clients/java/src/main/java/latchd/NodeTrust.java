@@ -1,19 +1,16 @@
 package latchd;
 
-import java.net.Socket;
 import java.security.cert.CertificateException;
 import java.security.cert.X509Certificate;
 import java.util.Collection;
 import java.util.List;
 import java.util.stream.Stream;
-import javax.net.ssl.SSLEngine;
-import javax.net.ssl.X509ExtendedTrustManager;
 import javax.net.ssl.X509TrustManager;
 
 /**
  * Knows a node by its chain and its URI name, whatever address leads to it. That replaces the check of the host name.
  */
-final class NodeTrust extends X509ExtendedTrustManager {
+final class NodeTrust implements X509TrustManager {
     private static final Integer URI_NAME = 6;
 
     private final X509TrustManager authorities;
@@ -44,28 +41,8 @@ final class NodeTrust extends X509ExtendedTrustManager {
     }
 
     @Override
-    public void checkServerTrusted(X509Certificate[] chain, String type, SSLEngine engine) throws CertificateException {
-        checkServerTrusted(chain, type);
-    }
-
-    @Override
-    public void checkServerTrusted(X509Certificate[] chain, String type, Socket socket) throws CertificateException {
-        checkServerTrusted(chain, type);
-    }
-
-    @Override
     public void checkClientTrusted(X509Certificate[] chain, String type) throws CertificateException {
         throw new CertificateException("a client accepts no connections");
-    }
-
-    @Override
-    public void checkClientTrusted(X509Certificate[] chain, String type, SSLEngine engine) throws CertificateException {
-        checkClientTrusted(chain, type);
-    }
-
-    @Override
-    public void checkClientTrusted(X509Certificate[] chain, String type, Socket socket) throws CertificateException {
-        checkClientTrusted(chain, type);
     }
 
     @Override

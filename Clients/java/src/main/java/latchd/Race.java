@@ -1,11 +1,13 @@
 package latchd;
 
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
+import java.util.Map;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.BlockingQueue;
-import java.util.concurrent.Future;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import latchd.LatchException.Kind;
@@ -20,9 +22,13 @@ class Race {
     private final Lane lane;
     private final Route.Call call;
     private final BlockingQueue<Route.Reply> replies = new LinkedBlockingQueue<>();
-    private final List<Future<?>> tries = new ArrayList<>();
-    private final Set<Route> opened = new HashSet<>();
-    private Route standing;
+    /** The number of each unanswered try. Two routes may share one. */
+    private final Map<Route, Integer> open = new HashMap<>();
+    /** The members that have answered with a passing refusal, as in an election. */
+    private final Set<String> refused = new HashSet<>();
+    private int moves = -1;
+    private int tries;
+    private int standingTry;
     private String address;
     private long nextTry;
     private int failures;
@@ -66,7 +72,7 @@ class Race {
                 long pause = Math.min(until - now, nextTry > now ? Math.min(nextTry - now, 100) : 100);
                 Route.Reply reply = replies.poll(pause, TimeUnit.MILLISECONDS);
                 if (reply != null && reply.failure() == null) {
-                    routes.measure(Clock.now() - reply.sentAt());
+                    routes.measure(reply);
                     follow(reply.route());
                     return reply;
                 } else if (reply != null) {
@@ -77,25 +83,26 @@ class Race {
                 : new LatchException(Kind.UNAVAILABLE, telling.reason(),
                     "no node decided in time: " + telling.getMessage(), 0);
         } finally {
-            tries.forEach(task -> task.cancel(true));
-            opened.forEach(Route::retire);
+            open.keySet().forEach(routes::putBack);
         }
     }
 
     private void tryIfDue() {
-        Route current = routes.of(lane);
-        if (current != standing) {
-            standing = current;
-            address = current.address;
-            start(current);
-        } else if (Clock.now() >= nextTry + allowance() && (lane == Lane.RENEWAL || routes.takeTurn())) {
-            tryElsewhere();
+        if (moves != routes.moves(lane)) {
+            moves = routes.moves(lane);
+            Route standing = routes.take(lane, call);
+            address = standing.address;
+            start(List.of(standing));
+            standingTry = tries;
+        } else if (Clock.now() >= nextTry && Clock.now() >= nextTry + allowance()
+            && (lane == Lane.RENEWAL || routes.takeTurn())) {
+            start(elsewhere());
         }
     }
 
-    /** A route that answers other calls is only busy. A lone try would overtake it, and the whole crowd would move. */
+    /** A node that answers other calls is only busy. A lone try would overtake it, and the whole crowd would move. */
     private boolean isOnlyBusy() {
-        return lane == Lane.CALL && failures == 0 && standing.hasAnsweredWithin(routes.patience());
+        return lane == Lane.CALL && failures == 0 && routes.answersCalls();
     }
 
     /** The further time that a try gets in a crowd. At a balancer, the others' answers say nothing about its node. */
@@ -103,49 +110,55 @@ class Race {
         if (lane != Lane.CALL || failures > 0) {
             return 0;
         }
-        return isOnlyBusy() && routes.isDirect() ? 3000 : Math.min(25L * standing.load(), 1500);
+        return isOnlyBusy() && routes.isDirect() ? 3000 : Math.min(25L * routes.load(lane), 1500);
     }
 
-    private void tryElsewhere() {
-        if (tries.size() % 3 == 2) {
-            routes.makeRoom();
-            Route idle = routes.idle();
-            if (idle != null) {
-                start(idle);
-                nextTry = Math.min(nextTry, Clock.now() + 100);
-                return;
-            }
+    /** Open connections come first, because a JVM that lacks processor time finishes no handshake in time. */
+    private List<Route> elsewhere() {
+        List<Route> chosen = new ArrayList<>();
+        if (lane == Lane.RENEWAL) {
+            routes.idle(call, one -> isSpare(one) && !refused.contains(one.address)).ifPresent(chosen::add);
+        }
+        // A firewall may have forgotten all old connections, so a new one goes beside a spare after two silent tries.
+        if (!chosen.isEmpty() && open.size() < 2) {
+            return chosen;
         }
         String next = routes.endpoints.after(address);
-        int silent = tries.size() - failures;
-        // A firewall may have forgotten all old connections, so no spare follows two silent tries.
-        Route route = opened.stream().filter(known -> known.address.equals(next) && known.isIdle()).findFirst()
-            .orElseGet(() -> silent < 2 ? routes.takeSpare(next) : null);
-        if (route == null && (silent == 0 || mayDial())) {
-            route = routes.fresh(next);
-        }
-        if (route != null) {
-            routes.refresh();
+        Optional<Route> again = routes.idle(call, one ->
+            one.address.equals(next) && refused.contains(next) && (one.lane == null || one.lane == lane));
+        if (again.isPresent() || open.isEmpty() || mayDial()) {
+            chosen.add(again.orElseGet(() -> routes.fresh(call, next)));
             address = next;
-            opened.add(route);
-            start(route);
+            routes.refresh();
         }
+        if (lane == Lane.RENEWAL && again.isEmpty()) {
+            routes.idle(call, one -> isSpare(one) && refused.contains(one.address)).ifPresent(chosen::add);
+        }
+        // At a full proxy, only an open connection gets through.
+        if (tries % 3 == 2 && !routes.isDirect()) {
+            routes.makeRoom();
+            routes.idle(call, one -> one.lane != null).ifPresent(chosen::add);
+        }
+        return chosen;
     }
 
-    private void start(Route route) {
-        tries.add(route.start(call, replies::add));
-        nextTry = Clock.now() + gap(tries.size());
+    private boolean isSpare(Route route) {
+        return routes.endpoints.isMember(route.address)
+            && open.keySet().stream().noneMatch(silent -> silent.address.equals(route.address));
+    }
+
+    private void start(List<Route> chosen) {
+        if (!chosen.isEmpty()) {
+            nextTry = Clock.now() + gap(++tries);
+            chosen.forEach(route -> open.put(route, tries));
+            chosen.forEach(route -> route.start(call, replies::add));
+        }
     }
 
     private void follow(Route winner) {
-        if (winner == standing || isOnlyBusy()) {
-            return;
-        }
-        routes.turns.won();
-        if (opened.contains(winner) && routes.adopt(lane, standing, winner)) {
-            opened.remove(winner);
-        } else if (lane == Lane.CALL) {
-            routes.drop(lane, standing);
+        if (open.get(winner) > standingTry && !isOnlyBusy()) {
+            routes.turns.won();
+            routes.adopt(lane, moves, winner);
         }
     }
 
@@ -157,10 +170,13 @@ class Race {
         }
         // A member that has answered keeps its connection. At a balancer, only a new one may reach another node.
         boolean isMember = routes.endpoints.isMember(reply.route().address);
-        boolean stays = isMember && failure.kind() == Kind.UNAVAILABLE && !failure.is("unreachable");
-        if (!stays && opened.remove(reply.route())) {
-            reply.route().retire();
+        if (isMember && failure.kind() == Kind.UNAVAILABLE && !failure.is("unreachable")) {
+            refused.add(reply.route().address);
+        } else if (isMember) {
+            routes.close(one -> one == reply.route() || one.isIdle() && one.address.equals(reply.route().address));
         }
+        open.remove(reply.route());
+        routes.putBack(reply.route());
         if (telling == null || !failure.is("unreachable")) {
             telling = failure;
         }

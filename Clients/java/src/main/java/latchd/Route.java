@@ -1,28 +1,16 @@
 package latchd;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
+
 import java.io.IOException;
-import java.net.URI;
-import java.net.http.HttpClient;
-import java.net.http.HttpRequest;
-import java.net.http.HttpResponse;
-import java.nio.charset.StandardCharsets;
+import java.net.SocketTimeoutException;
 import java.security.cert.CertificateException;
-import java.util.Arrays;
-import java.util.HashSet;
-import java.util.Set;
-import java.util.concurrent.ExecutionException;
-import java.util.concurrent.Future;
-import java.util.concurrent.FutureTask;
 import java.util.function.Consumer;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLException;
-import javax.net.ssl.SSLParameters;
 import latchd.LatchException.Kind;
 
-/**
- * The connections to one address. HttpClient lets nobody choose a connection, so a try on a new connection needs a new
- * route. A retired route closes when its last try has ended.
- */
+/** A connection to one address, which carries one try at a time. */
 final class Route {
     /** A call of LatchService. The identity may be empty. */
     record Call(String method, Json body, String identity) { }
@@ -32,72 +20,66 @@ final class Route {
 
     final String address;
     final SSLContext context;
-    private final String base;
+    /** Null for a spare or a further try. {@link Routes} sets it, and the call that has taken this route. */
+    volatile Routes.Lane lane;
+    volatile Call owner;
+    volatile boolean isBusy;
+    /** Far in the past unless the connection is open and has had an answer. */
+    volatile long answeredAt = -Clock.NEVER;
     private final String cluster;
     private final Threads threads;
-    private final Set<Future<?>> tries = new HashSet<>();
-    private HttpClient http;
-    private ThreadGroup group;
-    private boolean retired;
-    private volatile long answeredAt = -Clock.NEVER;
+    private volatile Http http = new Http();
+    private boolean closed;
 
     Route(String address, Tls tls, String cluster, Threads threads) {
         this.address = address;
         this.cluster = cluster;
         this.threads = threads;
         context = tls.context();
-        base = (tls.isOn() ? "https://" : "http://") + address + "/latchd.v1.LatchService/";
     }
 
-    /**
-     * Starts a try. Its cancellation closes its connection, also in the middle of a body. It blocks a thread of the
-     * client, because {@code sendAsync} would answer in the common pool, which the program may have filled.
-     */
-    Future<?> start(Call call, Consumer<Reply> replies) {
-        FutureTask<Reply> task = new FutureTask<>(() -> send(call));
-        synchronized (this) {
-            tries.add(task);
-        }
-        threads.start(() -> {
-            task.run();
-            synchronized (this) {
-                tries.remove(task);
-                closeIfUnused();
-            }
-            try {
-                replies.accept(task.isCancelled()
-                    ? new Reply(this, 0, null, LatchException.silence(address)) : task.get());
-            } catch (ExecutionException failure) {
-                replies.accept(new Reply(this, 0, null, broken(failure.getCause())));
-            }
-        });
-        return task;
-    }
-
-    private Reply send(Call call) throws IOException, InterruptedException {
-        HttpRequest.Builder request = HttpRequest.newBuilder(URI.create(base + call.method()))
-            .header("content-type", "application/json")
-            .POST(HttpRequest.BodyPublishers.ofString(call.body().toString()));
-        if (!call.identity().isEmpty()) {
-            request.header("latchd-identity", call.identity());
-        }
-        if (cluster != null) {
-            request.header("latchd-cluster", cluster);
-        }
-        HttpClient client = open();
+    /** Starts a try. On an open connection the caller reads a quick answer itself, which saves two thread switches. */
+    void start(Call call, Consumer<Reply> replies) {
+        String body = call.body().toString();
+        byte[] request = ("POST /latchd.v1.LatchService/" + call.method() + " HTTP/1.1\r\nhost: " + address
+            + (call.identity().isEmpty() ? "" : "\r\nlatchd-identity: " + call.identity())
+            + (cluster == null ? "" : "\r\nlatchd-cluster: " + cluster) + "\r\ncontent-type: application/json"
+            + "\r\ncontent-length: " + body.getBytes(UTF_8).length + "\r\n\r\n" + body).getBytes(UTF_8);
         long sentAt = Clock.now();
-        HttpResponse<byte[]> response = client.send(request.build(), HttpResponse.BodyHandlers.ofByteArray());
-        Json body = Json.parse(new String(response.body(), StandardCharsets.UTF_8));
-        if (response.statusCode() == 200 && body != null) {
-            answeredAt = Clock.now();
-            return new Reply(this, sentAt, body, null);
+        isBusy = true;
+        // A larger request may block the writer.
+        if (answeredAt >= 0 && lane != null && lane != Routes.Lane.RENEWAL && request.length < 4096) {
+            exchange(request, sentAt, 50, replies);
+        } else {
+            threads.start(() -> exchange(request, sentAt, 0, replies));
         }
-        return new Reply(this, sentAt, null, refusal(response, body == null ? new Json() : body));
     }
 
-    private LatchException refusal(HttpResponse<?> response, Json body) {
-        int status = response.statusCode();
-        String reason = response.headers().firstValue("trailer-latchd-reason").orElse("");
+    private void exchange(byte[] request, long sentAt, int timeout, Consumer<Reply> replies) {
+        Reply reply;
+        try {
+            if (answeredAt < 0) {
+                http.connect(address, context);
+            }
+            Http.Response response = http.exchange(request, timeout);
+            Json body = Json.parse(response.body());
+            reply = response.status() == 200 && body != null ? new Reply(this, sentAt, body, null)
+                : new Reply(this, sentAt, null, refusal(response, body == null ? new Json() : body));
+            answeredAt = Clock.now();
+        } catch (IOException | RuntimeException failure) {
+            if (timeout > 0 && failure instanceof SocketTimeoutException || reopen()) {
+                threads.start(() -> exchange(request, sentAt, 0, replies));
+                return;
+            }
+            reply = new Reply(this, sentAt, null, broken(failure));
+        }
+        isBusy = false;
+        replies.accept(reply);
+    }
+
+    private LatchException refusal(Http.Response response, Json body) {
+        int status = response.status();
+        String reason = response.fields().getOrDefault("trailer-latchd-reason", "");
         String message =
             body.has("message") ? body.text("message").replaceAll("[\\p{Cc}\\p{Cf}]+", " ") : "HTTP " + status;
         if (reason.isEmpty() || status == 401) {
@@ -109,7 +91,7 @@ final class Route {
                 default -> failure(Kind.UNAVAILABLE, "unreachable", message);
             };
         }
-        long retryAfter = response.headers().firstValueAsLong("trailer-latchd-retry-after-ms").orElse(-1);
+        long retryAfter = Long.parseLong(response.fields().getOrDefault("trailer-latchd-retry-after-ms", "-1"));
         if ("other-cluster".equals(reason)) {
             // A stray node without a leader grants nothing, and often ends by itself.
             return failure(retryAfter < 0 ? Kind.MIXED_CLUSTERS : Kind.UNAVAILABLE, reason, message);
@@ -124,9 +106,6 @@ final class Route {
     }
 
     private LatchException broken(Throwable failure) {
-        if (failure instanceof LinkageError) {
-            return new LatchException(Kind.REFUSED, "modules", "latchd needs java.net.http and Gson: " + failure);
-        }
         for (Throwable cause = failure; cause != null; cause = cause.getCause()) {
             if (cause instanceof CertificateException
                 || cause instanceof SSLException && cause.toString().matches(".*(fatal alert|plaintext).*")) {
@@ -141,52 +120,26 @@ final class Route {
         return new LatchException(kind, reason, address + ": " + message, 0);
     }
 
-    private synchronized HttpClient open() {
-        if (http == null) {
-            // The selector's thread reads the answers itself, which saves a hop. No code of the program runs there.
-            http = HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).proxy(HttpClient.Builder.NO_PROXY)
-                .executor(Runnable::run).sslContext(context)
-                .sslParameters(new SSLParameters(null, new String[] {"TLSv1.3"})).build();
-            group = Thread.currentThread().getThreadGroup();
-        }
-        return http;
+    boolean isIdle() {
+        return owner == null && !isBusy;
     }
 
-    boolean hasAnsweredWithin(long millis) {
-        return Clock.now() - answeredAt < millis;
+    /** Only the next request shows that the other side has closed an idle connection. That is no failure. */
+    private synchronized boolean reopen() {
+        boolean repeats = !closed && answeredAt >= 0;
+        close();
+        closed = !repeats;
+        http = repeats ? new Http() : http;
+        return repeats;
     }
 
-    synchronized int load() {
-        return tries.size();
-    }
-
-    synchronized boolean isIdle() {
-        return http != null && tries.isEmpty();
-    }
-
-    synchronized void retire() {
-        retired = true;
-        closeIfUnused();
-    }
-
-    synchronized void abort() {
-        tries.forEach(task -> task.cancel(true));
-        retire();
-    }
-
-    private void closeIfUnused() {
-        if (!retired || !isIdle()) {
-            return;
-        }
+    synchronized void close() {
+        closed = true;
+        answeredAt = -Clock.NEVER;
         try {
-            HttpClient.class.getMethod("shutdownNow").invoke(http);
-        } catch (ReflectiveOperationException beforeJava21) {
-            // An interrupt ends the selector and its connections. Otherwise only the garbage collector would.
-            String name = http.toString().replaceAll(".*\\((\\d+)\\)", "HttpClient-$1-SelectorManager");
-            Thread[] all = new Thread[2 * group.activeCount() + 64];
-            Arrays.stream(all, 0, group.enumerate(all)).filter(thread -> name.equals(thread.getName()))
-                .forEach(Thread::interrupt);
+            http.socket.close();
+        } catch (IOException gone) {
+            // Nothing is left to free.
         }
-        http = null;
     }
 }

@@ -1,15 +1,15 @@
 package latchd;
 
-import java.util.EnumMap;
-import java.util.HashMap;
+import java.util.ArrayDeque;
+import java.util.Deque;
+import java.util.HashSet;
 import java.util.List;
-import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.Predicate;
-import java.util.stream.Stream;
 
-/** Keeps a route for each kind of call, and moves them to the node that answers first. */
+/** Keeps routes for each kind of call at the node that answers first, and a spare one to each member. */
 final class Routes {
     /** No lane waits for the connections of another. */
     enum Lane { RENEWAL, CALL, POLL }
@@ -19,12 +19,15 @@ final class Routes {
     final Turns turns;
     private final Tls tls;
     private final String cluster;
-    private final Map<Lane, Route> standing = new EnumMap<>(Lane.class);
-    /** An unused route to each member. It saves the next comparison or failover a handshake. */
-    private final Map<String, Route> spares = new HashMap<>();
+    /** The newest comes first. */
+    private final Deque<Route> all = new ArrayDeque<>();
+    private final int[] moves = new int[Lane.values().length];
+    /** The open client, and its leases that still renew. */
+    private final Set<Object> users = new HashSet<>();
     private volatile String address;
     private volatile long roundTrip;
     private volatile long noPollsUntil;
+    private volatile long answeredAt = -Clock.NEVER;
     private long nextTurn;
 
     Routes(List<String> listed, Tls tls, String cluster, Threads threads) {
@@ -36,50 +39,57 @@ final class Routes {
         address = listed.get(ThreadLocalRandom.current().nextInt(listed.size()));
     }
 
-    synchronized Route of(Lane lane) {
-        Route route = standing.get(lane);
-        if (route == null || route.context != tls.context()) {
-            route = spareOrFresh(address);
-            replace(lane, route);
-        }
+    /** A renewal takes any open connection to its member, because a handshake may take too long. */
+    synchronized Route take(Lane lane, Route.Call call) {
+        Route route = idle(call, one -> one.lane == lane)
+            .or(() -> idle(call, one -> lane == Lane.RENEWAL && isDirect() && one.address.equals(address)))
+            .orElseGet(() -> fresh(call, address));
+        route.lane = lane;
         return route;
     }
 
-    Route fresh(String to) {
-        return new Route(to, tls, cluster, threads);
+    synchronized Optional<Route> idle(Route.Call call, Predicate<Route> fits) {
+        Optional<Route> found =
+            all.stream().filter(one -> one.isIdle() && one.context == tls.context() && fits.test(one)).findFirst();
+        found.ifPresent(route -> route.owner = call);
+        return found;
     }
 
-    /** Returns null if there is none. */
-    synchronized Route takeSpare(String to) {
-        retireSpares(spare -> spare.context != tls.context() || !spare.hasAnsweredWithin(2 * Cluster.PERIOD));
-        return spares.remove(to);
+    synchronized Route fresh(Route.Call call, String to) {
+        all.push(new Route(to, tls, cluster, threads));
+        all.peek().owner = call;
+        return all.peek();
     }
 
-    Route spareOrFresh(String to) {
-        return Optional.ofNullable(takeSpare(to)).orElseGet(() -> fresh(to));
-    }
-
-    /** Keeps a route as a spare, or retires it. A name or a balancer may lead the next connection elsewhere. */
+    /** Ends a try. An overtaken renewal stays on its open connection to a member, which its answer makes a spare. */
     synchronized void putBack(Route route) {
-        boolean isUseful = route.isIdle() && endpoints.isMember(route.address) && Endpoints.isNumeric(route.address);
-        if (!isUseful || threads.isClosed() || spares.putIfAbsent(route.address, route) != null) {
-            route.retire();
+        if (route.isBusy && !("Renew".equals(route.owner.method()) && endpoints.isMember(route.address))) {
+            close(one -> one == route);
+        }
+        route.owner = null;
+        if (route.lane != Lane.CALL || route.answeredAt < 0 || users.isEmpty()) {
+            closeUnused();
         }
     }
 
-    private void retireSpares(Predicate<Route> isUseless) {
-        spares.values().stream().filter(isUseless).toList().forEach(spare -> spares.remove(spare.address).retire());
+    synchronized void setUser(Object user, boolean isUser) {
+        if (isUser ? users.add(user) : users.remove(user)) {
+            closeUnused();
+        }
     }
 
-    synchronized void close() {
-        dropAll();
-        retireSpares(spare -> true);
+    private void closeUnused() {
+        long stale = Math.max(0, Clock.now() - 2 * Cluster.PERIOD);
+        Set<String> spares = new HashSet<>();
+        close(one -> one.owner == null && (users.isEmpty() || one.answeredAt < stale || one.context != tls.context()
+            || one.lane == null && !(endpoints.isMember(one.address) && (one.isBusy || spares.add(one.address)))));
     }
 
-    /** A route with an open connection to spare, or null. At a full proxy, no other gets through. */
-    synchronized Route idle() {
-        return Stream.of(standing.get(Lane.RENEWAL), standing.get(Lane.CALL))
-            .filter(route -> route != null && route.isIdle()).findFirst().orElse(null);
+    synchronized void close(Predicate<Route> isUseless) {
+        for (Route route : all.stream().filter(isUseless).toList()) {
+            all.remove(route);
+            route.close();
+        }
     }
 
     void refresh() {
@@ -96,56 +106,47 @@ final class Routes {
         return true;
     }
 
-    /** Puts the new route that has won a race in the place of the overtaken one, unless another race was faster. */
-    synchronized boolean adopt(Lane lane, Route overtaken, Route winner) {
-        if (standing.get(lane) != overtaken) {
-            return false;
-        }
-        if (lane == Lane.RENEWAL || !address.equals(winner.address)) {
+    /** Moves a lane to the route that has won a race, unless it has moved since. No call takes that of the renewals. */
+    synchronized void adopt(Lane lane, int knownMoves, Route winner) {
+        if (moves(lane) == knownMoves && winner.lane != lane) {
+            Lane next = winner.lane == Lane.RENEWAL ? Lane.RENEWAL : lane;
+            winner.lane = null;
+            boolean movesAll = lane == Lane.RENEWAL || !address.equals(winner.address);
+            (movesAll ? List.of(Lane.values()) : List.of(lane)).forEach(this::leave);
             address = winner.address;
-            dropAll();
+            winner.lane = next;
         }
-        retireSpares(spare -> spare.address.equals(winner.address));
-        replace(lane, winner);
-        return true;
     }
 
     /** Leaves a node that works for a better one. */
     synchronized void moveTo(String next) {
         if (!address.equals(next)) {
-            Optional.ofNullable(standing.remove(Lane.CALL)).ifPresent(this::putBack);
+            all.stream().filter(Route::isIdle).forEach(route -> route.lane = null);
             address = next;
-            dropAll();
+            List.of(Lane.values()).forEach(this::leave);
         }
     }
 
-    private void dropAll() {
-        List.of(Lane.values()).forEach(lane -> replace(lane, null));
+    /** The lane gets new routes. Long polls end, and other tries may still be answered. */
+    synchronized void leave(Lane lane) {
+        moves[lane.ordinal()]++;
+        close(one -> one.lane == lane && (lane == Lane.POLL || lane == Lane.CALL && one.isIdle()));
+        all.stream().filter(one -> one.lane == lane).forEach(route -> route.lane = null);
     }
 
-    synchronized void drop(Lane lane, Route failed) {
-        if (standing.get(lane) == failed) {
-            replace(lane, null);
-        }
+    synchronized int moves(Lane lane) {
+        return moves[lane.ordinal()];
     }
 
-    private void replace(Lane lane, Route route) {
-        Route former = standing.put(lane, route);
-        if (former != null && lane == Lane.POLL) {
-            former.abort();
-        } else if (former != null) {
-            former.retire();
-        }
-        if (route != null && threads.isClosed()) {
-            route.retire();
-        }
+    synchronized long load(Lane lane) {
+        return all.stream().filter(one -> one.lane == lane && one.isBusy).count();
     }
 
     /** Ends the long polls for a while, because they may have filled a proxy. */
     synchronized void makeRoom() {
-        if (!isDirect() && (standing.get(Lane.POLL) != null || !mayPoll())) {
+        if (all.stream().anyMatch(one -> one.lane == Lane.POLL) || !mayPoll()) {
             noPollsUntil = Clock.now() + 10_000;
-            replace(Lane.POLL, null);
+            leave(Lane.POLL);
         }
     }
 
@@ -157,8 +158,13 @@ final class Routes {
         return endpoints.isMember(address);
     }
 
-    void measure(long millis) {
-        roundTrip = Math.max(millis, roundTrip / 2);
+    void measure(Route.Reply reply) {
+        roundTrip = Math.max(Clock.now() - reply.sentAt(), roundTrip / 2);
+        answeredAt = reply.route().lane == Lane.CALL ? Clock.now() : answeredAt;
+    }
+
+    boolean answersCalls() {
+        return Clock.now() - answeredAt < patience();
     }
 
     long roundTrip() {

@@ -23,7 +23,6 @@ import java.util.Map;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
-import javax.net.ssl.KeyManager;
 import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.TrustManager;
@@ -39,14 +38,12 @@ final class Tls {
     private List<String> files;
     private volatile SSLContext context;
 
-    /** Without a folder the context is empty, which saves HttpClient the loading of the system's authorities. */
+    /** Without a folder the context is null. */
     Tls(Path folder) {
         this.folder = folder;
         try {
-            if (isOn()) {
+            if (folder != null) {
                 read();
-            } else {
-                context = context(new KeyManager[0], new NodeTrust(null, ""));
             }
         } catch (IOException | GeneralSecurityException | IllegalArgumentException bad) {
             throw new IllegalArgumentException("the certificate in " + folder + " cannot be used: " + bad.getMessage(),
@@ -54,23 +51,13 @@ final class Tls {
         }
     }
 
-    boolean isOn() {
-        return folder != null;
-    }
-
     SSLContext context() {
         return context;
     }
 
-    private static SSLContext context(KeyManager[] keys, TrustManager trust) throws GeneralSecurityException {
-        SSLContext made = SSLContext.getInstance("TLSv1.3");
-        made.init(keys, new TrustManager[] {trust}, null);
-        return made;
-    }
-
     /** Reads the files in the background, because a file system may hang. */
     void refresh(Threads threads) {
-        if (isOn() && reading.compareAndSet(false, true)) {
+        if (folder != null && reading.compareAndSet(false, true)) {
             threads.start(() -> {
                 try {
                     read();
@@ -119,7 +106,10 @@ final class Tls {
                 store.setKeyEntry("own", secret, new char[0], chain);
                 KeyManagerFactory keys = KeyManagerFactory.getInstance("SunX509");
                 keys.init(store, new char[0]);
-                context = context(keys.getKeyManagers(), new NodeTrust(trust, NodeTrust.name(leaf)[2]));
+                TrustManager[] nodes = {new NodeTrust(trust, NodeTrust.name(leaf)[2])};
+                SSLContext made = SSLContext.getInstance("TLSv1.3");
+                made.init(keys.getKeyManagers(), nodes, null);
+                context = made;
                 files = List.of(authorities, own, key);
                 return;
             }

@@ -9,7 +9,6 @@ import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
-import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 import java.util.concurrent.ThreadFactory;
@@ -24,7 +23,7 @@ class HostTest extends Fixture {
     @Test
     void aStoppedJvmKnowsItsLossAndItsShutdownHookReleases(@TempDir Path folder) throws Exception {
         // The first address of the name takes connections, and never answers.
-        Path hosts = Files.writeString(folder.resolve("hosts"), "127.0.0.2 nodes\n127.0.0.1 nodes\n");
+        Path hosts = Files.writeString(folder.resolve("hosts"), "127.0.0.2 my_nodes\n127.0.0.1 my_nodes\n");
         int port = Integer.parseInt(NODE.endpoint().split(":")[1]);
         ProcessBuilder command = new ProcessBuilder(System.getProperty("java.home") + "/bin/java",
             "-XX:TieredStopAtLevel=1", "-Djava.util.concurrent.ForkJoinPool.common.parallelism=2",
@@ -32,7 +31,7 @@ class HostTest extends Fixture {
             "-Djdk.net.hosts.file=" + hosts, "-cp", System.getProperty("java.class.path"),
             HostileProgram.class.getName(), name, name + 2).redirectError(ProcessBuilder.Redirect.INHERIT);
         try (ServerSocket frozen = new ServerSocket(port, 50, InetAddress.getByName("127.0.0.2"))) {
-            command.environment().put("LATCHCTL_ENDPOINTS", "nodes:" + frozen.getLocalPort());
+            command.environment().put("LATCHCTL_ENDPOINTS", "my_nodes:" + frozen.getLocalPort());
             command.environment().remove("LATCHCTL_TLS");
             Process program = command.start();
             try {
@@ -54,7 +53,7 @@ class HostTest extends Fixture {
 
     private void runToItsEnd(Class<?> main) throws Exception {
         Process program = new ProcessBuilder(System.getProperty("java.home") + "/bin/java", "-XX:TieredStopAtLevel=1",
-            "-Xmx16m", "-XX:+UseG1GC", "-cp", System.getProperty("java.class.path"), main.getName(), NODE.endpoint(),
+            "-Xmx16m", "-XX:+UseSerialGC", "-cp", System.getProperty("java.class.path"), main.getName(), NODE.endpoint(),
             name).redirectErrorStream(true).start();
         try {
             String output = spawn(() -> program.inputReader().lines().collect(Collectors.joining("\n"))).get();
@@ -110,8 +109,14 @@ class HostTest extends Fixture {
             LockSupport.parkNanos(0);
             try {
                 client.runWithLatch(arguments[1], LONG, grant -> {
-                    while (true) {
-                        rows = new Object[] {rows};
+                    try {
+                        while (true) {
+                            rows = new Object[] {rows, new byte[4096]};
+                        }
+                    } catch (OutOfMemoryError nearlyFull) {
+                        while (true) {
+                            rows = new Object[] {rows};
+                        }
                     }
                 });
             } catch (OutOfMemoryError full) {
@@ -187,13 +192,6 @@ class HostTest extends Fixture {
         LeaderLatch election = new LeaderLatch(client, name, LONG);
         election.start();
         mentions("native thread", assertThrows(IllegalStateException.class, election::await));
-    }
-
-    @Test
-    void aNameWithAnUnderscoreIsComparedAtItsAddress() {
-        Endpoints endpoints = new Endpoints(List.of("node_1:1", "node-2:1"), client.threads);
-        endpoints.resolved.putAll(Map.of("node_1:1", List.of("127.0.0.1:1"), "node-2:1", List.of("127.0.0.2:1")));
-        assertEquals(List.of("node_1:1", "node-2:1", "127.0.0.1:1"), endpoints.all(2));
     }
 
     private static void signal(String signal, Process process) throws Exception {

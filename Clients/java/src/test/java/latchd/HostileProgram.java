@@ -20,7 +20,7 @@ final class HostileProgram {
             closed.acquire(names[0], options).close();
         }
         while (Thread.getAllStackTraces().keySet().stream()
-            .anyMatch(thread -> thread.getName().matches("latchd|Http.*"))) {
+            .anyMatch(thread -> thread.getName().equals("latchd"))) {
             Thread.sleep(20);
         }
         Logger log = Logger.getLogger("latchd");

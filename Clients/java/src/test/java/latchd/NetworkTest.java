@@ -6,9 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.time.Duration;
 import java.util.List;
-import java.util.Set;
 import java.util.concurrent.Callable;
-import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.stream.IntStream;
 import java.util.stream.LongStream;
@@ -45,7 +43,7 @@ class NetworkTest extends Fixture {
     @Test
     void oneLateCallDoesNotMoveARouteThatAnswers() throws Exception {
         client.acquire(name + 2, LONG);
-        Route route = client.routes.of(Lane.CALL);
+        int moves = client.routes.moves(Lane.CALL);
         AtomicLong askedAt = new AtomicLong();
         relay.on("PollAcquire", request -> {
             if (askedAt.getAndSet(Clock.now()) == 0) {
@@ -56,7 +54,7 @@ class NetworkTest extends Fixture {
         });
         client.acquire(name, LONG);
         // On a slow machine the other call's answer may be too old to count.
-        assertTrue(client.routes.of(Lane.CALL) == route || Clock.now() - askedAt.get() >= 500
+        assertTrue(client.routes.moves(Lane.CALL) == moves || Clock.now() - askedAt.get() >= 500
             || relay.seen("PollAcquire").size() > 3);
     }
 
@@ -98,31 +96,6 @@ class NetworkTest extends Fixture {
             });
             client.close();
             until(other.open::isEmpty);
-        }
-    }
-
-    @Test
-    void aRenewalTriesOnlyOneSpareBehindAFirewallThatHasForgottenAll() throws Exception {
-        try (Relay second = new Relay(NODE.endpoint()); Relay third = new Relay(NODE.endpoint())) {
-            List<Relay> relays = List.of(relay, second, third);
-            List<String> members = relays.stream().map(Relay::endpoint).toList();
-            relays.forEach(one -> one.on("Identify", request ->
-                Relay.ok(Relay.body(request.forward()).put("endpoints", members).put("leader", false))));
-            Grant grant = client.acquire(name, LONG);
-            client.cluster.survey().get();
-            Set<Relay> vain = ConcurrentHashMap.newKeySet();
-            for (Relay one : relays) {
-                int forgotten = one.connections.get();
-                one.on("Renew", request -> {
-                    if (request.connection() > forgotten) {
-                        return request.forward();
-                    }
-                    vain.add(one);
-                    return "";
-                });
-            }
-            renew(grant.place.lease);
-            assertTrue(vain.size() < relays.size());
         }
     }
 

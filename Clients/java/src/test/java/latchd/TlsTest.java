@@ -43,6 +43,12 @@ class TlsTest extends Fixture {
         }
     }
 
+    private static SSLContext context(LatchClient client) {
+        Route route = client.routes.take(Lane.CALL, new Route.Call("Identify", new Json(), ""));
+        client.routes.putBack(route);
+        return route.context;
+    }
+
     @Test
     void aNodeNeedsATrustedCertificateAndNewFilesNeedNoRestart() throws Exception {
         String endpoint = prepare();
@@ -55,11 +61,11 @@ class TlsTest extends Fixture {
             mentions("access allow", fails(Kind.DENIED, () -> app.acquire(name, LONG)));
             mentions("certificate", fails(Kind.DENIED, () -> stranger.acquire(name)));
             mentions("certificate", fails(Kind.DENIED, () -> plain.acquire(name)));
-            SSLContext former = app.routes.of(Lane.CALL).context;
+            SSLContext former = context(app);
             shell("cp admin/tls.* app");
             until(() -> {
                 app.cluster.survey().get();
-                return app.routes.of(Lane.CALL).context != former;
+                return context(app) != former;
             });
             app.acquire(name, LONG.ttl(HOUR.plus(HOUR))).close();
         } finally {
@@ -88,9 +94,9 @@ class TlsTest extends Fixture {
                     client.threads);
                 CompletableFuture<Route.Reply> reply = new CompletableFuture<>();
                 route.start(new Route.Call("Identify", new Json(), ""), reply::complete);
-                route.retire();
                 if ("nameless".equals(server)) {
                     assertNull(reply.get().failure());
+                    route.close();
                     accepted.get().close();
                 } else {
                     assertEquals("certificate", reply.get().failure().reason());
