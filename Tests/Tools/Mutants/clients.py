@@ -43,6 +43,7 @@ CHECKS = {
         "scenarios": f"{SCENARIOS} --runner go=.build-go/runner",
     },
     "Clients/java": {
+        "histories": f'{HISTORIES} --player "java=java -cp .build-java/worker.jar:/usr/share/java/gson.jar latchd.Player"',
         "Maven's tests": f'{TOOLS}/java/test "$bin"',
         "scenarios": f"{SCENARIOS} --runner java=Tests/Tools/Workers/java-worker",
     },

@@ -84,12 +84,14 @@ def scripted():
 
 def differences(event, expected, state, before):
     """Yields what is wrong with the state after an event."""
-    at, is_over = event["at"], state["lease"] == "over"
+    at, is_over = event["at"], state.get("lease", expected.get("lease")) == "over"
+    if "renew" in expected and not is_over and abs(max(state["renew"], at) - max(expected["renew"], at)) > 1:
+        yield f"renew is {state['renew']}, not {expected['renew']}"
+    if list(state) == ["renew"]:
+        return
     for key in ("lease", "known")[:1 if is_over else 2]:
         if key in expected and state[key] != expected[key]:
             yield f"{key} is {state[key]}, not {expected[key]}"
-    if "renew" in expected and not is_over and abs(max(state["renew"], at) - max(expected["renew"], at)) > 1:
-        yield f"renew is {state['renew']}, not {expected['renew']}"
     if len(expected.get("members", state["members"])) != len(state["members"]):
         yield "the number of members is wrong"
     for who, (wanted, member) in enumerate(zip(expected.get("members", ()), state["members"]), 1):
@@ -123,7 +125,7 @@ def play(command, events):
     states = [json.loads(line) for line in done.stdout.splitlines()]
     if len(states) != len(events):
         sys.exit(f"FAILED: {command} answered {len(states)} of {len(events)} events")
-    return [state | {"members": state["members"] or []} for state in states]
+    return [state | {"members": state["members"] or []} if "members" in state else state for state in states]
 
 
 def main():

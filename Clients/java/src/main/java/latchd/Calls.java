@@ -29,7 +29,7 @@ final class Calls {
     }
 
     Json ask(Route.Call call, long until) throws InterruptedException {
-        return pass(asking, new Race(routes, Lane.CALL, call), until).body();
+        return pass(asking, new Tries(routes, Lane.CALL, call), until).body();
     }
 
     /** Reads and renewals may be fast while the disks are slow, so the round trip does not show this time. */
@@ -44,7 +44,7 @@ final class Calls {
 
     /** Passes the other calls, and still works after the close. */
     void release(Route.Call call, long until) throws InterruptedException {
-        noteWrite(pass(releasing, new Race(routes, Lane.CALL, call) {
+        noteWrite(pass(releasing, new Tries(routes, Lane.CALL, call) {
             private long openAt = Clock.now();
 
             @Override
@@ -58,13 +58,13 @@ final class Calls {
         }, until));
     }
 
-    private Route.Reply pass(Semaphore gate, Race race, long until) throws InterruptedException {
+    private Route.Reply pass(Semaphore gate, Tries tries, long until) throws InterruptedException {
         int share = routes.isDirect() ? 1 : WIDTH / 8;
         if (!gate.tryAcquire(share, until - Clock.now(), TimeUnit.MILLISECONDS)) {
             throw LatchException.silence("the cluster");
         }
         try {
-            return race.run(until);
+            return tries.run(until);
         } finally {
             gate.release(share);
         }

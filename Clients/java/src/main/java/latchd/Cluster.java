@@ -110,7 +110,7 @@ final class Cluster {
     }
 
     private Route.Reply identify(String known) throws InterruptedException {
-        return new Race(routes, Lane.CALL, new Route.Call("Identify", new Json().put("identity", known), "")) {
+        return new Tries(routes, Lane.CALL, new Route.Call("Identify", new Json().put("identity", known), "")) {
             private final Set<String> failed = new HashSet<>();
             private int refusals;
 

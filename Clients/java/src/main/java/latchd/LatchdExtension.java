@@ -130,7 +130,7 @@ public final class LatchdExtension implements BeforeAllCallback, BeforeEachCallb
     private void operate(String method, String name, Json body) throws InterruptedException {
         body.put("latch", Request.of(name, options).latch(name));
         // A second try would be refused if the first has taken effect.
-        new Race(operator.routes, Lane.CALL, new Route.Call(method, body, "")) {
+        new Tries(operator.routes, Lane.CALL, new Route.Call(method, body, "")) {
             @Override
             long gap(int number) {
                 return Clock.NEVER;

@@ -28,6 +28,8 @@ final class Lease {
     /** How often the cluster has reported a loss or a drain. */
     private volatile long changes;
     private volatile LatchException end;
+    /** Belongs to the thread that renews. It is null until the lease is granted. */
+    private Race race;
     private boolean closing;
     private long nextRequest = 1;
     private long usedAt = Clock.now();
@@ -118,6 +120,7 @@ final class Lease {
                 new Renewal(new Route.Call("GrantLease", new Json().put("ttlMs", ttl), identity), 0).run(until);
             id = client.calls.noteWrite(reply).body().number("leaseId");
             deadline = promise(reply);
+            race = new Race(ttl, reply.sentAt());
         } catch (RuntimeException failure) {
             end("ended", "no lease was granted");
             granted.completeExceptionally(failure);
@@ -136,7 +139,9 @@ final class Lease {
 
     private void keepAlive() throws InterruptedException {
         while (!isOver()) {
-            long pause = earliestDeadline() - ttl * 2 / 3 - Clock.now();
+            // A new grant may have an older promise than the lease. A short promise must not cause a flood.
+            double lead = Math.min(deadline - earliestDeadline(), race.period() * 7 / 8);
+            long pause = (long) (race.due() - lead) - Clock.now();
             if (pause <= 0 || renewNow.tryAcquire(Math.min(pause, step()), TimeUnit.MILLISECONDS)) {
                 renewNow.drainPermits();
                 renew();
@@ -290,25 +295,20 @@ final class Lease {
         return places.stream().anyMatch(Place::hasBegun);
     }
 
-    /** The tries come faster as the deadline nears, and slowly after it. */
-    private final class Renewal extends Race {
+    /** A renewal, or the request for the lease. */
+    private final class Renewal extends Tries {
         private final long due;
         private int turns;
         private boolean hasJumped;
 
         Renewal(Route.Call call, long due) {
-            super(client.routes, Lane.RENEWAL, call);
+            super(client.routes, Lane.RENEWAL, call, race);
             this.due = due;
         }
 
         @Override
         long gap(int number) {
-            long left = due - Clock.now();
-            if (left <= 0) {
-                return Math.min(super.gap(number), 2000);
-            }
-            long gap = number == 1 ? Math.max(2 * client.routes.roundTrip(), Math.min(ttl / 20, 1000)) : left / 7;
-            return Math.min(Math.max(gap, ttl / 50 + 10), Math.min(ttl / 5 + 10, 2000));
+            return Math.min(super.gap(number), 2000);
         }
 
         /** In the last quarter of the TTL, one try needs no turn. */

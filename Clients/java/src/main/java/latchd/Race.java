@@ -1,191 +1,80 @@
 package latchd;
 
-import java.util.ArrayList;
-import java.util.HashMap;
 import java.util.HashSet;
-import java.util.List;
-import java.util.Map;
-import java.util.Optional;
 import java.util.Set;
-import java.util.concurrent.BlockingQueue;
-import java.util.concurrent.LinkedBlockingQueue;
-import java.util.concurrent.TimeUnit;
-import latchd.LatchException.Kind;
-import latchd.Routes.Lane;
 
 /**
- * One call with all its tries. A dead node looks like a slow one, so a late try gets further ones beside it, on other
- * connections. The first answer wins. See Docs/Internals/Decisions/0020-racing-renewals.md.
+ * When a lease is renewed, and when a late renewal gets a further try. The rules have no I/O, and time is an argument.
+ * All libraries have them, and play the histories in Tests/Tools/Clients/histories.
  */
-class Race {
-    private final Routes routes;
-    private final Lane lane;
-    private final Route.Call call;
-    private final BlockingQueue<Route.Reply> replies = new LinkedBlockingQueue<>();
-    /** The number of each unanswered try. Two routes may share one. */
-    private final Map<Route, Integer> open = new HashMap<>();
-    /** The members that have answered with a passing refusal, as in an election. */
-    private final Set<String> refused = new HashSet<>();
-    private int moves = -1;
+final class Race {
+    /** A try beside an open one costs one, and each win earns one. A renewal with only one try restores all. */
+    private static final int MOST_CREDIT = 32;
+    private static final double SHORTEST = 20;
+
+    private final double ttl;
+    private final Set<Integer> open = new HashSet<>();
+    private int credit = MOST_CREDIT;
     private int tries;
-    private int standingTry;
-    private String address;
-    private long nextTry;
-    private int failures;
-    private LatchException telling;
+    /** The sending of the newest try, and of the newest confirmed one. */
+    private double last;
+    private double confirmed;
+    private double roundTrip;
 
-    Race(Routes routes, Lane lane, Route.Call call) {
-        this.routes = routes;
-        this.lane = lane;
-        this.call = call;
+    Race(double ttl, double sentAt) {
+        this.ttl = ttl;
+        confirmed = sentAt;
     }
 
-    /** The time between the try with this number and the next one. */
-    long gap(int number) {
-        return routes.patience() * Math.max(4, number) / 4;
+    /** A short TTL needs most of its time for an election and a new connection. */
+    double period() {
+        return ttl < 5000 ? Math.min(ttl / 3, 500) : ttl / 3;
     }
 
-    /** Whether a try may open a connection now, although another one may still be answered. */
-    boolean mayDial() {
-        return true;
-    }
-
-    /** Throws if the answer is no longer needed. */
-    void checkWanted() {
-        routes.threads.checkOpen();
-    }
-
-    /** Sees each failure that may be repeated, and says whether to give up. */
-    boolean isHopeless(Route.Reply failed) {
-        return false;
-    }
-
-    /** Returns the first answer. Throws a final refusal, or UNAVAILABLE at the end of the time. */
-    final Route.Reply run(long until) throws InterruptedException {
-        try {
-            while (Clock.now() < until || !replies.isEmpty()) {
-                checkWanted();
-                if (replies.isEmpty()) {
-                    tryIfDue();
-                }
-                long now = Clock.now();
-                long pause = Math.min(until - now, nextTry > now ? Math.min(nextTry - now, 100) : 100);
-                Route.Reply reply = replies.poll(pause, TimeUnit.MILLISECONDS);
-                if (reply != null && reply.failure() == null) {
-                    routes.measure(reply);
-                    follow(reply.route());
-                    return reply;
-                } else if (reply != null) {
-                    note(reply);
-                }
-            }
-            throw telling == null ? LatchException.silence(String.join(", ", routes.endpoints.all(2)))
-                : new LatchException(Kind.UNAVAILABLE, telling.reason(),
-                    "no node decided in time: " + telling.getMessage(), 0);
-        } finally {
-            open.keySet().forEach(routes::putBack);
+    /** The time of the next try. The tries get denser towards the end of the grants, and rare after it. */
+    double due() {
+        if (tries == 0) {
+            return confirmed + period();
         }
+        double longest = between(SHORTEST, ttl / 5, 2000);
+        double late = between(between(SHORTEST, ttl / 20, 1000), 2 * roundTrip, longest);
+        if (tries == 1) {
+            return last + (open.isEmpty() ? 0 : late);
+        }
+        double left = confirmed + ttl * 19 / 20 - last;
+        double gap = credit > 0 && left > 0 ? between(ttl / 100, left / 5, longest) : longest;
+        return last + (open.isEmpty() ? Math.min(gap, late) : gap);
     }
 
-    private void tryIfDue() {
-        if (moves != routes.moves(lane)) {
-            moves = routes.moves(lane);
-            Route standing = routes.take(lane, call);
-            address = standing.address;
-            start(List.of(standing));
-            standingTry = tries;
-        } else if (Clock.now() >= nextTry && Clock.now() >= nextTry + allowance()
-            && (lane == Lane.RENEWAL || routes.takeTurn())) {
-            start(elsewhere());
+    private static double between(double least, double value, double most) {
+        return Math.min(Math.max(least, value), most);
+    }
+
+    void sent(int number, double now) {
+        if (!open.isEmpty()) {
+            credit = Math.max(credit - 1, 0);
+        }
+        tries++;
+        open.add(number);
+        last = now;
+    }
+
+    void failed(int number) {
+        open.remove(number);
+    }
+
+    /** A try of an earlier race leaves the running one as it is. */
+    void confirmed(int number, double sentAt, double now) {
+        confirmed = Math.max(confirmed, sentAt);
+        if (open.contains(number)) {
+            roundTrip = Math.max(now - sentAt, (roundTrip + now - sentAt) / 2);
+            credit = tries == 1 ? MOST_CREDIT : Math.min(credit + 1, MOST_CREDIT);
+            end();
         }
     }
 
-    /** A node that answers other calls is only busy. A lone try would overtake it, and the whole crowd would move. */
-    private boolean isOnlyBusy() {
-        return lane == Lane.CALL && failures == 0 && routes.answersCalls();
-    }
-
-    /** The further time that a try gets in a crowd. At a balancer, the others' answers say nothing about its node. */
-    private long allowance() {
-        if (lane != Lane.CALL || failures > 0) {
-            return 0;
-        }
-        return isOnlyBusy() && routes.isDirect() ? 3000 : Math.min(25L * routes.load(lane), 1500);
-    }
-
-    /** Open connections come first, because a JVM that lacks processor time finishes no handshake in time. */
-    private List<Route> elsewhere() {
-        List<Route> chosen = new ArrayList<>();
-        if (lane == Lane.RENEWAL) {
-            routes.idle(call, one -> isSpare(one) && !refused.contains(one.address)).ifPresent(chosen::add);
-        }
-        // A firewall may have forgotten all old connections, so a new one goes beside a spare after two silent tries.
-        if (!chosen.isEmpty() && open.size() < 2) {
-            return chosen;
-        }
-        String next = routes.endpoints.after(address);
-        Optional<Route> again = routes.idle(call, one ->
-            one.address.equals(next) && refused.contains(next) && (one.lane == null || one.lane == lane));
-        if (again.isPresent() || open.isEmpty() || mayDial()) {
-            chosen.add(again.orElseGet(() -> routes.fresh(call, next)));
-            address = next;
-            routes.refresh();
-        }
-        if (lane == Lane.RENEWAL && again.isEmpty()) {
-            routes.idle(call, one -> isSpare(one) && refused.contains(one.address)).ifPresent(chosen::add);
-        }
-        // At a full proxy, only an open connection gets through.
-        if (tries % 3 == 2 && !routes.isDirect()) {
-            routes.makeRoom();
-            routes.idle(call, one -> one.lane != null).ifPresent(chosen::add);
-        }
-        return chosen;
-    }
-
-    private boolean isSpare(Route route) {
-        return routes.endpoints.isMember(route.address)
-            && open.keySet().stream().noneMatch(silent -> silent.address.equals(route.address));
-    }
-
-    private void start(List<Route> chosen) {
-        if (!chosen.isEmpty()) {
-            nextTry = Clock.now() + gap(++tries);
-            chosen.forEach(route -> open.put(route, tries));
-            chosen.forEach(route -> route.start(call, replies::add));
-        }
-    }
-
-    private void follow(Route winner) {
-        if (open.get(winner) > standingTry && !isOnlyBusy()) {
-            routes.turns.won();
-            routes.adopt(lane, moves, winner);
-        }
-    }
-
-    private void note(Route.Reply reply) {
-        LatchException failure = reply.failure();
-        if (failure.retryAfter < 0) {
-            follow(reply.route());
-            throw failure.here();
-        }
-        // A member that has answered keeps its connection. At a balancer, only a new one may reach another node.
-        boolean isMember = routes.endpoints.isMember(reply.route().address);
-        if (isMember && failure.kind() == Kind.UNAVAILABLE && !failure.is("unreachable")) {
-            refused.add(reply.route().address);
-        } else if (isMember) {
-            routes.close(one -> one == reply.route() || one.isIdle() && one.address.equals(reply.route().address));
-        }
-        open.remove(reply.route());
-        routes.putBack(reply.route());
-        if (telling == null || !failure.is("unreachable")) {
-            telling = failure;
-        }
-        if (isHopeless(reply)) {
-            throw telling.here();
-        }
-        // In an election all nodes refuse at once, and at a balancer each refusal costs a handshake.
-        long least = Math.max(failure.retryAfter, isMember || !failure.is("no-leader") ? 0 : 250);
-        long pause = Math.max(least, 5L << Math.min(++failures, isMember ? 6 : 8));
-        nextTry = Math.min(nextTry, Clock.now() + pause);
+    void end() {
+        tries = 0;
+        open.clear();
     }
 }
