@@ -119,6 +119,12 @@ struct CommitPace: Sendable {
     /// The shorter of the last two times. So a lasting slowness counts, and one stall does not.
     var milliseconds: UInt64 { min(samples.older, samples.newer) }
 
+    /// By how much the awaited commit has outlasted two usual ones.
+    func overdue(at moment: Instant) -> UInt64 {
+        guard let since = probe?.since else { return 0 }
+        return moment.milliseconds(since: since.advanced(byMilliseconds: 2 &* milliseconds))
+    }
+
     mutating func appended(_ index: LogIndex, at now: Instant) {
         if probe == nil { probe = (index, now) }
     }

@@ -14,6 +14,8 @@ struct Election: Sendable {
     var canvass: (began: Instant, milliseconds: UInt64) = (Instant(milliseconds: 0), 0)
     /// After a split vote in this term: the moment until which a better candidate goes first.
     var givesWayUntil: Instant?
+    /// The moment by which voters with a disk like this candidate's have stored their votes.
+    var votesDue: Instant = Instant(milliseconds: 0)
     /// The number of rounds in a row, before the open one, in which another server heard a leader.
     var roundsLeftOut = 0
 
@@ -43,6 +45,23 @@ extension Raft {
         guard election.canvass.milliseconds > settings.heartbeatIntervalMilliseconds else { return }
         election.givesWayUntil = now.advanced(
             byMilliseconds: 2 &* now.milliseconds(since: election.canvass.began))
+    }
+
+    /// Whether the voters that are silent since this server's election may still win it. Two
+    /// candidates would else grant each other the next term while a third server stores its vote.
+    func awaitsVotes(despite preVotes: Ballot) -> Bool {
+        guard now < election.votesDue, let votes = election.earlierBallots.first, !votes.isPreVote
+        else { return false }
+        let lost: [ServerID] = votes.refused + preVotes.granted + election.unreachable
+        return configuration.voters.count { votes.granted.contains($0) || !lost.contains($0) }
+            >= configuration.majority
+    }
+
+    /// The time by which a silence from `moment` on may outlast the election timeout: as long as a
+    /// commit was overdue then, up to 5 s. No election could finish while the disks stand still.
+    func stallAllowance(at moment: Instant) -> UInt64 {
+        let overdue: UInt64 = commitIndex < log.lastIndex ? pace.overdue(at: moment) : 0
+        return min(overdue - min(overdue, settings.electionTimeoutMilliseconds.upperBound), 5_000)
     }
 
     /// Notes that a server that cannot campaign hears no leader. It waits for one.

@@ -311,6 +311,10 @@ extension Raft {
     mutating func countOwnVote(into effects: inout Effects) {
         guard persistence.durableVote == Persist.Vote(currentTerm: currentTerm, votedFor: id)
         else { return }
+        if !election.ballot.granted.contains(id) {
+            let sync: UInt64 = now.milliseconds(since: election.ballot.openedAt)
+            election.votesDue = now.advanced(byMilliseconds: 2 &* sync)
+        }
         election.ballot.note(id, isGranted: true)
         countBallot(into: &effects)
     }
@@ -337,7 +341,7 @@ extension Raft {
             // Pre-votes change no state, so the server is still a candidate of this term.
             role = .candidate
             becomeLeader(into: &effects)
-        } else if now >= election.givesWayUntil ?? now {
+        } else if now >= election.givesWayUntil ?? now, !awaitsVotes(despite: ballot) {
             election.canvass = (ballot.openedAt, now.milliseconds(since: ballot.openedAt))
             startElection(isLeadershipTransfer: false, into: &effects)
         }

@@ -67,7 +67,7 @@ extension Raft {
             effects.decisions.append(.followed(leader: server, term: currentTerm))
         }
         election.lastLeaderContact = now
-        election.deadline = electionTimeout()
+        election.deadline = electionTimeout().advanced(byMilliseconds: stallAllowance(at: now))
         election.suspect = nil
         election.hastenedDeadline = nil
         election.hastenedCampaigns = 0
@@ -130,8 +130,18 @@ extension Raft {
         let heard = majorityValue(own: now.milliseconds) {
             $0.lastHeard.milliseconds &+ ($0.isHeard ? 0 : 2 &* election.canvass.milliseconds)
         }
-        return Instant(milliseconds: heard).advanced(
-            byMilliseconds: settings.electionTimeoutMilliseconds.upperBound)
+        let contact: Instant = Instant(milliseconds: heard)
+        return contact.advanced(
+            byMilliseconds: settings.electionTimeoutMilliseconds.upperBound
+                &+ stallAllowance(at: contact))
+    }
+
+    /// Whether this leader hears no majority, and an overdue commit may keep it in office. Another
+    /// leader may commit meanwhile.
+    package func isLeadingUnheard(at moment: Instant) -> Bool {
+        guard stallAllowance(at: moment) > 0 else { return false }
+        let heard: UInt64 = majorityValue(own: moment.milliseconds) { $0.lastHeard.milliseconds }
+        return heard &+ settings.electionTimeoutMilliseconds.lowerBound <= moment.milliseconds
     }
 
     mutating func noteHeard(from server: ServerID) {

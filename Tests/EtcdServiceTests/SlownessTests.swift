@@ -134,7 +134,7 @@ struct SlownessTests {
     func notPromised() throws {
         let cluster = try StageCluster(leases: 1)
         let waiting = [
-            cluster.hold("evicted"), cluster.hold("long", ttl: 300_001),
+            cluster.hold("evicted"), cluster.hold("long", ttl: 302_000),
             cluster.hold("expired", ttl: 2_000),
         ]
         let other = cluster.hold("other", ttl: 300_000)
@@ -148,6 +148,58 @@ struct SlownessTests {
         cluster.stall([])
         cluster.pass(seconds: 1)
         #expect(renewals.map(\.isConfirmed) == [false, true, false, true])
+    }
+
+    @Test("a holder that cannot hear of its drain gets no renewal")
+    func unheardDrain() throws {
+        let cluster = try StageCluster(leases: 1)
+        let leases = [cluster.hold("heard"), cluster.hold("unheard")]
+        for name in ["heard", "unheard"] {
+            let latch = PrimitiveName(namespace: "app", name: name)
+            let token = try #require(cluster[1].node.machine.view(latch)?.state.fencingToken)
+            let order = DrainOrder(
+                latch, fencingToken: token, slot: 0, successor: nil, milliseconds: 15_000)
+            _ = cluster.send(.drain(order), to: 1)
+            cluster.pass(seconds: 0.5)
+            cluster.stall(cluster.numbers)
+        }
+        let renewals = leases.map { cluster.renew($0, at: 1) }
+        cluster.pass(seconds: 2)
+        #expect(renewals.map(\.isConfirmed) == [true, false])
+    }
+
+    @Test("a leader stays if it falls silent for a moment during a stall")
+    func silence() throws {
+        let cluster = try StageCluster(leases: 1)
+        let (lease, leader) = (cluster.hold("a"), cluster.leader)
+        cluster.stall(cluster.numbers)
+        cluster.pass(seconds: 5)
+        cluster.cut = cluster.links(from: leader).union(cluster.links(to: leader))
+        cluster.pass(seconds: 2)
+        cluster.cut = []
+        let renewal = cluster.renew(lease, at: cluster.followers[0])
+        #expect(cluster.passes { renewal.isConfirmed } && cluster.leader == leader)
+    }
+
+    @Test("a leader without a disk hands over only if the other disks work", arguments: [0, 1])
+    func handOver(furtherDisks: Int) throws {
+        let cluster = try StageCluster(leases: 1)
+        let leader = cluster.leader
+        cluster.stall([leader])
+        _ = cluster.send(.renew([]), to: leader)
+        cluster.pass(seconds: 4.5)
+        cluster.stall([leader] + cluster.followers.suffix(furtherDisks))
+        cluster.pass(seconds: 5)
+        #expect(cluster.leader != 0 && (cluster.leader == leader) == (furtherDisks == 1))
+    }
+
+    @Test("all nodes restart on slow disks, and elect a leader", arguments: [3, 5])
+    func slowRestart(nodes: Int) throws {
+        let cluster = try StageCluster(nodes: nodes, leases: 1)
+        for number in cluster.numbers { cluster.kill(number) }
+        for number in cluster.numbers { try cluster.start(number) }
+        cluster.sync(times: 6, seconds: 2.5)
+        #expect(cluster.isReady)
     }
 
     @Test("before cluster version 5 a renewal waits for the disk, and is not given up")

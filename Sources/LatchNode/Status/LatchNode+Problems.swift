@@ -1,3 +1,4 @@
+import LatchMachine
 import Logging
 import NIOCore
 import PeerTransport
@@ -130,8 +131,9 @@ extension LatchNode {
 
     /// Logs a disk or a commit that is stuck, and hands over if that helps. Runs in every turn.
     func watchProblems(at now: Instant) {
+        let hasCommitted: Bool = watch.progress?.index != raft.commitIndex
         // A new leader does not count the time for which entries waited without a leader.
-        if watch.progress?.index != raft.commitIndex || !hasUncommitted
+        if hasCommitted || !hasUncommitted
             || raft.role == .leader && leadership.role != .leader
         {
             watch.progress = (raft.commitIndex, now)
@@ -147,7 +149,7 @@ extension LatchNode {
                 news, "nothing is committed", waited: commitWait(at: now),
                 check: "latchctl status names the nodes that store no entries")
         }
-        if isDiskStuck { handOverIfStuck(at: now) }
+        if isDiskStuck { handOverIfStuck(at: now, hasCommitted: hasCommitted) }
     }
 
     private func log(_ news: Reminder.News, _ message: String, waited: UInt64, check: String) {
@@ -163,7 +165,7 @@ extension LatchNode {
 
     /// Hands leadership over (thesis §3.10), which needs no write of this node. This node cannot
     /// vote without its disk. So it stays leader unless the other voters alone are a majority.
-    private func handOverIfStuck(at now: Instant) {
+    private func handOverIfStuck(at now: Instant, hasCommitted: Bool) {
         // After a stall of all disks, this one may only be the last to come back.
         if isCommitStuck(at: now) {
             watch.nextHandOver = max(watch.nextHandOver, now.advanced(byMilliseconds: longestWait))
@@ -171,6 +173,9 @@ extension LatchNode {
         guard raft.role == .leader, !raft.isTransferring, now >= watch.nextHandOver,
             diskDelay(at: now) > settings.thresholds.handOverMilliseconds, isDiskBehind(at: now)
         else { return }
+        // No renewal is confirmed during the election, so the other disks must be fast right now.
+        let isFast: Bool = raft.commitMilliseconds <= settings.thresholds.slowSyncMilliseconds
+        guard hasCommitted && isFast || !machine.needsLogTime else { return }
         let patience = settings.raft.electionTimeoutMilliseconds.lowerBound
         let able = raft.status.followers.count { follower in
             raft.configuration.voters.contains(follower.id) && !follower.isUnreachable

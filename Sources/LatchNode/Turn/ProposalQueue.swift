@@ -14,6 +14,7 @@ struct ProposalQueue {
     private var decoded: [Command] = []
 
     var isEmpty: Bool { items.isEmpty }
+    var count: Int { items.count }
 
     mutating func append(_ item: Item) { items.append(item) }
 

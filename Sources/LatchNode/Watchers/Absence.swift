@@ -37,7 +37,7 @@ extension LatchNode {
             watchers.absence = Absence()
             return reasonToAskElsewhere(at: now) != nil
         }
-        let (othersMayLead, unit) = (raft.othersMayLead, longestWait)
+        let (othersMayLead, unit) = (raft.othersMayLead, longestCommitWait)
         return watchers.absence.isTooLong(at: now, othersMayLead: othersMayLead, unit: unit)
             || reasonToAskElsewhere(at: now) != nil
     }
