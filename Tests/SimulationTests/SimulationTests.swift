@@ -20,7 +20,7 @@ enum Wish {
 
 @Suite("Simulation", .serialized)
 struct SimulationTests {
-    @Test("no seed breaks an invariant, and every cluster recovers (I1–I10, I12–I58)")
+    @Test("no seed breaks an invariant, and every cluster recovers (I1–I10, I12–I60)")
     func seeds() async throws {
         TrapReport.install()
         if let seed = Wish.seed { return try Simulation(seed: seed, mode: .printed).run() }
@@ -39,6 +39,21 @@ struct SimulationTests {
         guard Wish.seedCount >= 8 else { return }
         let share = Wish.seedCount >= 100 ? 10 : 2
         #expect(missing.count * share <= Mark.allCases.count, "the generator grew soft")
+    }
+
+    @Test(
+        "a cluster works while its disks or links stay slow, or its disks stand still (I59, I60)",
+        arguments: [
+            (Trial.Fault.slowDisks, Mark.electedOnSlowDisks), (.slowLinks, .electedOnSlowLinks),
+            (.stalledDisks, .outlastedStall),
+        ])
+    func trial(fault: Trial.Fault, mark: Mark) throws {
+        let found: UInt64? = (1...1_000).first {
+            Trial.takes($0) && Simulation(seed: $0).options.trial?.fault == fault
+        }
+        let simulation: Simulation = Simulation(seed: try #require(found))
+        try simulation.run()
+        #expect(simulation.marks.count(mark) > 0)
     }
 
     @Test("the modes keep their promises while a cluster goes from version 3 to 4 (I37, I54–I56)")

@@ -35,6 +35,11 @@ package enum Mark: Int, CaseIterable, Sendable {
     // Disk
     case persisted, groupCommit, lostWrite, lostVote, lostAppend, survivedUnacknowledged
     case crashBeforeWrite, crashAfterWrite, slowDisk, failedDisk, restartedEmpty
+    // Slowness
+    case lateVote, preVoteDuringVote, gaveWay, repeatedReadRequest, waitedForSlowCommits
+    case electedOnSlowDisks, electedOnSlowLinks, replacedWhileSlow, outlastedStall, powerCutInStall
+    case promisedRenewal, promisedKeyRenewal, promisedToFollower, lostPromise, longGrace
+    case gaveUpRenewal
     // Processes
     case crashed, crashedLeader, crashedAll, crashedAgainEarly, restarted, stopped
     case stoppedLeader, stoppedLong, resumedOldLeader, driftingClocks

@@ -54,16 +54,27 @@ extension Simulation {
             try truth.check(
                 renewal, isAlive: isAlive, timeoutMilliseconds: timeout, view, after: commit)
         case (.renew(let renewal), .lease(let report)) where renewal.primitive == .lease:
-            try truth.check(report, ofRenewed: renewal.session, after: commit)
+            if !truth.isOutcome(report, ofRenewed: renewal.session, after: commit) {
+                mark(.promisedRenewal)
+                try require(
+                    report.index >= commit && timeOfPromisable(renewal.session, for: call) != nil,
+                    "I27 answers", "\(renewal) gets \(report), \(commit) was committed before it")
+            }
+            try truth.models.check(report, of: renewal.session)
         case (.watch(let lease, _), .lease(let report)):
             try require(
                 report.index >= commit, "I18 no stale answer",
                 "a watch begins at \(report.index), \(commit) was committed before it")
             try truth.models.check(report, of: lease)
         case (.renewKeys(let id), .answer(.keyed(let answer, let revision), let index)):
-            let whole = try checkPromise(answer, at: index, to: call)
+            let appendedAt: UInt64? = timeOfPromisable(truth.models.keyLeases[id], for: call)
+            let isOutcome: Bool =
+                index > commit && truth.renews(truth.models.keyLeases[id] ?? 0, at: index)
+            if index == commit { mark(.promisedKeyRenewal) }
+            let whole = try checkPromise(
+                answer, at: index, to: call, since: isOutcome ? nil : appendedAt)
             try require(
-                revision == index && index > commit
+                revision == index && (index > commit || index == commit && appendedAt != nil)
                     && whole == truth.models[index].seen(by: call.caller).renewal(of: id),
                 "I27 answers",
                 "a keep-alive of \(id) gets \(result), \(commit) was committed before it")
@@ -103,9 +114,10 @@ extension Simulation {
 
     /// I16: a late answer promises only what is left of the TTL. Returns it with the whole TTL.
     private func checkPromise(
-        _ answer: KeyAnswer, at index: UInt64, to call: GivenCall
+        _ answer: KeyAnswer, at index: UInt64, to call: GivenCall, since: UInt64? = nil
     ) throws(Violation) -> KeyAnswer {
-        guard case .alive(let id, let told) = answer, let committedAt = truth.commitTime(of: index),
+        guard case .alive(let id, let told) = answer,
+            let committedAt = since ?? truth.commitTime(of: index),
             case .alive(_, let seconds) = truth.models[index].seen(by: nil).renewal(of: id)
         else { return answer }
         // The node's clock may be 5 % slow.

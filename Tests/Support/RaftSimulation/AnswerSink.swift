@@ -39,6 +39,7 @@ final class AnswerSink: SubscriberSink, @unchecked Sendable {
     }
 
     var canAskElsewhere: Bool { call.canAskElsewhere }
+    var renewsElsewhere: Bool { call.renewsElsewhere }
 
     /// Takes the result. A second result is a violation.
     func complete(_ result: NodeResult) {

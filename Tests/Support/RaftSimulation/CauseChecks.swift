@@ -56,7 +56,7 @@ extension Simulation {
                 !other.hasDiverged || other.record.installs > 0
             else { return }
             record.dissenters[index, default: []].insert(sender)
-        case .raft, .proposals, .readIndexRequest: break
+        case .raft, .proposals, .readIndexRequest, .renewalsPromised: break
         }
     }
 
@@ -85,6 +85,14 @@ extension Simulation {
         if term == nil || term != record.readyTerm { record.causes.leaderless = clock }
         (record.readyTerm, record.hadOwnCommands) = (term, hasOwnCommands(process, node))
         record.newestReport = (.zero, .zero)
+        if raft.leader != nil { record.knewLeaderAt = clock }
+        // Disks that are slow together make no node unready.
+        let isDiskBehind: Bool =
+            record.diskWait(at: clock) > options.stuckMilliseconds
+            && raft.commitIndex > raft.status.durableIndex
+        try require(
+            isReady || record.leading == nil || process.isRetiring || isDiskBehind, "I44 refusals",
+            "\(process.id) leads, and says that it is not ready")
         guard raft.role == .follower, let leader = raft.leader else { return }
         let isProbed = record.turns.isMultiple(of: 16)
         if isProbed { process.links?.onEvent(.outlived(leader, reason: "a mistaken recovery")) }
@@ -95,7 +103,7 @@ extension Simulation {
         if isProbed { process.links?.onEvent(.dismissed(reason: "a peer that is wrong")) }
         try require(
             isReady || process.isRetiring || process.links?.isConnected(leader) != true
-                || record.diskWait(at: clock) > options.stuckMilliseconds,
+                || isDiskBehind,
             "I44 refusals", "\(process.id) is up to date, and says that it is not ready")
     }
 }

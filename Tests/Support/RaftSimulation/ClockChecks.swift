@@ -91,8 +91,9 @@ extension Simulation {
         try expect(entry.wallTimeMilliseconds == wallTime, "the wall clock says \(wallTime)")
         if case .leaderElected(let grace, _) = entry.command {
             let last = truth.models[record.applied].logTime
+            try checkGrace(grace, of: process)
             try expect(
-                grace == options.graceMilliseconds && record.leading == nil
+                record.leading == nil
                     && (last...last + clock - record.timers.electedAt).contains(stamp),
                 "the log time was \(last) at its election")
             record.leading = LeaderClock(

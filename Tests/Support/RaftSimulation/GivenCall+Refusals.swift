@@ -23,6 +23,17 @@ extension GivenCall {
 
     private var isOverdue: Bool { waited >= options.requestTimeoutMilliseconds }
 
+    var renewsElsewhere: Bool {
+        if case .request(.renew) = purpose { canAskElsewhere } else { false }
+    }
+
+    /// The wait after which a node at `index` gives this renewal up, if it is out of touch with the
+    /// leader. Nil for all other calls.
+    func patience(at index: UInt64) -> UInt64? {
+        guard renewsElsewhere, case .request(.renew(let renewal)) = purpose else { return nil }
+        return min(max((log[index].sessions[renewal.session]?.timeout ?? .max) / 5, 50), 1_000)
+    }
+
     /// The other calls that waited for their answers at some time beside this one.
     private var others: [NodeRecord.Visit] {
         before.unanswered.map { record.visits[$0] } + record.visits[(number + 1)...]
@@ -47,6 +58,10 @@ extension GivenCall {
         case .outcomeUnknown:
             // ``GivenWish`` judges those of the members.
             if case .members = purpose { return true }
+            if had(\.leaderless), window.contains(where: { waited >= patience(at: $0) ?? .max }) {
+                simulation.mark(.gaveUpRenewal)
+                return true
+            }
             return purpose.command != nil && had(\.handed) && !hasSeenOutcome
                 && (isOverdue || record.installs > before.installs
                     || record.isShutDown && (record.wasCutShort || isPaced))

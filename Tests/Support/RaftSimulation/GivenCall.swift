@@ -39,6 +39,7 @@ final class GivenCall: @unchecked Sendable {
 
     // The moment at which the node got the call.
     let givenAt: UInt64
+    let trueTime: UInt64
     let applied: UInt64
     /// The highest index that any node had committed.
     let committed: UInt64
@@ -59,7 +60,7 @@ final class GivenCall: @unchecked Sendable {
         } else {
             self.caller = nil
         }
-        (givenAt, applied) = (process.clock, record.applied)
+        (givenAt, trueTime, applied) = (process.clock, simulation.now, record.applied)
         committed = simulation.observer.commitIndex.rawValue
         before = (
             record.installs, record.ended[room.rawValue], record.turns, record.cancels.whenTurning,
@@ -245,6 +246,12 @@ final class GivenCall: @unchecked Sendable {
         let rules = log.rules(in: window)
         for (requestID, stay) in stays where !stay.isWithdrawn {
             let key = ParticipantKey(lease: lease, requestID: requestID)
+            // A promise may pass a withdrawal in the log. I59 checks that it hides no loss.
+            if simulation.timeOfPromisable(lease, for: self) != nil,
+                simulation.promises.withdrawals[key] ?? 0 > index
+            {
+                continue
+            }
             expect(
                 rules.contains { $0.allows(caller, .hold, on: stay.latch) }
                     || log[index].stay(key) == nil || log.withdrawals[key] ?? 0 > applied,

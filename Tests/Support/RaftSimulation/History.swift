@@ -81,7 +81,8 @@ package struct History: Sendable {
             guard let returned = operation.returned, let index = operation.index else { continue }
             var isRead = false
             switch operation.kind {
-            case .get: isRead = true
+            // A promised renewal shows the applied state.
+            case .get, .ofLease(.renewLease): isRead = true
             case .frame: continue
             case .command, .renewal, .ofLease: break
             }

@@ -46,6 +46,7 @@ extension Mark {
         case .ignoredMessage(_, .staleReply): self = .droppedStaleReply
         case .ignoredMessage(_, .staleTerm): self = .ignoredStaleTerm
         case .ignoredMessage(_, .answersNothing): self = .ignoredMessageFromTheFuture
+        case .ignoredMessage(_, .voteUnderWay): self = .preVoteDuringVote
         case .lostMatch: self = .deniedMatch
         case .adoptedConfiguration: self = .changedMembers
         case .refusedConfiguration: self = .refusedChange

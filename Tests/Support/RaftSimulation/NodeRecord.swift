@@ -117,6 +117,45 @@ final class NodeRecord: @unchecked Sendable {
 
     var timers = RaftTimers()
     var leading: LeaderClock?
+    /// The last turn after which it knew a leader.
+    var knewLeaderAt: UInt64 = 0
+    /// The newest write of a term or a vote.
+    var voteWrite: PersistID?
+    var isVoteUnderWay: Bool { writes.contains { $0.id == voteWrite } }
+    /// The stored term at its start, until it leads or takes AppendEntries.
+    var forgottenTerm: Term?
+    /// The highest position of a promise that it has certainly taken, and the same at each vote.
+    var position: LogPosition = .zero
+    var positions: [Term: LogPosition] = [:]
+    /// The term of the last AppendEntries that reached it.
+    var appendTerm: Term?
+    /// Whether its log may have lacked a promised renewal at its last election.
+    var mayOweGrace: Bool = false
+    private var uncommitted: [(first: LogIndex, last: LogIndex, at: UInt64)] = []
+    /// The longest time from the arrival of an entry to the commit of its index.
+    private(set) var slowestCommit: UInt64 = 0
+
+    /// The most that an overdue commit adds to an election timeout, and the end of such a timeout.
+    private(set) var allowance: (milliseconds: UInt64, until: UInt64) = (0, 0)
+
+    func noteStall(at clock: UInt64, timeout: UInt64) {
+        let waited: UInt64 = clock - (uncommitted.first?.at ?? clock)
+        let more: UInt64 = min(waited - min(waited, timeout), 5_000)
+        if clock > allowance.until { allowance = (0, 0) }
+        guard more > 0 else { return }
+        allowance = (
+            max(more, allowance.milliseconds), max(clock + more + timeout, allowance.until)
+        )
+    }
+
+    func noteLog(appended entries: [Entry], committed: LogIndex, at clock: UInt64) {
+        if let first = entries.first, let last = entries.last {
+            uncommitted.append((first.index, last.index, clock))
+        }
+        guard let oldest = uncommitted.first(where: { $0.first <= committed }) else { return }
+        slowestCommit = max(slowestCommit, clock - oldest.at)
+        uncommitted.removeAll { $0.last <= committed }
+    }
 
     init(applied: UInt64 = 0) { (self.applied, firstApplied) = (applied, applied) }
 

@@ -19,13 +19,14 @@ extension Raft {
         try require(condition, invariant, "\(id) would \(text), as \(status.summary)")
     }
 
-    func checkProbes() throws(Violation) {
+    /// - Parameter firstRound: The oldest round of this campaign that asks for the same votes.
+    func checkProbes(firstRound: UInt64) throws(Violation) {
         switch role {
         case .leader:
             try probeLeader()
             try probeTransfer()
             try probeRoom()
-        case .candidate, .preCandidate: try probeCandidate()
+        case .candidate, .preCandidate: try probeCandidate(firstRound)
         case .follower: try probeFollower()
         }
     }
@@ -70,8 +71,8 @@ extension Raft {
         }
     }
 
-    /// Votes count only from voters, once, and for the open round of this kind and term.
-    private func probeCandidate() throws(Violation) {
+    /// Votes count only from voters, once, and for an open round of this kind and term.
+    private func probeCandidate(_ firstRound: UInt64) throws(Violation) {
         let isPreVote = role == .preCandidate
         let term = isPreVote ? currentTerm.next() : currentTerm
         func votes(
@@ -83,7 +84,7 @@ extension Raft {
         let others = configuration.voters.filter { $0 != id }
         let strangers = (90..<97).map { ServerID($0, admittedAt: log.lastIndex.next()) }
         let void =
-            votes(of: others, round: openRound &- 1, isPreVote: isPreVote, in: term)
+            votes(of: others, round: firstRound &- 1, isPreVote: isPreVote, in: term)
             + votes(of: others, round: openRound, isPreVote: !isPreVote, in: currentTerm)
             + votes(of: strangers, round: openRound, isPreVote: isPreVote, in: term)
         try expect(after(void).raft.role == role, "I1 election safety", "count void votes")
@@ -94,7 +95,7 @@ extension Raft {
             "count a vote twice")
     }
 
-    /// A transfer that nobody takes up refuses commands for one election timeout, and then ends.
+    /// A transfer that nobody takes up refuses commands for one election timeout and three commits.
     private func probeTransfer() throws(Violation) {
         guard !isTransferring, let target = configuration.voters.first(where: { $0 != id }) else {
             return
@@ -110,7 +111,7 @@ extension Raft {
             }
             copy.step(input, at: now, into: &effects)
         }
-        let timeout = settings.electionTimeoutMilliseconds.upperBound
+        let timeout = settings.electionTimeoutMilliseconds.upperBound + 3 * commitMilliseconds
         step(.transferLeadership(to: target), after: 0)
         step(.timerFired, after: timeout - 1)
         step(.propose([Proposal(id: ProposalID(1), payload: [1])]), after: timeout - 1)

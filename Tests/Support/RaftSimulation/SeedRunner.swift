@@ -22,13 +22,16 @@ package struct SeedRunner: Sendable {
 
     /// The number of failures after which a lane stops.
     private let failureLimit: Int
+    private let isOnlyTrials: Bool
     /// Runs after each seed, on the thread of its lane.
     private let onSeed: @Sendable () -> Void
 
     package init(
-        failureLimit: Int = 4, onSeed: @escaping @Sendable () -> Void = {}
+        failureLimit: Int = 4, isOnlyTrials: Bool = false,
+        onSeed: @escaping @Sendable () -> Void = {}
     ) {
         self.failureLimit = failureLimit
+        self.isOnlyTrials = isOnlyTrials
         self.onSeed = onSeed
     }
 
@@ -60,7 +63,7 @@ package struct SeedRunner: Sendable {
 
     private func runLane(_ lane: UInt64, of lanes: UInt64, _ seeds: Range<UInt64>) -> Summary {
         var summary = Summary()
-        for seed in seeds where seed % lanes == lane {
+        for seed in seeds where seed % lanes == lane && (!isOnlyTrials || Trial.takes(seed)) {
             TrapReport.note(seed: seed, lane: Int(lane))
             summary.seeds += 1
             let survivors = run(seed, into: &summary)

@@ -9,21 +9,20 @@ struct SessionTimes: Sendable {
         var lastSign: UInt64
     }
 
-    private let graceMilliseconds: UInt64
     private var sessions: [SessionID: Session] = [:]
-    /// The log time of each election, and the Raft term of the newest one.
-    private var elections: [UInt64] = []
+    /// The log time and the grace of each election, and the Raft term of the newest one.
+    private var elections: [(at: UInt64, grace: UInt64)] = []
     private var electedIn: UInt64 = 0
-
-    init(graceMilliseconds: UInt64) { self.graceMilliseconds = graceMilliseconds }
 
     /// Checks an entry of `term` that was applied for the first time.
     mutating func note(
         _ command: Command, _ outcomes: [Outcome], at logTime: UInt64, in term: UInt64
     ) throws(Violation) {
         switch (command, outcomes.last) {
-        case (.leaderElected, _):
-            elections.append(logTime)
+        case (.leaderElected(let grace, _), _):
+            // A grace never cuts the one before it short.
+            let end: UInt64 = elections.last.map { $0.at + $0.grace } ?? 0
+            elections.append((logTime, max(end, logTime + grace) - logTime))
             electedIn = term
         case (.expire, _):
             for case .sessionEnded(let id) in outcomes { try checkExpiry(of: id, logTime, term) }
@@ -51,13 +50,13 @@ struct SessionTimes: Sendable {
     ) throws(Violation) {
         guard let session = sessions[id] else { return }
         let timeout = session.timeoutMilliseconds
-        let grace = min(graceMilliseconds, timeout)
         try require(
             electedIn == term && session.lastSign + timeout < logTime
-                && elections.allSatisfy { $0 + grace < logTime }, "I16 never early",
+                && elections.allSatisfy { $0.at + min($0.grace, timeout) < logTime },
+            "I16 never early",
             "the leader of term \(term) ends session \(id) at log time \(logTime). Its TTL of "
-                + "\(timeout) ms began at \(session.lastSign), the grace of \(grace) ms at "
-                + "\(elections.last ?? 0) in term \(electedIn)")
+                + "\(timeout) ms began at \(session.lastSign), the last grace is "
+                + "\(elections.suffix(1)) in term \(electedIn)")
     }
 
     func timeoutMilliseconds(of session: SessionID) -> UInt64? {
@@ -69,7 +68,7 @@ struct SessionTimes: Sendable {
         guard let session = sessions[id] else { return 0 }
         let timeout = session.timeoutMilliseconds
         return max(
-            session.lastSign + timeout, (elections.last ?? 0) + min(graceMilliseconds, timeout))
+            session.lastSign + timeout, elections.last.map { $0.at + min($0.grace, timeout) } ?? 0)
     }
 
     func lastSign(of session: SessionID) -> UInt64? { sessions[session]?.lastSign }

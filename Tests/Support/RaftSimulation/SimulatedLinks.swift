@@ -92,11 +92,12 @@ final class SimulatedLinks: PeerLinks {
         simulation.noteArrivals(arrivals)
         // Only Raft's own messages tolerate duplicates.
         let copies = if case .raft = frame { arrivals } else { Array(arrivals.prefix(1)) }
-        let epoch = links[target].epoch
+        let (epoch, life) = (links[target].epoch, simulation.processes[target].life)
         for time in copies {
             simulation.time.at(time) { [self] in
                 guard !isLost(frame, to: target, sentIn: epoch) else { return }
-                simulation.deliver(frame, from: process.id, to: simulation.processes[target])
+                simulation.deliver(
+                    frame, from: process.id, to: simulation.processes[target], life: life)
             }
         }
         return true
@@ -137,7 +138,7 @@ final class SimulatedLinks: PeerLinks {
     }
 
     private func put(_ frame: PeerFrame, to target: Int) {
-        let delay = simulation.networkDelay()
+        let delay = simulation.networkDelay() + process.lag.link
         var time = simulation.now + delay
         if frame.isSnapshotChunk {
             time = max(time + delay, links[target].lastSnapshotArrival)
@@ -160,7 +161,9 @@ final class SimulatedLinks: PeerLinks {
         if simulation.network.isCut(from: process.position, to: target) {
             links[target].stalled.append(frame)
         } else {
-            simulation.deliver(frame, from: process.id, to: simulation.processes[target])
+            simulation.deliver(
+                frame, from: process.id, to: simulation.processes[target],
+                life: links[target].peerLife)
         }
     }
 

@@ -49,6 +49,10 @@ final class SimulatedProcess: @unchecked Sendable {
     /// Whether the node has stopped itself. It must not send anything any more.
     var isHalted = false
     var isSlow = false
+    /// Whether its disk stands still.
+    var isStalled: Bool = false
+    /// The time that a ``Trial`` adds to each of its syncs, and to each frame that it sends.
+    var lag: (disk: UInt64, link: UInt64) = (0, 0)
     /// The limit of the current process.
     var maximumPendingCalls = 0
     /// The fault that will happen at a later disk operation. Nil for none.

@@ -9,6 +9,8 @@ final class SimulatedStore: NodeDisk, @unchecked Sendable {
     private var onPersisted: (@Sendable (PersistID) -> Void)?
     private var onFailure: (@Sendable (StorageFailure) -> Void)?
     private var isBusy = false
+    /// The number of writes that waited when the present sync began.
+    private var batch: Int = 0
     private var isDead = false
     private(set) var hasFailed = false
 
@@ -43,7 +45,7 @@ final class SimulatedStore: NodeDisk, @unchecked Sendable {
 
     private func begin() {
         guard !isBusy, !process.disk.queue.isEmpty else { return }
-        isBusy = true
+        (isBusy, batch) = (true, process.disk.queue.count)
         simulation.time.after(simulation.diskDelay(of: process)) { [self] in finish() }
     }
 
@@ -53,14 +55,16 @@ final class SimulatedStore: NodeDisk, @unchecked Sendable {
     /// the write, but the process does not learn of it.
     private func finish() {
         guard !isDead, !hasFailed else { return }
-        guard !process.isStopped else {
+        guard !process.isStopped, !process.isStalled else {
             return simulation.time.after(20) { [self] in finish() }
         }
         isBusy = false
         switch simulation.diskOperation(of: process) {
         case .works:
             let waiting = process.disk.queue.count
-            let count = 1 + simulation.generator.below(waiting)
+            // A trial counts syncs, so its disks take whole batches, as the real writer does.
+            let count =
+                simulation.options.trial != nil ? batch : 1 + simulation.generator.below(waiting)
             if count > 1 { simulation.mark(.groupCommit) }
             guard let last = simulation.makeDurable(count, of: process) else { return }
             simulation.mark(.persisted)

@@ -31,6 +31,23 @@ extension Simulation {
             noteAsked(process)
             node.submit(request.forNode(sink, of: process, in: self), from: caller)
             expectAnswer(to: request, on: sink, from: process)
+            expectGivingUp(on: sink)
+        }
+    }
+
+    /// C17: a node without a leader gives a renewal up in time for another node.
+    private func expectGivingUp(on sink: AnswerSink) {
+        let call: GivenCall = sink.call
+        guard let patience = call.patience(at: call.applied), call.process.stops == 0,
+            !options.hasSmallTurns
+        else { return }
+        // The node collects keep-alives first, and looks at them every 50 ms.
+        let delay: UInt64 = min(options.renewalDelayMilliseconds.upperBound, patience / 2) + 110
+        after((patience + delay) * 106 / 100, ifUndisturbed: call.process) {
+            call.expect(
+                sink.isCompleted || call.record.knewLeaderAt >= call.givenAt
+                    || call.record.applied > call.applied, "C17 answered once",
+                "has no leader, and keeps a renewal")
         }
     }
 
@@ -64,6 +81,11 @@ extension Simulation {
         after(bound, ifUndisturbed: process) { [self] in
             guard !sink.isCompleted else { return }
             let applied = process.record.applied
+            // The default timeout grows to four commits.
+            if options.trial != nil, sink.call.waited < 4 * process.record.slowestCommit + 200 {
+                mark(.waitedForSlowCommits)
+                return expectAnswer(to: request, on: sink, from: process)
+            }
             if case .command(let command, _, _) = request,
                 let sweep = truth.sweeps.last(where: { $0 <= applied }), sweep > before,
                 [sweep - 1, applied].contains(where: {

@@ -3,10 +3,10 @@ import RaftCore
 
 /// Old messages to one server, from all its lives. The network may bring them once more.
 struct Echoes {
-    fileprivate var frames: [(frame: PeerFrame, sender: ServerID)] = []
+    fileprivate var frames: [(frame: PeerFrame, sender: ServerID, life: Int)] = []
     fileprivate var count = 0
-    /// The numbers that the server has used for rounds of reads.
-    fileprivate var readNumbers: Set<UInt64> = []
+    /// The numbers that the server has used for rounds of reads, and its last use of each.
+    fileprivate var readNumbers: [UInt64: (life: Int, at: UInt64)] = [:]
 }
 
 // Messages from before a restart arrive after it.
@@ -22,27 +22,32 @@ extension Simulation {
         if process.echoes.frames.count == 32 {
             process.echoes.frames.remove(at: generator.below(32))
         }
-        process.echoes.frames.append((frame, sender))
+        process.echoes.frames.append((frame, sender, process.life))
     }
 
     /// Delivers some old frames to a server that has started, campaigns, or has begun to lead.
     func planEchoes(to process: SimulatedProcess, within reach: UInt64) {
-        for (frame, sender) in process.echoes.frames where generator.happens(permille: 300) {
+        for (frame, sender, life) in process.echoes.frames where generator.happens(permille: 300) {
             // Only Raft tolerates a second copy within one life.
             let isOfRaft = if case .raft = frame { true } else { false }
             guard isOfRaft || process.startedAt == now else { continue }
             time.after(generator.draw(upTo: reach)) { [self] in
                 guard !areFaultsOver, self.process(of: sender)?.isGone == false else { return }
                 mark(.echoedFrame)
-                deliver(frame, from: sender, to: process)
+                deliver(frame, from: sender, to: process, life: life)
             }
         }
     }
 
-    /// C16: an answer to an earlier process of a server must confirm nothing.
+    /// C16: an answer to an earlier process of a server must confirm nothing. One process may
+    /// repeat its question after an election timeout.
     func noteReadNumber(_ number: UInt64, of process: SimulatedProcess) throws(Violation) {
+        defer { process.echoes.readNumbers[number] = (process.life, process.clock) }
+        guard let last = process.echoes.readNumbers[number] else { return }
+        mark(.repeatedReadRequest)
+        let patience: UInt64 = options.settings.electionTimeoutMilliseconds.lowerBound
         try require(
-            process.echoes.readNumbers.insert(number).inserted,
+            last.life == process.life && process.clock >= last.at + patience,
             "C16 read without a round", "\(process.id) asks for read index \(number) again")
     }
 
@@ -60,7 +65,9 @@ extension Simulation {
             configuration: part.configuration, totalBytes: part.totalBytes,
             checksum: part.checksum, offset: part.offset, chunk: chunk)
         return .raft(
-            Message(from: message.from, term: message.term, body: .installSnapshot(changed)))
+            Message(
+                from: message.from, term: message.term, body: .installSnapshot(changed),
+                promised: message.promised))
     }
 }
 

@@ -18,6 +18,8 @@ struct Hold {
         let links: SimulatedLinks?
         /// The epoch of the link on which the frame was sent.
         let epoch: Int
+        /// The life of the target at that time.
+        let life: Int
     }
 
     var manner = Manner.originals
@@ -74,7 +76,7 @@ extension Simulation {
     func keepsBack(_ frame: PeerFrame, from process: SimulatedProcess, to target: Int) -> Bool {
         let item = Hold.Kept(
             frame: frame, sender: process.id, target: target, links: process.links,
-            epoch: process.links?.links[target].epoch ?? 0)
+            epoch: process.links?.links[target].epoch ?? 0, life: processes[target].life)
         if delays(frame) {
             delay(item)
             return true
@@ -137,7 +139,7 @@ extension Simulation {
 
     private func deliver(_ item: Hold.Kept) {
         if item.links?.isLost(item.frame, to: item.target, sentIn: item.epoch) == true { return }
-        deliver(item.frame, from: item.sender, to: processes[item.target])
+        deliver(item.frame, from: item.sender, to: processes[item.target], life: item.life)
     }
 
     /// Often delivers the messages of an earlier term to a server that has just begun to lead
@@ -163,7 +165,7 @@ extension PeerFrame {
     /// Whether this is a leader's answer to a request for another node's clients.
     var isAnswerToNode: Bool {
         switch self {
-        case .proposalsRefused, .readIndexReply: true
+        case .proposalsRefused, .readIndexReply, .renewalsPromised: true
         case .raft, .proposals, .readIndexRequest, .stateDigest: false
         }
     }

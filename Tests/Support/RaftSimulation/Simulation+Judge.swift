@@ -32,7 +32,7 @@ extension Simulation {
         trace.note("all faults end")
         judgement.healedAt = now
         for process in present {
-            process.isSlow = false
+            (process.isSlow, process.isStalled) = (false, false)
             process.diskFault = nil
             resume(process)
             start(process)
@@ -252,7 +252,7 @@ extension Simulation {
         }
     }
 
-    private var summaries: String {
+    var summaries: String {
         processes.map { "\n  \($0.id): \($0.node?.raft.status.summary ?? "dead")" }.joined()
     }
 }

@@ -58,7 +58,10 @@ extension Simulation: TurnObserver {
             try checkMembers(of: process, raft)
             try noteTurn(of: process, node, raft)
             let isNewLeader = raft.role == .leader && process.electedAt == now
-            if isNewLeader || process.turns.isMultiple(of: 32) { try raft.checkProbes() }
+            if isNewLeader || process.turns.isMultiple(of: 32) {
+                try raft.checkProbes(
+                    firstRound: process.record.timers.preVotes.first?.round ?? raft.openRound)
+            }
             process.configuration = raft.configuration
         }
         if let index = process.restoring, process.record.applied >= index.rawValue {
@@ -161,6 +164,8 @@ extension Simulation: TurnObserver {
         try observer.noteDigest(truth.machine.digest, at: entry.index, of: process.id)
         guard let applied else { return }
         let (record, outcomes) = (applied.record, applied.outcomes)
+        try settlePromises(
+            with: record.command, at: LogPosition(index: entry.index, term: entry.term))
         try checkLevel(applied.level, of: record.command, at: entry.index)
         if case .sequenced = record.command, applied.level == 2 { mark(.briefCommand) }
         for reached in truth.marks { mark(reached) }
@@ -171,6 +176,7 @@ extension Simulation: TurnObserver {
     func noteStart(of process: SimulatedProcess, _ node: LatchNode) {
         let raft = node.raft
         process.seenCommitted = raft.commitIndex
+        process.record.forgottenTerm = process.disk.image.currentTerm
         check { () throws(Violation) in
             try observer.noteStart(process.position, raft)
             try observer.noteDigest(node.machine.digest, at: raft.commitIndex, of: process.id)
@@ -208,8 +214,10 @@ extension Simulation: TurnObserver {
             if process.ledInLife == process.life { mark(.ledAgainWithoutRestart) }
             process.ledInLife = process.life
             process.ledTerm = term
+            noteElection(of: process, node.raft)
         case .adoptedConfiguration(let configuration, let index):
             members.noteAppended(configuration)
+            promises.level = max(promises.level, configuration.level)
             guard node.raft.role == .leader, node.raft.log.term(at: index) == node.raft.currentTerm
             else {
                 return
@@ -238,6 +246,7 @@ extension Simulation: TurnObserver {
 
     func noteWrite(_ persist: Persist, by process: SimulatedProcess) {
         trace.note("\(process.id) writes \(persist.summary) as \(persist.id)")
+        if persist.vote != nil { process.record.voteWrite = persist.id }
         defer { process.record.writes.append((persist.id, process.clock)) }
         check { () throws(Violation) in
             try checkQueue(before: persist, of: process)
@@ -253,6 +262,7 @@ extension Simulation: TurnObserver {
                 for entry in persist.append where entry.term == node.raft.currentTerm {
                     guard let record = try? LogRecord(decoding: entry.payload) else { continue }
                     try truth.noteAppended(record, as: entry)
+                    noteAppended(record, at: LogPosition(index: entry.index, term: entry.term))
                     try checkAppended(
                         record, at: entry.index.rawValue, by: process, in: entry.term)
                 }
@@ -308,7 +318,7 @@ extension Simulation: TurnObserver {
     func diskDelay(of process: SimulatedProcess) -> UInt64 {
         var delay = generator.draw(from: areFaultsOver ? 0...2 : options.diskMilliseconds)
         if process.isSlow { delay += generator.draw(from: 20...400) }
-        return delay
+        return delay + process.lag.disk
     }
 
     func diskOperation(of process: SimulatedProcess) -> SimulatedStore.Operation {
@@ -332,7 +342,14 @@ extension Simulation: TurnObserver {
                 try noteReadNumber(number, of: process)
             }
             if case .proposals(let forwarded) = frame { try noteForwarded(forwarded, by: process) }
+            if case .renewalsPromised(let promised) = frame {
+                try notePromise(promised, to: server, by: process)
+            }
+            if let level = process.links?.level(of: server) {
+                try checkLevel(of: frame, toPeerAt: level)
+            }
             guard case .raft(let message) = frame else { return }
+            try checkPosition(sentIn: message, to: server, by: process)
             if case .appendEntries = message.body {
                 process.record.timers.sentAt[server] = process.clock
             }
@@ -347,7 +364,7 @@ extension Simulation: TurnObserver {
             releaseRefusal(of: frame, by: process)
         case .proposalsRefused: mark(.refusedProposalsFrame)
         case .readIndexRequest: mark(.readThroughFollower)
-        case .raft, .readIndexReply, .stateDigest: break
+        case .raft, .readIndexReply, .stateDigest, .renewalsPromised: break
         }
     }
 
@@ -364,7 +381,15 @@ extension Simulation: TurnObserver {
     /// Two election timeouts, as a real node is configured.
     var linkTimeout: UInt64 { 2 * options.settings.electionTimeoutMilliseconds.lowerBound }
 
-    func deliver(_ sent: PeerFrame, from sender: ServerID, to process: SimulatedProcess) {
+    /// - Parameter life: The process to which the frame was sent. Promises rely on connections, so
+    ///   with leases no AppendEntries reaches a later one.
+    func deliver(_ sent: PeerFrame, from sender: ServerID, to process: SimulatedProcess, life: Int)
+    {
+        if life != process.life, options.clients.leases > 0, case .raft(let message) = sent,
+            case .appendEntries = message.body
+        {
+            return
+        }
         guard let links = process.links, let loop = process.loop, process.isAlive else { return }
         remember(sent, from: sender, at: process)
         let frame = damaged(sent)
@@ -378,6 +403,7 @@ extension Simulation: TurnObserver {
                         process.heard[other.position] = now
                     }
                 }
+                notePosition(in: message, at: process)
                 noteRound(message, at: process)
                 noteConfirmation(message, at: process)
                 check { () throws(Violation) in
@@ -427,6 +453,7 @@ extension PeerFrame {
         case .readIndexRequest(let number): "read index \(number)?"
         case .readIndexReply(let reply): "read index \(reply.number): \(reply.index ?? .zero)"
         case .stateDigest(let index, _): "digest at \(index)"
+        case .renewalsPromised(let promised): "\(promised)"
         }
     }
 }

@@ -54,7 +54,7 @@ extension Simulation {
     // MARK: Joining
 
     /// A new machine asks the cluster to admit it, until it has an answer.
-    private func join(number: UInt16, isMistake: Bool = false, after delay: UInt64 = 0) {
+    func join(number: UInt16, isMistake: Bool = false, after delay: UInt64 = 0) {
         guard staff.joins < options.members.joinLimit else { return }
         staff.joins += 1
         staff.joining += 1
@@ -72,7 +72,9 @@ extension Simulation {
     private func ask(
         to join: Member, _ isMistake: Bool, attempt: Int, at leader: ServerID? = nil
     ) {
-        let isGivenUp = attempt > 20 && !areFaultsOver && generator.happens(permille: 100)
+        let isGivenUp =
+            attempt > 20 && !areFaultsOver && options.trial == nil
+            && generator.happens(permille: 100)
         guard !isGivenUp else { return staff.joining -= 1 }
         let process = server(at: leader.flatMap { positions[$0] })
         var isAnswered = false

@@ -35,6 +35,7 @@ package final class Simulation: @unchecked Sendable {
     var watchers: [SimulatedObserver] = []
     var observer: RaftObserver
     var truth: Truth
+    var promises: PromiseBook = PromiseBook()
     let logger: Logger
     var judgement = Judgement()
     /// The messages that the network holds back.
@@ -72,6 +73,9 @@ package final class Simulation: @unchecked Sendable {
         var options = SwarmOptions(drawnFrom: &generator)
         if !mask.parts.contains(.extremes) { options.drawExtremes(for: seed) }
         options.apply(mask)
+        if Trial.takes(seed), !mask.parts.contains(.extremes) {
+            options = SwarmOptions(trialFrom: &generator)
+        }
         self.init(seed: seed, options: options, generator: generator, mode: mode)
     }
 
@@ -90,8 +94,7 @@ package final class Simulation: @unchecked Sendable {
                 client: .loopback(port: 2))
         }
         members = KnownMembers(first: ClusterConfiguration(voters: founders.map(\.id)))
-        truth = Truth(
-            limits: options.limits, graceMilliseconds: options.graceMilliseconds)
+        truth = Truth(limits: options.limits)
         logger = Logger(label: "simulation") { _ in SwiftLogNoOpLogHandler() }
         for founder in founders { add(founder.id, diskID: founder.id.rawValue) }
         for process in processes { writeFile(of: process) }
@@ -108,6 +111,7 @@ package final class Simulation: @unchecked Sendable {
             // A machine with an older version cannot join.
             process.level = max(members.newest.level, generator.pick([olderLevel, newerLevel]))
         }
+        process.lag = processes.last?.lag ?? process.lag
         positions[id] = process.position
         processes.append(process)
         network.present = processes.count
@@ -150,13 +154,7 @@ package final class Simulation: @unchecked Sendable {
             SimulatedObserver(self, of: SimulatedClient.names[$0])
         }
         for watcher in watchers { watcher.schedule() }
-        scheduleNemesis()
-        scheduleStaff()
-        scheduleLastUpgrade()
-        scheduleBackup()
-        scheduleCrowd()
-        if options.clients.hasJobs { scheduleMaintenance() }
-        time.at(options.faultMilliseconds) { [self] in endFaults() }
+        if let trial = options.trial { begin(trial) } else { scheduleFaults() }
         tickLinks()
         while violation == nil, !judgement.isDone, let event = time.next() {
             marks.events += 1
@@ -174,6 +172,17 @@ package final class Simulation: @unchecked Sendable {
         try run(&drill, entries: 240)
         if let reached = try BulkDrill.run(seed: seed) { mark(reached) }
         try checkHistories()
+    }
+
+    private func scheduleFaults() {
+        scheduleNemesis()
+        scheduleStaff()
+        scheduleLastUpgrade()
+        scheduleBackup()
+        scheduleCrowd()
+        if options.clients.hasJobs { scheduleMaintenance() }
+        if options.nemesis.hasStalls { scheduleStall() }
+        time.at(options.faultMilliseconds) { [self] in endFaults() }
     }
 
     private func checkHistories() throws(Violation) {

@@ -10,7 +10,7 @@ package struct SwarmMask: Sendable, Equatable, CustomStringConvertible {
         case lostReplies, reconnects, tinyLimits, tinyRaft, snapshots, tinyQueues, isolate
         case strand, hold, sticking, moves, observers
         case severalCalls, stockClients, sight, unsettle, backup, latecomer, members, rights
-        case upgrades, leases, echoes, sharing, keys, extremes, levelThree, modes, jobs
+        case upgrades, leases, echoes, sharing, keys, extremes, levelThree, modes, jobs, stalls
     }
 
     package var parts: Set<Part> = []
@@ -83,6 +83,7 @@ extension SwarmOptions {
         case .partition: nemesis.partition = 0
         case .flap: nemesis.flap = 0
         case .slowDisk: nemesis.slowDisk = 0
+        case .stalls: nemesis.hasStalls = false
         case .lies: nemesis.falseEvidence = 0
         case .retire: nemesis.retire = 0
         case .isolate: nemesis.isolate = 0

@@ -43,6 +43,8 @@ package struct SwarmOptions: Sendable {
         package var strand = 0
         package var hold = 0
         package var unsettle = 0
+        /// Whether the disks of a majority stand still now and then.
+        var hasStalls: Bool = false
         /// The share of new leaders that get a fault soon after their election.
         package var ambushPermille: UInt64 = 0
         package var pauseBetweenMilliseconds: ClosedRange<UInt64> = 100...600
@@ -164,6 +166,8 @@ package struct SwarmOptions: Sendable {
     package var hasBackup = false
     /// Whether one node starts without data when the others are at rest.
     package var hasLatecomer = false
+    /// The lasting fault that takes the place of all others.
+    package internal(set) var trial: Trial?
 
     package init() {}
 
@@ -257,6 +261,7 @@ package struct SwarmOptions: Sendable {
         drawModes(for: seed)
         clients.hasJobs = clients.leases > 0 && seed.isMultiple(of: 5)
         if clients.hasJobs, members.upgrade > 0, seed.isMultiple(of: 2) { members.olderLevel = 3 }
+        drawPromises(for: seed)
         let hasKeys = clients.keyClients > 0
         guard clients.leases > 0, generator.happens(permille: hasKeys ? 350 : 150) else { return }
         // A right can be lost only by a client that has come as far as using it.
@@ -273,6 +278,16 @@ package struct SwarmOptions: Sendable {
         thresholds.smallKeyEffort = generator.pick([0, thresholds.smallKeyEffort])
         maximumWaitingKeyEffort = generator.pick([1, maximumWaitingKeyEffort])
         if generator.happens(permille: 250) { maximumKeyWatches = 6 }
+    }
+
+    /// Makes promises frequent in some seeds with leases, and lets some upgrades bring them.
+    private mutating func drawPromises(for seed: UInt64) {
+        var generator: SeededGenerator = SeededGenerator(seed: ~seed &* 11)
+        guard clients.leases > 0 else { return }
+        thresholds.lateCommitMilliseconds = generator.pick([1, 5, 20, 100, 100])
+        nemesis.hasStalls = generator.happens(permille: 200)
+        if nemesis.hasStalls { faultMilliseconds += 600 }
+        if members.upgrade > 0, generator.happens(permille: 120) { members.olderLevel = 4 }
     }
 
     /// Lets clients with leases use the modes in some seeds, in place of clients with sessions.

@@ -22,8 +22,19 @@ struct RaftTimers {
     var electedAt: UInt64 = 0
     /// The last message with entries or a heartbeat, for each server.
     var sentAt: [ServerID: UInt64] = [:]
-    /// The servers that have granted the open round of pre-votes.
-    var preVoters: Set<ServerID> = []
+    /// The rounds of pre-votes in this campaign, oldest first, and the servers that granted each.
+    var preVotes: [(round: UInt64, openedAt: UInt64, voters: Set<ServerID>)] = []
+    /// The longest time that the pre-votes for its last election can have taken.
+    var canvass: UInt64 = 0
+    /// The start of its open election, and the moment two of its syncs after its own vote.
+    var candidateSince: UInt64?
+    var votesDue: UInt64 = 0
+    /// The last term in which it refused a rival, because it had voted for itself.
+    var splitTerm: Term?
+    /// Whether its term or vote waited for the disk after its last turn.
+    var wasVoteUnderWay: Bool = false
+    /// The servers that have answered it as leader.
+    var answered: Set<ServerID> = []
     var transfer: (since: UInt64, lastIndex: LogIndex) = (0, .zero)
     /// The time by which the next turn is due. Nil while the node is behind.
     var wakeUp: UInt64?
@@ -56,15 +67,22 @@ extension Simulation {
         case .requestVote(let request):
             if process.framesOfTurn == 0 { try checkVote(request, of: message, at: process) }
         case .requestVoteReply(let reply):
-            guard reply.round == process.node?.raft.openRound else { return }
-            if reply.isPreVote, reply.voteGranted { record.timers.preVoters.insert(message.from) }
+            if reply.isPreVote, reply.voteGranted,
+                let place = record.timers.preVotes.firstIndex(where: { $0.round == reply.round })
+            {
+                record.timers.preVotes[place].voters.insert(message.from)
+            }
+            guard reply.round == process.node?.raft.openRound else {
+                if reply.voteGranted, !record.timers.preVotes.isEmpty { mark(.lateVote) }
+                return
+            }
             let (round, streak) = record.hearsay
             guard reply.hearsLeader, reply.round != round else { return }
             record.hearsay = (reply.round, reply.round == round &+ 1 ? streak + 1 : 1)
         case .timeoutNow:
             record.timers.offeredTerm = max(record.timers.offeredTerm, message.term)
         case .appendEntriesReply, .installSnapshotReply:
-            break
+            if message.term == process.ledTerm { record.timers.answered.insert(message.from) }
         }
     }
 
@@ -92,6 +110,11 @@ extension Simulation {
             envelope -> RequestVoteReply? in
             if case .requestVoteReply(let reply) = envelope.message.body { reply } else { nil }
         }.first
+        if request.isPreVote, timers.wasVoteUnderWay {
+            return try require(
+                reply == nil && copy.currentTerm == raft.currentTerm, "I49 elections",
+                "\(process.id) answers a pre-vote while its vote waits for the disk")
+        }
         // The reply is dropped behind a full queue of writes.
         if reply == nil, options.settings.maximumQueuedBatches < 100 { return }
         let isGranted = reply?.voteGranted == true
@@ -119,11 +142,27 @@ extension Simulation {
         if record.timers.leaderTerm == raft.currentTerm {
             (record.timers.contactAt, record.timers.reset) = (clock, (clock, clock))
         }
+        record.noteStall(at: clock, timeout: timeouts.upperBound)
+        if record.timers.wasVoteUnderWay, let since = record.timers.candidateSince {
+            record.timers.votesDue = clock + 2 * (clock - since)
+        }
+        record.noteLog(
+            appended: effects.persist?.append ?? [], committed: raft.commitIndex, at: clock)
+        try expect(
+            raft.commitMilliseconds <= record.slowestCommit,
+            "says that a commit takes \(raft.commitMilliseconds) ms")
         for decision in effects.decisions {
             let timers = record.timers
+            if decision.endsPreVotes {
+                (record.timers.preVotes, record.timers.candidateSince) = ([], nil)
+            }
+            if case .startedElection = decision { record.timers.candidateSince = clock }
             switch decision {
-            case .grantedVote(_, _, isPreVote: false):
+            case .grantedVote(_, let term, isPreVote: false):
                 record.timers.reset = (clock, clock)
+                noteVote(of: process, in: term)
+            case .refusedVote(_, let term, _, .alreadyVoted(for: raft.id)):
+                record.timers.splitTerm = term
             case .adoptedTerm(let term, _):
                 try expect(term <= timers.statedTerm, "adopts term \(term), which nobody has")
             case .steppedDown(let term, .higherTerm):
@@ -140,19 +179,26 @@ extension Simulation {
                     "gives its leader up after \(clock - timers.contactAt) ms")
             case .startedElection(let term, isLeadershipTransfer: true):
                 try expect(term <= timers.offeredTerm.next(), "campaigns without an offer")
+                record.timers.canvass = record.slowestCommit
             case .startedPreVote:
                 let silence = clock - timers.reset.earliest
                 try expect(
                     silence >= timeouts.lowerBound || timers.suspectsLeader
                         || raft.configuration.voters == [raft.id],
                     "campaigns after \(silence) ms")
-                (record.timers.preVoters, record.timers.reset.latest) = ([], clock)
+                try expect(!record.isVoteUnderWay, "campaigns while its vote waits for the disk")
+                record.timers.reset.latest = clock
             case .startedElection(_, isLeadershipTransfer: false):
+                let openedAt: UInt64? = timers.preVotes.first {
+                    hasMajority(process, raft, among: $0.voters.contains)
+                }?.openedAt
                 try expect(
-                    hasMajority(process, raft, among: timers.preVoters.contains),
-                    "raises its term with the pre-votes of \(timers.preVoters.sorted())")
-            case .becameLeader:
-                record.timers.electedAt = clock
+                    openedAt != nil || hasMajority(process, raft) { _ in false },
+                    "raises its term with the pre-votes \(timers.preVotes)")
+                record.timers.canvass = clock - (openedAt ?? clock)
+            case .becameLeader(let term, _):
+                (record.timers.electedAt, record.timers.answered) = (clock, [])
+                noteVote(of: process, in: term)
             case .steppedDown(_, .quorumLost):
                 let lacksMajority = configurations(of: process, raft).contains { members in
                     let heard = members.voters.count { id in
@@ -188,14 +234,37 @@ extension Simulation {
         }
         let patience = max(options.thresholds.handOverMilliseconds, options.stuckMilliseconds)
         return process.record.diskWait(at: clock) > patience && heard >= raft.configuration.majority
+            && raft.commitIndex > raft.status.durableIndex
     }
 
-    private func hasMajority(
+    func hasMajority(
         _ process: SimulatedProcess, _ raft: Raft, among supports: (ServerID) -> Bool
     ) -> Bool {
         configurations(of: process, raft).contains { members in
             members.voters.count { $0 == raft.id || supports($0) } >= members.majority
         }
+    }
+
+    /// A majority in any round begins the election, however late. A server gives way only after a
+    /// split vote on a slow network. Without streams, a voter may have refused a copy first.
+    private func checkPreVotes(of process: SimulatedProcess, _ raft: Raft) throws(Violation) {
+        if process.record.timers.preVotes.last?.round != raft.openRound {
+            process.record.timers.preVotes.append((raft.openRound, process.clock, []))
+        }
+        let timers: RaftTimers = process.record.timers
+        // Its own election may still be won until its voters have had their time.
+        let due: UInt64 = timers.candidateSince == nil ? 0 : timers.votesDue
+        let isWon: Bool = timers.preVotes.suffix(64).contains {
+            $0.openedAt >= due
+                && raft.configuration.voters.count(where: $0.voters.contains) + 1
+                    >= raft.configuration.majority
+        }
+        guard isWon, options.network.isStream else { return }
+        mark(.gaveWay)
+        try require(
+            timers.splitTerm == raft.currentTerm
+                && timers.canvass > options.settings.heartbeatIntervalMilliseconds,
+            "I49 elections", "\(process.id) does not use the pre-votes \(timers.preVotes)")
     }
 
     /// Checks the deadlines after a turn.
@@ -210,7 +279,10 @@ extension Simulation {
         record.timers.arrived.removeAll(keepingCapacity: true)
         let isFollower = raft.role == .follower
         let isVotingFollower = isFollower && raft.configuration.voters.contains(raft.id)
-        if !isVotingFollower || !record.timers.wasVotingFollower {
+        record.timers.wasVoteUnderWay = record.isVoteUnderWay
+        if record.appendTerm.take() == raft.currentTerm { record.forgottenTerm = nil }
+        if raft.role == .preCandidate { try checkPreVotes(of: process, raft) }
+        if !isVotingFollower || !record.timers.wasVotingFollower || record.isVoteUnderWay {
             record.timers.reset.latest = clock
         }
         (record.timers.leaderTerm, record.timers.wasVotingFollower) = (nil, isVotingFollower)
@@ -219,13 +291,14 @@ extension Simulation {
         let isBehind = record.applied < raft.commitIndex.rawValue
         record.timers.wakeUp = isBehind ? nil : max(deadline, clock)
         try expect(
-            deadline <= record.timers.reset.latest + timeouts.upperBound,
+            deadline <= record.timers.reset.latest + timeouts.upperBound
+                + record.allowance.milliseconds,
             "waits for \(deadline - record.timers.reset.latest) ms as a \(raft.role)")
         guard raft.role == .leader else { return }
         let transfer = record.timers.transfer
         try expect(
             !raft.isTransferring
-                || clock - transfer.since < timeouts.upperBound
+                || clock - transfer.since < timeouts.upperBound + 3 * record.slowestCommit
                     && raft.log.lastIndex == transfer.lastIndex,
             "has been handing over for \(clock - transfer.since) ms, or takes entries meanwhile")
         guard process.turns.isMultiple(of: 4) else { return }
@@ -246,5 +319,17 @@ extension Message {
             return !reply.isPreVote || !reply.voteGranted
         }
         return true
+    }
+}
+
+extension Decision {
+    fileprivate var endsPreVotes: Bool {
+        switch self {
+        case .steppedDown, .adoptedTerm, .lostElection, .startedElection, .becameLeader, .followed,
+            .grantedVote(_, _, isPreVote: false):
+            true
+        // default: open set (a pre-candidate stays one)
+        default: false
+        }
     }
 }

@@ -17,7 +17,7 @@ struct Truth {
     private(set) var firstIndexes: [UInt8: UInt64] = [:]
     /// The indexes of the portions of long work.
     private(set) var sweeps: [UInt64] = []
-    private var times: SessionTimes
+    private var times: SessionTimes = SessionTimes()
     /// The copies of clients' commands that the log may hold (I28).
     var copies = CommandCopies()
     /// All frames of each stream, from response id 1 on (I17).
@@ -55,8 +55,7 @@ struct Truth {
     private var once: Set<CallName> = []
     private var appended: Set<CallName> = []
 
-    init(limits: Limits, graceMilliseconds: UInt64) {
-        times = SessionTimes(graceMilliseconds: graceMilliseconds)
+    init(limits: Limits) {
         machine = LatchMachine(limits: limits)
         models = ModelLog(limits: limits)
     }
@@ -349,20 +348,13 @@ struct Truth {
         try check(view, of: renewal.primitive, at: view.index)
     }
 
-    /// I27, I40: the renewal of a lease must be in an entry after `commit`, and the answer must
-    /// show all losses up to that entry.
-    func check(
-        _ report: LeaseReport, ofRenewed lease: LeaseID, after commit: UInt64
-    ) throws(Violation) {
-        try require(
-            report.index > commit && renews(lease, at: report.index) == (report.losses != nil),
-            "I27 answers",
-            "a renewal of lease \(lease) gets \(report), \(commit) was committed before it")
-        try models.check(report, of: lease)
+    /// Whether the report is the outcome of a renewal in an entry after `commit`.
+    func isOutcome(_ report: LeaseReport, ofRenewed lease: LeaseID, after commit: UInt64) -> Bool {
+        report.index > commit && renews(lease, at: report.index) == (report.losses != nil)
     }
 
     /// Whether the entry at `index` has renewed the session or lease.
-    private func renews(_ session: SessionID, at index: UInt64) -> Bool {
+    func renews(_ session: SessionID, at index: UInt64) -> Bool {
         guard let entry = told(at: index), case .renew(let renewals)? = entry.command,
             case .answer(.renewed(let alive))? = entry.outcomes.last
         else { return false }

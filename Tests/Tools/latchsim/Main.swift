@@ -122,7 +122,9 @@ struct Main {
 
     private func runMany() async -> Int32 {
         let progress = Progress(total: wishes.seeds, isQuiet: wishes.isQuiet)
-        let runner = SeedRunner(failureLimit: wishes.keepsGoing ? .max : 1) { progress.note() }
+        let runner = SeedRunner(
+            failureLimit: wishes.keepsGoing ? .max : 1, isOnlyTrials: wishes.areTrialsWanted
+        ) { progress.note() }
         let range = wishes.first..<(wishes.first + wishes.seeds)
         let summary = await runner.run(seeds: range, lanes: wishes.threads)
         progress.finish()

@@ -7,6 +7,7 @@ struct Wishes {
                latchsim --seed S [--without PARTS]     one seed with its whole story
                latchsim --shrink S [--without PARTS]   the smallest world in which it fails
                latchsim --drills [--seeds N] [--first S]   only drills, without a cluster
+               latchsim --trials [--seeds N] [--first S]   only the seeds with a lasting fault
                latchsim --steps                        the longest steps of the state machine
         PARTS: a list such as crash,loss,clients=1,ms=400 of what to leave out:
           \(SwarmMask.Part.allCases.map(\.rawValue).joined(separator: " "))
@@ -23,6 +24,7 @@ struct Wishes {
     var areMarksWanted = false
     var areStepsWanted = false
     var areDrillsWanted = false
+    var areTrialsWanted: Bool = false
     /// Whether to print only the result, without progress and without shrinking.
     var isQuiet = false
     /// Whether to run all seeds and list every failure.
@@ -35,6 +37,7 @@ struct Wishes {
             case "--marks": areMarksWanted = true
             case "--steps": areStepsWanted = true
             case "--drills": areDrillsWanted = true
+            case "--trials": areTrialsWanted = true
             case "--quiet": isQuiet = true
             case "--keep-going": keepsGoing = true
             case "--without":

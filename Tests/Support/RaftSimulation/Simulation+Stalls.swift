@@ -1,0 +1,39 @@
+import RaftCore
+
+// The disks of a majority stand still, so the leader commits nothing.
+extension Simulation {
+    func scheduleStall() {
+        time.after(generator.draw(from: 300...1_200)) { [self] in
+            guard !areFaultsOver else { return }
+            stallDisks(all: generator.happens(permille: 600))
+            time.after(generator.draw(from: 50...700)) { [self] in
+                guard !areFaultsOver else { return }
+                endStall()
+                scheduleStall()
+            }
+        }
+    }
+
+    func stallDisks(all: Bool) {
+        for process in present { process.isStalled = true }
+        for _ in 0..<(all ? 0 : (present.count - 1) / 2) { server().isStalled = false }
+        trace.note("the disks of \(present.filter(\.isStalled).map(\.id)) stand still")
+    }
+
+    /// Lets the disks go on. Returns true if the leader, a majority or all servers lose power first.
+    @discardableResult
+    func endStall() -> Bool {
+        let spared: SimulatedProcess = server()
+        let victims: [SimulatedProcess] = generator.pick([
+            [], present.filter(isLeader), present.filter { $0 !== spared }, present,
+        ])
+        if victims.count == present.count { mark(.powerCutInStall) }
+        for process in victims {
+            crash(process, survivors: generator.happens(permille: 700) ? 0 : nil)
+        }
+        for process in victims where generator.happens(permille: 700) { start(process) }
+        for process in processes { process.isStalled = false }
+        trace.note("the disks go on")
+        return !victims.isEmpty
+    }
+}
