@@ -53,7 +53,7 @@ struct LevelTests {
         }
         stage.node.startOnLoop()
         #expect(stage.open() != 0)
-        #expect(stage.node.raft.configuration.level == 4)
+        #expect(stage.node.raft.configuration.level == 5)
     }
 
     @Test("new clusters with one story give their first sessions other ids, also before a leader")
@@ -78,13 +78,13 @@ struct LevelTests {
     func bounds() throws {
         let stage = try newerNode()
         #expect(stage.open() != 0)
-        guard case .refused(let refusal)? = stage.ask({ .changeMembers(.raise(to: 5), $0) }) else {
-            Issue.record("level 5 is unknown")
+        guard case .refused(let refusal)? = stage.ask({ .changeMembers(.raise(to: 6), $0) }) else {
+            Issue.record("level 6 is unknown")
             return
         }
         #expect(
             "\(refusal)"
-                == "node 1 knows only cluster version 4, not 5. Install the newer latchd there first"
+                == "node 1 knows only cluster version 5, not 6. Install the newer latchd there first"
         )
         _ = stage.ask { (reply: Reply<MemberAnswer>) in .changeMembers(.raise(to: 2), reply) }
         _ = stage.ask { (reply: Reply<MemberAnswer>) in .changeMembers(.raise(to: 1), reply) }

@@ -214,9 +214,9 @@ struct RefusalTests {
     func format() throws {
         let directory = try prepared()
         let foreign = try directory.copyOfData()
-        try edit(directory, "PRAGMA user_version = 5")
+        try edit(directory, "PRAGMA user_version = 6")
         #expect(
-            refusal(directory) == .newerLevel(path: directory.database, stored: 5, known: 4))
+            refusal(directory) == .newerLevel(path: directory.database, stored: 6, known: 5))
         try edit(foreign, "PRAGMA application_id = 7")
         guard case .foreignDatabase = refusal(foreign) else {
             Issue.record("a foreign application id was not refused")
@@ -227,13 +227,13 @@ struct RefusalTests {
     @Test("the first entry or snapshot of a newer level locks older versions out (D22)")
     func newerLevel() throws {
         var next = ClusterConfiguration(voters: [ServerID(1)])
-        next.level = 5
+        next.level = 6
         let raise = Entry(index: LogIndex(11), term: Term(1), payload: next.encoded())
         let arrived = Snapshot(
             lastIncludedIndex: LogIndex(20), lastIncludedTerm: Term(1), configuration: next,
             data: [1]
         )
-        let newer = bootstrapping { $0.level = 5 }
+        let newer = bootstrapping { $0.level = 6 }
         let changes: [(inout Persist) -> Void] = [
             { $0.append = [raise] },
             {
@@ -246,7 +246,7 @@ struct RefusalTests {
             #expect(try read(directory, options: newer) == read(directory))
             try write([persist(1, change)], to: directory, options: newer)
             #expect(
-                refusal(directory) == .newerLevel(path: directory.database, stored: 5, known: 4))
+                refusal(directory) == .newerLevel(path: directory.database, stored: 6, known: 5))
             _ = try read(directory, options: newer)
         }
     }

@@ -110,6 +110,8 @@ struct PreVoteTests {
         server.waitForTimer()
         server.receive(server.vote(isPreVote: true, granted: false), term: 5)
         #expect(server.raft.currentTerm == Term(5))
+        #expect(server.waitForTimer().sendNow.isEmpty)
+        server.persisted()
         let effects = server.waitForTimer()
         #expect(effects.sendNow.map(\.message.term) == [Term(6), Term(6)])
     }
@@ -131,11 +133,36 @@ struct PreVoteTests {
         #expect(vote.voteReplies.map(\.voteGranted) == [true])
     }
 
-    @Test("a pre-vote of an earlier round is not counted")
+    @Test("a round of pre-votes and an election can still win after their timeouts (D20)")
+    func lateRound() throws {
+        var server = try TestServer.follower()
+        server.wait(milliseconds: 601)
+        for isPreVote in [true, false] {
+            let late = server.vote(isPreVote: isPreVote)
+            for _ in 0..<100 { server.waitForTimer() }
+            server.receive(late, term: 2)
+            #expect(server.raft.role == (isPreVote ? .candidate : .leader))
+            server.persisted()
+        }
+    }
+
+    @Test("a server answers no pre-vote while its vote waits for the disk (D20)")
+    func voteUnderWay() throws {
+        var server = try TestServer(restoring: PersistentState(currentTerm: Term(1)))
+        server.receive(RequestVote.vote(), term: 2)
+        #expect(server.receive(RequestVote.vote(isPreVote: true), term: 3).voteReplies.isEmpty)
+        server.persisted()
+        let effects = server.receive(RequestVote.vote(isPreVote: true), term: 3)
+        #expect(effects.voteReplies.map(\.voteGranted) == [true])
+    }
+
+    @Test("a pre-vote from before the leader's last message is not counted")
     func staleRound() throws {
         var server = try TestServer.follower()
         server.wait(milliseconds: 601)
         let earlier = server.vote(isPreVote: true)
+        server.waitForTimer()
+        server.receive(.appendEntries(.heartbeat(after: 0, term: 0)), term: 1)
         server.waitForTimer()
         server.receive(earlier, term: 2)
         #expect(server.raft.role == .preCandidate)
