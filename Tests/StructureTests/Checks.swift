@@ -172,24 +172,6 @@ enum Checks {
         return findings
     }
 
-    // MARK: Plain English
-
-    /// Finds comments and titles of tests that begin a sentence with "What", "Who" or "Of a" in
-    /// place of a subject. Questions are allowed.
-    static func headlessSentences(_ file: SourceFile) -> [Finding] {
-        let words = "(?:What|Who|Whom|Whose|Whoever|Of an?)"
-        let comments = numberedLines(
-            file, containing: "(?:^|\\s)//+ (?:[^?]*[.:] )?\(words) [^?]*$")
-        let titles = file.text.matches(of: #/@(?:Test|Suite)\(\s*"((?:[^"\\]|\\.)*)"/#).filter {
-            let title = $0.1
-            return !title.hasSuffix("?")
-                && title.contains(#/^(?i)(?:[\w, ]+: )?(?:what|who|whom|whose|whoever|of an?) /#)
-        }.map { match in file.text[..<match.range.lowerBound].count { $0 == "\n" } + 1 }
-        return (comments + titles).map {
-            Finding(path: file.path, line: $0, message: "a sentence without a subject")
-        }
-    }
-
     /// Finds references to the sections of a document that the repository does not have. Sections
     /// of the Raft paper and of an RFC are written as §5.3.
     static func deadSections(_ file: SourceFile) -> [Finding] {

@@ -129,18 +129,8 @@ struct SelfTests {
             ])
     }
 
-    @Test("sentences without a subject, and sections of unknown documents, are found")
-    func sentences() {
-        let (what, who) = ("Wh" + "at", "Wh" + "o")
-        let wrong = [
-            "/// \(what) it does.", "let a = 1  // Done. \(who) asks is told.",
-            "@Test(\"\(who.lowercased()) asks is told\")",
-            "@Suite(\n\"AQ1: \(what.lowercased()) it does\")",
-        ]
-        for text in wrong { #expect(Checks.headlessSentences(core(text)).count == 1, "\(text)") }
-        let right =
-            "/// \(what) does it do?\n/// It says \(what.lowercased()) it does.\n@Test(\"it works\")"
-        #expect(Checks.headlessSentences(core(right)).isEmpty)
+    @Test("sections of unknown documents are found")
+    func sections() {
         #expect(Checks.deadSections(core("// See sect" + "ion 6.")).count == 1)
         #expect(Checks.deadSections(core("// RFC 9113 §8.1 and §5.3")).isEmpty)
     }

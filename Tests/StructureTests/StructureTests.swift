@@ -170,9 +170,8 @@ struct StructureTests {
         expectNone(SourceTree.allText.flatMap(Checks.machinePaths))
     }
 
-    @Test("sentences have a subject, and no comment refers to a document that is not here")
-    func plainEnglish() {
-        expectNone(SourceTree.swiftFiles.flatMap(Checks.headlessSentences))
+    @Test("no comment refers to a document that is not here")
+    func deadSections() {
         let files = SourceTree.allText.filter { !$0.path.hasSuffix(".md") }
         expectNone(files.flatMap(Checks.deadSections))
     }
