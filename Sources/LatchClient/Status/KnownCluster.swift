@@ -52,6 +52,9 @@ final class KnownCluster: Sendable {
 
     var histories: ClusterHistories { state.withLock { $0.histories } }
 
+    /// Whether a round is under way.
+    var isAsking: Bool { state.withLock { $0.asking != nil } }
+
     /// Grows when the client goes over to another log. Older session ids mean nothing there.
     var era: Int { adoptions.load(ordering: .acquiring) }
 

@@ -11,6 +11,16 @@ extension Calls {
     /// - Throws: ``LatchError`` (`mixedClusters`, or `refused` if all nodes refuse). `NotAsked` if
     ///   only the node at `endpoint` did not tell its cluster, or if the mixture may pass.
     func checkCluster(before endpoint: Endpoint) async throws {
+        let isRoundOlder: Bool = cluster.isAsking
+        do {
+            try await awaitRound(before: endpoint)
+        } catch let error as LatchError where isRoundOlder && error.code == .mixedClusters {
+            // Its answers may be older than this call, and the mixture may be over.
+            try await awaitRound(before: endpoint)
+        }
+    }
+
+    private func awaitRound(before endpoint: Endpoint) async throws {
         guard let round = cluster.settle(isBeforeCall: true, { await self.askAll(races: true) })
         else { return }
         let failures = await round.value
