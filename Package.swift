@@ -255,7 +255,8 @@ let package = Package(
         .target(
             name: "ReleasedAPI",
             dependencies: [
-                "LatchClient", logging, product("ServiceLifecycle", "swift-service-lifecycle"),
+                "LatchClient", "LatchTesting", logging,
+                product("ServiceLifecycle", "swift-service-lifecycle"),
             ],
             path: "Tests/Support/ReleasedAPI", packageAccess: false),
         .testTarget(

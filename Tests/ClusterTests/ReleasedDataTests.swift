@@ -323,4 +323,61 @@ struct ReleasedDataTests {
             try await tool.expect("pause mutex --reason r --namespace default")
         }
     }
+
+    // MARK: 8c1ef503
+
+    /// Checks the expectations, the pauses and the history, which outlast a restore.
+    private func expectJobs(_ client: LatchCluster, _ part: String) async throws {
+        let jobs = try await client.jobs(namespace: "default", prefix: part)
+        let names = ["abandoned", "done", "failed", "hung", "paused", "timed", "vacant"]
+        try #require(jobs.map(\.name) == names.map { "\(part)-\($0)" })
+        #expect(jobs.prefix(3).map(\.lastExitStatus) == [nil, 0, 3])
+        #expect(jobs.prefix(3).map { $0.lastSuccess != nil } == [false, true, false])
+        #expect(jobs[1].expectation?.successEvery == .seconds(3_600))
+        #expect(jobs[3].expectation?.maxHeld == .milliseconds(1))
+        #expect(jobs[6].violations.map(\.kind) == ["vacant"])
+        let pauses = jobs.compactMap(\.pause)
+        #expect(pauses.map(\.reason) == ["migration", "night"])
+        #expect(pauses.map(\.by) == ["oncall", "oncall"])
+        #expect(pauses.map { $0.until != nil } == [false, true])
+        #expect(try await client.history("\(part)-abandoned").terms.map(\.isAbandoned) == [true])
+        let drain = try #require(await client.history("\(part)-resumed").terms.first?.drains.first)
+        #expect(drain.by == "oncall" && drain.isInPause && drain.isCalledOff)
+    }
+
+    @Test(
+        "expectations and pauses go on from a snapshot of layout 10 and its log",
+        arguments: [false, true])
+    func dataWithJobs(finishesUpgrade: Bool) async throws {
+        try await TestCluster.withCluster(of: 1) { cluster in
+            let client = try await start(
+                cluster, from: "8c1ef503/data-10", index: 528, digest: "03d9283f")
+            #expect(try await client.nodeStatus().level == 4)
+            if finishesUpgrade { try await Tool(cluster).expect("upgrade --finish") }
+            for part in ["early", "late"] {
+                try await expectJobs(client, part)
+                try await expectPastDrains(client, part)
+                let kept = try await client.latch("\(part)-kept")
+                #expect(kept.holder == "holder" && kept.mode(at: 0).keepsGrant)
+                let paused = try await client.latch("\(part)-paused")
+                #expect(paused.holder == nil && paused.participants == ["waiter"])
+                try await client.resume(paused.name, namespace: "default")
+                #expect(try await client.latch(paused.name).holder == "waiter")
+            }
+        }
+    }
+
+    @Test("a backup of layout 10 is restored without holders, and with its expectations and pauses")
+    func backupWithJobs() async throws {
+        try await TestCluster.withCluster(of: 1) { cluster in
+            let client = try await start(
+                cluster, from: "8c1ef503/backup.latch", index: 527, digest: "25686c9c")
+            #expect(try await client.nodeStatus().level == 4)
+            #expect(try await client.allLatches().allSatisfy { $0.participants.isEmpty })
+            try await expectJobs(client, "late")
+            try await Tool(cluster).expect("run late-paused --if-free -- true", 123)
+            let grant = try await client.withLatch("late-done") { $0 }
+            #expect(grant.term == 2 && grant.fencingToken > 527)
+        }
+    }
 }

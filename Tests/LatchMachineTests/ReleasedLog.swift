@@ -70,7 +70,8 @@ struct ReleasedLog {
             ([latch.holder ?? "", latch.value] + Array(latch.participants)).joined(separator: "\0")
         }
         let modes = outcomes.flatMap { details(ofLevel3: $0, in: machine) }
-        let lines = names + outcomes.compactMap(details(ofLevel2:)) + modes
+        let pauses = outcomes.compactMap(details(ofLevel4:))
+        let lines = names + outcomes.compactMap(details(ofLevel2:)) + modes + pauses
         return hash(Array(lines.joined(separator: "\n").utf8)) >> 40
     }
 
@@ -110,6 +111,13 @@ struct ReleasedLog {
         }
     }
 
+    private static func details(ofLevel4 outcome: Outcome) -> String? {
+        guard case .answer(.placed(let place)) = outcome, let pause = place.pause else {
+            return nil
+        }
+        return "\(pause.author) \(pause.reason) \(pause.end?.logMilliseconds ?? 0)"
+    }
+
     private static func text(of pair: KeyValue?) -> String {
         guard let pair else { return "-" }
         return
@@ -141,7 +149,7 @@ struct ReleasedLog {
             \.earlyCommandsPerSession, \.answersPerSession, \.eventsPerLatch, \.ringNamesPerLatch,
             \.termsInAllLedgers, \.sessionsPerExpiry, \.contendersPerLatch, \.acquisitions,
             \.acquisitionsPerLease, \.keysPerLease, \.keyEvents, \.workPerEntry,
-            \.participantsPerWork,
+            \.participantsPerWork, \.jobs,
         ]
     }
 

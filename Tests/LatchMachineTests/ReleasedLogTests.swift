@@ -9,7 +9,7 @@ struct ReleasedLogTests {
         var logs: [(String, UInt64)] = [
             ("f88f290/logs/commands.gz", 95), ("f88f290/logs/limits.gz", 340),
             ("f88f290/logs/long-queue.gz", 1_491), (logOfNode, 202),
-            (logWithModes, 431), ("8e0d2f68/logs/crowd.gz", 340),
+            (logWithModes, 431), ("8e0d2f68/logs/crowd.gz", 340), (logWithJobs, 528),
         ]
         for seed in 1...8 {
             logs.append(("f88f290/logs/random-\(seed).gz", seed <= 6 ? 400 : 1_000))
@@ -22,10 +22,13 @@ struct ReleasedLogTests {
             (3, 600), (13, 600), (17, 378), (31, 600), (50, 600), (66, 600), (71, 600), (75, 412),
             (123, 600),
         ]
+        let jobs: [(Int, UInt64)] = [(2, 327), (5, 600), (7, 600), (14, 572), (50, 180), (68, 600)]
+        logs += jobs.map { ("8c1ef503/logs/drill-\($0).gz", $1) }
         return logs + drills.map { ("8e0d2f68/logs/drill-\($0).gz", $1) }
     }()
     private static let logOfNode = "25dce99e/logs/node.gz"
     private static let logWithModes = "8e0d2f68/logs/node.gz"
+    private static let logWithJobs = "8c1ef503/logs/node.gz"
 
     private func bytes(of file: String) throws -> [UInt8] {
         Array(try Data(contentsOf: ReleasedLog.folder.appendingPathComponent(file)))
@@ -99,6 +102,22 @@ struct ReleasedLogTests {
 
         let released = try bytes(of: "8e0d2f68/snapshot-9")
         #expect(released.starts(with: Array("LATCHSNP".utf8) + [0, 9]))
+        #expect(log.machine.encodeSnapshot() == released)
+        #expect(try LatchMachine(snapshot: released).encodeSnapshot() == released)
+    }
+
+    @Test("after its snapshot, the log with the jobs has every command of level 4")
+    func everyCommandWithJobs() throws {
+        // The backup was made before the last entry.
+        let lines = try ReleasedLog.lines(of: Self.logWithJobs).dropLast()
+        let log = try ReleasedLog(replaying: Array(lines), restarts: false)
+        let commands = log.commands.filter { $0.key > 340 }.values
+        let added: Set<UInt8> = [27, 28, 29, 60]
+        #expect(added.subtracting(commands.flatMap(codes(of:))).isEmpty)
+        expectLaterLevel(than: 4, outside: added.union(1...34))
+
+        let released = try bytes(of: "8c1ef503/snapshot-10")
+        #expect(released.starts(with: Array("LATCHSNP".utf8) + [0, 10]))
         #expect(log.machine.encodeSnapshot() == released)
         #expect(try LatchMachine(snapshot: released).encodeSnapshot() == released)
     }
@@ -229,6 +248,28 @@ struct ReleasedLogTests {
             "snapshot-9": "e65624357f0af228",
         ]
         try expect(pinned, in: "8e0d2f68")
+    }
+
+    @Test("the files are those that 8c1ef503 wrote")
+    func checksumsWithJobs() throws {
+        let pinned = [
+            "backup.latch": "e8d820cb8eab519",
+            "chart/values.schema.json": "d21a9dcd47deccbe",
+            "chart/values.yaml": "59804f0c2f188794",
+            "data-10/latchd.lock": "aa1206aa83e217e2",
+            "data-10/latchd.sqlite": "3850d14e6cad61dc",
+            "data-10/latchd.sqlite-wal": "cbf29ce484222325",
+            "data-10/latchd.watermark": "d7cbfce5d1490d7c",
+            "logs/drill-14.gz": "2a9b48ecd87dbc7d",
+            "logs/drill-2.gz": "b63fd1032627813b",
+            "logs/drill-5.gz": "a8581c21dc281a93",
+            "logs/drill-50.gz": "b87bf84f3a3a1b76",
+            "logs/drill-68.gz": "f4af424f8c733cc5",
+            "logs/drill-7.gz": "6c990fce628dcdc1",
+            "logs/node.gz": "6dc2a58139b4c604",
+            "snapshot-10": "7166d3e052fee1c1",
+        ]
+        try expect(pinned, in: "8c1ef503")
     }
 
     private func expect(_ checksums: [String: String], in release: String) throws {
