@@ -18,14 +18,14 @@ SEED ?=
 SEEDS ?= 20000
 MINUTES ?= 10
 RELEASED ?=
-RELEASES := f88f290 25dce99e 8e0d2f68
+RELEASES := f88f290 25dce99e 8e0d2f68 8c1ef503
 FROM ?= $(if $(RELEASED),$(lastword $(RELEASES)),$(RELEASES))
 ETCD ?=
 LAN ?=
 TEST_FLAGS ?=
 
 .PHONY: package examples site help setup build release test verify lint fix demo bench sim soak mutants chaos fuzz proto up down containers service clean
-.PHONY: upgrade clients etcd dist fresh lan model
+.PHONY: upgrade clients jdks etcd dist fresh lan model
 
 help: ## Print this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -62,7 +62,7 @@ demo: setup ## Three real nodes, three participants, two kill -9: who holds the 
 	@.ci/build --product latchctl
 	@Tests/Tools/Demo/demo.sh .build/debug
 
-bench: release ## Lock cycles beside etcd, ZooKeeper and latchd 0.3; BENCH='cycles --seconds 1' selects
+bench: release ## Lock cycles beside etcd, ZooKeeper and latchd 0.4; BENCH='cycles --seconds 1' selects
 	@.ci/setup bench
 	@$(if $(RELEASED),,.ci/build-released $(lastword $(RELEASES)) release latchcount)
 	@.ci/build -c release --product latchbench
@@ -108,11 +108,19 @@ upgrade: release ## From each release to this tree and back, and its programs on
 		Tests/Tools/Upgrade/upgrade.py --old $(or $(RELEASED),.build-$$commit/release) --new .build/release $$commit; \
 	done
 	Tests/Tools/Upgrade/old_programs.py --bin .build/release $(FROM)
+	$(if $(filter $(lastword $(RELEASES)),$(FROM)),Tests/Tools/Upgrade/old_scenarios.py --bin .build/release $(lastword $(RELEASES)))
 
 clients: build ## The libraries for Swift, Go, Python and Java in every scenario, with real nodes
 	Tests/Tools/Clients/run .build/debug
-	Tests/Tools/Clients/java/test .build/debug
+	LATCH_LONG=1 Tests/Tools/Clients/java/test .build/debug
 	Tests/Tools/Testing/run .build/debug
+
+JDKS ?= 21 25
+jdks: build ## The Java library's tests on Java 21 and 25 from conda-forge
+	@.ci/setup jdks $(JDKS)
+	set -e; for version in $(JDKS); do \
+		LATCH_LONG= Tests/Tools/Clients/java/test .build/debug "-Djvm=$(CURDIR)/.build-jdks/$$version/bin/java"; \
+	done
 
 etcd: setup ## etcd's real clients against etcd and latchd; ETCD='failover --system latchd' selects
 	@.ci/build --product latchd
@@ -160,4 +168,4 @@ service: package ## Install the package under a real systemd, and try every serv
 	@[ "$$(id -u)" -eq 0 ] || sudo=sudo; $$sudo Tests/Tools/Service/service.sh
 
 clean: ## Remove what was built
-	rm -rf .build $(RELEASES:%=.build-%) .build-released .build-api .build-lint-conda .build-lint .build-go .build-java Clients/java/target
+	rm -rf .build $(RELEASES:%=.build-%) .build-released .build-api .build-lint-conda .build-lint .build-go .build-java .build-jdks Clients/java/target

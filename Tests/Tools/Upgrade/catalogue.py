@@ -13,6 +13,9 @@ WORK = Path(__file__).resolve().with_name("work")
 GO = ROOT / "Clients" / "go" / "debian-go"
 PAGES = ("README.md", "Clients/*/README.md", "Sources/LatchClient/Documentation.docc/*.md")
 GO_TEST = 'package report\nimport ("context"; "testing"; "example.com/latchd/latchdtest")\n'
+JARS = ":".join([f"{ROOT}/.build-java/classes", *(f"/usr/share/java/{name}.jar" for name in (
+    "gson", "junit-jupiter-api", "junit-jupiter-engine", "junit-platform-commons", "junit-platform-console",
+    "junit-platform-engine", "junit-platform-launcher", "apiguardian-api", "opentest4j", "picocli"))])
 
 
 @dataclasses.dataclass
@@ -28,7 +31,7 @@ class Program:
     latch: str = ""
     build: Callable[[], None] | None = None
     takes_certificates: bool = True
-    # The examples of 0.1 for Python and Go speak gRPC themselves. They hear no drain.
+    # The examples of 0.1 for Python and Go speak gRPC themselves. They hear no drain. That for Node hears it.
     has_library: bool = True
 
 
@@ -37,7 +40,19 @@ def run(*command, folder):
     expect(f"the program in {folder} builds:\n{done.stdout}{done.stderr}", done.returncode == 0)
 
 
-def build_swift(folder, products):
+def unpack(commit, tree, *paths):
+    archive = subprocess.run(["git", "archive", commit, *paths], cwd=ROOT, capture_output=True, check=False)
+    expect(f"this clone has commit {commit}. In a shallow clone: git fetch --unshallow", archive.returncode == 0)
+    tree.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["tar", "-x", "-C", tree], input=archive.stdout, check=True)
+
+
+def build_java(folder):
+    run(ROOT / "Tests/Tools/Clients/java/build", folder=folder)
+    run("javac", "-proc:none", "-cp", JARS, *folder.glob("*.java"), folder=folder)
+
+
+def build_swift(folder, products, *more):
     """Links the objects that latchctl was made of. A package of its own would compile all dependencies again."""
     plan, objects = products / "description.json", products / "latchctl.product" / "Objects.LinkFileList"
     expect(f"{products} is the folder in which SwiftPM has built latchctl", plan.exists() and objects.exists())
@@ -47,7 +62,7 @@ def build_swift(folder, products):
     flags = [word for before, word in zip(["", *words], words) if word == "-static-stdlib" or "-Xcc" in (before, word)]
     (folder / "objects").write_text(re.sub(r".*/(latchctl|C(Latch)?Program)\.build/.*\n", "", objects.read_text()))
     run("swiftc", "-swift-version", "6", "-wmo", "-I", products / "Modules", *flags, *folder.glob("*.swift"),
-        WORK / "Work.swift", "@objects", "-Xlinker", "--strip-debug", "-o", "program", folder=folder)
+        *more, "@objects", "-Xlinker", "--strip-debug", "-o", "program", folder=folder)
 
 
 def build_go_example(folder, has_library):
@@ -70,10 +85,7 @@ class Release:
         self.folder = ROOT / ".build" / "old-programs" / commit
         self.tree = self.folder / "tree"
         shutil.rmtree(self.folder, ignore_errors=True)
-        self.tree.mkdir(parents=True)
-        archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=False)
-        expect(f"this clone has commit {commit}. In a shallow clone: git fetch --unshallow", archive.returncode == 0)
-        subprocess.run(["tar", "-x", "--exclude=Tests", "-C", self.tree], input=archive.stdout, check=True)
+        unpack(commit, self.tree, ".", ":!Tests")
         # The examples find today's libraries beside their folder. That of 0.1 for Go makes stubs from its own .proto files.
         self.examples = (self.tree / "Examples").rename(self.folder / "Examples")
         (self.folder / "Clients").symlink_to(ROOT / "Clients")
@@ -83,9 +95,9 @@ class Release:
         yield from self.example_programs()
         for page in (page for pattern in PAGES for page in sorted(self.tree.glob(pattern))):
             text = page.read_text()
-            for block in re.finditer(r"(?ms)^```(python|go|swift|sh|crontab)\n(.*?)^```", text):
+            for block in re.finditer(r"(?ms)^```(python|go|java|swift|sh|crontab)\n(.*?)^```", text):
                 line = text.count("\n", 0, block.start(2)) + 1
-                read = {"python": self.in_python, "go": self.in_go, "swift": self.in_swift}.get(block[1], self.in_shell)
+                read = getattr(self, f"in_{block[1]}", self.in_shell)
                 yield from read(f"{self.commit}:{page.relative_to(self.tree)}:{line}", block[2])
 
     def save(self, name, file, text):
@@ -100,7 +112,10 @@ class Release:
 
         folder, has_library = self.examples, (self.tree / "Clients").exists()
         found = {one.name for one in folder.iterdir() if one.is_dir()}
-        expect(f"all examples are known here: {found}", found == {"cron", "fencing", "go", "python", "swift-service"})
+        expect(f"all examples are known here: {found}", found <= {"cron", "fencing", "go", "node", "python", "swift-service"})
+        if "node" in found:
+            yield example("node/worker.mjs", "node", "service", with_tls("node", folder / "node/worker.mjs"),
+                          "node-worker", has_library=False)
         yield example("python/worker.py", "python", "service", with_tls(self.python, folder / "python/worker.py"),
                       "python-worker", has_library=has_library)
         yield example("go/worker.go", "go", "service", with_tls(folder / "go/worker"), "go-worker",
@@ -135,7 +150,24 @@ class Release:
         yield Program(name, "go", text, kind, [folder / "program"], re.search(r'Acquire\(.*?"(.+?)"', text)[1],
                       lambda: run(GO, *verb, "-o", "program", ".", folder=folder))
 
+    def in_java(self, name, text):
+        whole = re.search(r"(?m)^(?:public )?class (\w+)", text)
+        main = whole[1] if whole else "Main"
+        source = text if whole else (WORK / "Main.java.in").read_text().replace("// The program.", text)
+        folder = self.save(name, f"{main}.java", source)
+        words = [main]
+        if "@Test" in text:
+            # It tests the program before it.
+            shutil.copy(next(self.folder.glob(f"*/{main.removesuffix('Test')}.java")), folder)
+            words = ["org.junit.platform.console.ConsoleLauncher", "--fail-if-no-tests", "--select-class", main]
+        yield Program(name, "java", text, "moment" if "writing with token" in text else "check",
+                      ["java", "-XX:TieredStopAtLevel=1", "-cp", f"{folder}:{JARS}", *words], "report",
+                      lambda: build_java(folder))
+
     def in_swift(self, name, text):
+        # latchctl has no objects of LatchTesting. ReleasedAPI compiles these calls.
+        if "LatchTestServer" in text:
+            return
         latch = re.search(r'Latch\("(.+?)"', text)
         if "@main" in text:
             folder = self.save(name, "Program.swift", text)
@@ -144,7 +176,8 @@ class Release:
             folder = self.save(name, "main.swift", f"import LatchClient\n{start}{text}")
         command = ["sh", "-c", 'exec env NAME=old ${LATCHCTL_TLS:+"TLS=$LATCHCTL_TLS"} "$0"', folder / "program"]
         yield Program(name, "swift", text, "job" if "withLatch" in text else "service", command,
-                      latch[1] if latch else "payments/primary", lambda: build_swift(folder, self.products),
+                      latch[1] if latch else "payments/primary",
+                      lambda: build_swift(folder, self.products, WORK / "Work.swift"),
                       takes_certificates="settings.tls" in text)
 
     def in_shell(self, name, text):

@@ -43,7 +43,7 @@ class OfOwnCA:
 
     def suits(self, program):
         return (program.has_library and (self.has_hosts or program.language != "python")
-                and not (self.is_der and program.language in ("python", "go")))
+                and not (self.is_der and program.language in ("python", "go", "java")))
 
     def write(self, node):
         parts = Path(node.folder, "parts")

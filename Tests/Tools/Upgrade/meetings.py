@@ -155,14 +155,14 @@ class Meeting(contextlib.ExitStack):
     def preemptor(self):
         process, other = self.begin_before("--priority=5", "--preempt", "--drain=1s")
         until("the preemptor", PATIENCE, lambda: other.poll() is not None or "other" in self.state()["participants"])
-        self.answer(process, other, steps=STEPS_BEYOND_TTL)
+        self.answer(process, other, steps=STEPS_BEYOND_TTL, is_asked="--no-preempt" not in self.program.text)
 
-    def answer(self, process, other, steps):
+    def answer(self, process, other, steps, is_asked=True):
         """A service steps down and comes back, and `run` ends its command. All others go on for these steps."""
-        if self.program.kind == "service" and self.program.has_library:
+        if self.program.kind == "service" and (self.program.has_library or self.program.language == "node"):
             self.await_work(process, lambda tokens: len(set(tokens)) == 3)
             self.finish(process)
-        elif self.program.language == "shell":
+        elif self.program.language == "shell" and is_asked:
             self.expect_end("the program", process, 119)
         else:
             before = len(self.steps())

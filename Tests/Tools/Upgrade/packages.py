@@ -24,33 +24,34 @@ def released_tree(commit):
 
 
 def build_runners(commit):
-    """Installs and compiles the packages. Returns the command of each runner, by its kind and language."""
+    """Installs and compiles the packages. Returns the last arguments of each `Package`, by its kind and language."""
     commands = {}
     for kind, tree in (("old", released_tree(commit)), ("new", ROOT)):
         tools, go = tree / "Tests" / "Tools", tree / ".build" / "upgrade-go-runner"
         python = subprocess.check_output([tools / "Python" / "environment", "upgrade", "latchd"], text=True).strip()
         subprocess.run([tools / "Clients" / "go" / "build", go], check=True)
-        commands[kind, "go"] = [go]
-        script = "Workers/worker.py" if tree == ROOT else "Clients/python/runner.py"
+        has_old_words = not (tools / "Workers").exists()
+        commands[kind, "go"] = [go], has_old_words
+        script = "Clients/python/runner.py" if has_old_words else "Workers/worker.py"
         for way in ("threads", "asyncio"):
-            commands[kind, way] = [python, tools / script, way]
+            commands[kind, way] = [python, tools / script, way], has_old_words
     return commands
 
 
 class Package(Runner):
     """One process with one client, from the first step to the last. Tests/Tools/Workers/README.md has its commands."""
 
-    def __init__(self, cluster, name, command):
+    def __init__(self, cluster, name, command, has_old_words):
         # PYTHONPATH could put one package in the place of the other.
         environment = {key: value for key, value in os.environ.items() if key != "PYTHONPATH"}
         # The runners of 0.2 and 0.3 have other words for `take` and `cancel`, and write events.
-        self.is_released = not name.startswith("new")
+        self.has_old_words = has_old_words
         super().__init__(name, command, environment | {"LATCHCTL_ENDPOINTS": cluster.endpoints})
         cluster.clients[name] = self.process
         self.numbers = itertools.count(1)
 
     def event(self, line):
-        return line.split() if self.is_released else super().event(line)
+        return line.split() if self.has_old_words else super().event(line)
 
     def begin(self, verb, *words):
         """Sends a command, and returns its id. That is also the name of its participant."""
@@ -59,7 +60,7 @@ class Package(Runner):
         return tag
 
     def take(self, latch, wait_ms=-1, slots=1, interval_ms=0):
-        if self.is_released:
+        if self.has_old_words:
             return self.begin("take", latch, TTL_MS, wait_ms, slots, interval_ms)
         limit = f"wait={wait_ms}" if wait_ms >= 0 else ""
         return self.begin("take", latch, TTL_MS, limit, f"slots={slots}", f"interval={interval_ms}")
@@ -78,7 +79,7 @@ class Package(Runner):
         self.says(tag, answer, is_answer=True)
 
     def release(self, tag):
-        self.ask("release" if self.is_released else "cancel", tag, answer="released")
+        self.ask("release" if self.has_old_words else "cancel", tag, answer="released")
 
     def is_quiet(self, tag):
         return self.events(tag).empty()

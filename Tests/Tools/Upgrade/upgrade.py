@@ -37,7 +37,7 @@ def knows_only(version, answer):
 class Story:
     def __init__(self, cluster, runners):
         self.cluster = cluster
-        packages = {key: Package(cluster, "-".join(key), command) for key, command in runners.items()}
+        packages = {key: Package(cluster, "-".join(key), *runner) for key, runner in runners.items()}
         # Each package, with that of the other kind in its language.
         self.pairs = {package: packages[other(kind), way] for (kind, way), package in packages.items()}
         self.turns = Turns(cluster, self.pairs)
