@@ -16,7 +16,7 @@ package final class Addressee: Sendable {
     ///   - field: the name of the header field, in lower case.
     ///   - name: the name of this server, as the field contains it.
     ///   - list: a second field, which lists servers with commas, and this server's entry.
-    ///   - token: a third field, whose value the service judges.
+    ///   - token: a third field, whose value the service judges unless it is empty.
     ///   - refusal: the answer to a request that names another server.
     package init(
         field: String, name: String, list: (field: String, entry: String)? = nil,
@@ -38,7 +38,7 @@ package final class Addressee: Sendable {
             }
         }
         if name.count == token?.field.count, let token, name.elementsEqual(token.field) {
-            return !token.fits(value)
+            return !value.isEmpty && !token.fits(value)
         }
         return name.count == field.count && name.elementsEqual(field)
             && !value.elementsEqual(self.name)

@@ -26,7 +26,8 @@ package final class Call: @unchecked Sendable {
     /// 64 KiB of answers to read. The client gets no more flow-control credit during that time.
     package var onMessage: ((UnsafeRawBufferPointer) -> Void)?
 
-    /// Runs once, after the last message of a bidirectional call.
+    /// Runs once, after the last message of a bidirectional call. For a call of Connect it runs
+    /// when a client of HTTP/1 closes its side of the connection.
     package var onHalfClose: (() -> Void)?
 
     /// Runs when `bufferedBytes` falls below half of the limit after it was above half.

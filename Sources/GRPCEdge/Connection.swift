@@ -73,6 +73,7 @@ final class Connection: @unchecked Sendable {
     ) {
         self.client = client
         self.tls = tls
+        tls?.allowsHalfClosure = true
         self.shared = shared
         self.shard = shard
         settings = shared.settings
@@ -127,6 +128,13 @@ extension Connection: ChannelInboundHandler, ChannelOutboundHandler {
     func channelInactive(context: ChannelHandlerContext) {
         tearDown()
         context.fireChannelInactive()
+    }
+
+    func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        guard event as? ChannelEvent == .inputClosed else {
+            return context.fireUserInboundEventTriggered(event)
+        }
+        if isClosing || http1?.outlastsInput() != true { close() }
     }
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {

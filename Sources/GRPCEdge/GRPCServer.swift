@@ -112,6 +112,7 @@ package final class GRPCServer: Sendable {
                 .recvAllocator, value: FixedSizeRecvByteBufferAllocator(capacity: 4 << 10)
             )
             .childChannelOption(.tcpOption(.tcp_nodelay), value: 1)
+            .childChannelOption(.allowRemoteHalfClosure, value: true)
             .childChannelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     try Self.configure(channel, shared, shards)

@@ -26,6 +26,7 @@ extension Call {
     func decodeMending<Request: AtomixMessage>(
         _ type: Request.Type, from bytes: UnsafeRawBufferPointer
     ) -> (request: Request, notText: Set<String>)? {
+        guard !bytes.hasTooManyEntries else { return decode(type, from: bytes).map { ($0, []) } }
         if let request = try? Request(serializedBytes: bytes.bytes) { return (request, []) }
         var message: [UInt8] = Array(bytes)
         return message.withUnsafeMutableBytes { message in

@@ -28,6 +28,10 @@ extension Call {
             do { return try Request(requestJSON: bytes) } catch { fail(error) }
             return nil
         }
+        guard !bytes.hasTooManyEntries else {
+            fail(.invalid("the request has more than \(mostEntries) entries"))
+            return nil
+        }
         do {
             return try Request(decoding: bytes)
         } catch {
@@ -54,5 +58,24 @@ extension Call {
         let hint: ConnectAPI.Trailers =
             method.connect == nil ? [] : reason.retryHint(isRepeatable: isRepeatable)
         finish(GRPCStatus(code, failure.message), trailers: failure.trailers + hint)
+    }
+}
+
+/// Far more texts and messages than any valid request has.
+private let mostEntries: Int = 65_536
+
+extension UnsafeRawBufferPointer {
+    /// An empty entry of a list has two bytes, and takes about a hundred when it is decoded. No
+    /// request has a list below its second level.
+    var hasTooManyEntries: Bool { count > 2 * mostEntries && entries(levels: 2) > mostEntries }
+
+    private func entries(levels: Int) -> Int {
+        var (reader, found): (WireReader, Int) = (WireReader(self), 0)
+        while reader.offset < count, found <= mostEntries {
+            // It goes on after a fault, because SwiftProtobuf skips the groups of proto2.
+            guard case .bytes(_, let inner)? = try? reader.read() else { continue }
+            found += 1 + (levels > 1 ? inner.entries(levels: levels - 1) : 0)
+        }
+        return found
     }
 }

@@ -37,6 +37,7 @@ final class HTTP1Session: HTTPSession, ChannelInboundHandler {
     private var isInRequest = false
     /// Whether the connection ends with the next answer.
     private var isLast = false
+    private var isInputClosed: Bool = false
     private(set) var isDone = false
     /// The PING intervals that have ended without a call since the newest request.
     private var idleIntervals = 0
@@ -69,10 +70,25 @@ final class HTTP1Session: HTTPSession, ChannelInboundHandler {
     }
 
     /// Whether the socket should be read. This takes the place of HTTP/2's flow control.
-    var wantsBytes: Bool { isDone || waiting.isEmpty && call?.request.isWaiting != true }
+    var wantsBytes: Bool {
+        !isInputClosed && (isDone || waiting.isEmpty && call?.request.isWaiting != true)
+    }
 
     /// Whether the client may still be sending. A close would then destroy the last answer.
-    var hasUnreadInput: Bool { isInRequest || !waiting.isEmpty }
+    var hasUnreadInput: Bool { !isInputClosed && (isInRequest || !waiting.isEmpty) }
+
+    /// Notes that the client sends no more. Returns whether an answer is still to come.
+    ///
+    /// That looks the same as a client that is gone. So only calls of Connect go on, which end
+    /// soon. A waiter of etcd's gateway must leave its queue.
+    func outlastsInput() -> Bool {
+        isInputClosed = true
+        guard let call, !isInRequest, !call.isOpen || call.method.connect != nil else {
+            return false
+        }
+        call.onHalfClose?()
+        return true
+    }
 
     // MARK: - Requests
 
@@ -170,6 +186,7 @@ final class HTTP1Session: HTTPSession, ChannelInboundHandler {
             (self.call, answer, isDone) = (nil, .none, isLast || isInRequest)
             connection.streamClosed(call)
             proceed()
+            if isInputClosed, !outlastsInput() { isDone = true }
         }
         return output.readableBytes - before
     }

@@ -52,7 +52,7 @@ extension Latchd_V1_PollLatchRequest: PollRequest {}
 private class Poll: @unchecked Sendable {
     let call: Call
     private let node: LatchNode
-    private let due: NIODeadline
+    private var due: NIODeadline
     /// The answer if nothing happens.
     private var quiet: (any SwiftProtobuf.Message)?
     private var timer: Scheduled<Void>?
@@ -76,6 +76,11 @@ private class Poll: @unchecked Sendable {
             request.hasPollMs ? .milliseconds(Int64(min(request.pollMs, 60_000))) : Self.usual
         let left: TimeAmount? = call.deadline.map { .nanoseconds(($0 - now).nanoseconds / 10 * 9) }
         due = now + min(wanted, left ?? wanted)
+        // The client may be gone, so the poll waits no longer.
+        call.onHalfClose = { [weak self] in
+            self?.due = now
+            if self?.timer != nil { self?.wait() }
+        }
     }
 
     var loop: any EventLoop { call.loop }
@@ -124,6 +129,7 @@ private class Poll: @unchecked Sendable {
 
 private final class PlacePoll: Poll, PlaceSink, @unchecked Sendable {
     let interest: Interest
+    let isPoll: Bool = true
     private var isFollowed: Bool = false
 
     init(_ call: Call, _ node: LatchNode, _ request: some PollRequest, _ interest: Interest) {

@@ -50,9 +50,14 @@ package final class TLSHandler: ChannelDuplexHandler {
     /// Whether the first byte of the other side has arrived.
     private var hasHeard = false
     private var hasAnswered = false
+    /// Whether the input has ended behind `waitingReads`.
+    private var isEndWaiting: Bool = false
     private var failure: TLSFailure?
     /// The client at the other end with its address, and the ends of its certificates.
     private var client: (name: String, ends: NotedEnds, wasNear: Bool)?
+
+    /// Whether the end of the other side's TLS is only `ChannelEvent.inputClosed`.
+    package var allowsHalfClosure: Bool = false
 
     /// The party at the other end. It is known when the first bytes arrive.
     package private(set) var caller = Caller.nobody("the TLS handshake is not over")
@@ -107,6 +112,14 @@ package final class TLSHandler: ChannelDuplexHandler {
         end()
         if let failure { context.fireErrorCaught(failure) }
         context.fireChannelInactive()
+    }
+
+    package func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
+        // A whole request may have come with the last bytes of the handshake.
+        guard isElsewhere, hasAnswered, event as? ChannelEvent == .inputClosed else {
+            return context.fireUserInboundEventTriggered(event)
+        }
+        isEndWaiting = true
     }
 
     package func handlerRemoved(context: ChannelHandlerContext) { end() }
@@ -175,6 +188,9 @@ extension TLSHandler {
             waitingReads = []
             for bytes in reads { receive(bytes, context) }
             if case .established = phase { context.fireChannelReadComplete() }
+            if isEndWaiting {
+                userInboundEventTriggered(context: context, event: ChannelEvent.inputClosed)
+            }
             guard isReadHeldBack, !isElsewhere else { return }
             isReadHeldBack = false
             context.read()
@@ -293,6 +309,8 @@ extension TLSHandler {
         if plain.readableBytes > 0 { context.fireChannelRead(wrapInboundOut(plain)) }
         switch step {
         case .done, .incomplete: break
+        case .ended where allowsHalfClosure:
+            context.fireUserInboundEventTriggered(ChannelEvent.inputClosed)
         case .ended: context.close(promise: nil)
         case .failed(let failure): fail(failure, context)
         }
