@@ -106,12 +106,12 @@ struct ReleasedLogTests {
         #expect(try LatchMachine(snapshot: released).encodeSnapshot() == released)
     }
 
-    @Test("after its snapshot, the log with the jobs has every command of level 4")
+    @Test("after its snapshot at index 300, the log with the jobs has every command of level 4")
     func everyCommandWithJobs() throws {
         // The backup was made before the last entry.
         let lines = try ReleasedLog.lines(of: Self.logWithJobs).dropLast()
         let log = try ReleasedLog(replaying: Array(lines), restarts: false)
-        let commands = log.commands.filter { $0.key > 340 }.values
+        let commands = log.commands.filter { $0.key > 300 }.values
         let added: Set<UInt8> = [27, 28, 29, 60]
         #expect(added.subtracting(commands.flatMap(codes(of:))).isEmpty)
         expectLaterLevel(than: 4, outside: added.union(1...34))
