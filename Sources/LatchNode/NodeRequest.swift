@@ -111,6 +111,8 @@ package protocol PlaceSink: ReplySink {
     var interest: Interest { get }
     /// The sink under whose name the client cancels. Only a relay has another one than itself.
     var follower: any PlaceSink { get }
+    /// Whether the client repeats its command for as long as it waits.
+    var isPoll: Bool { get }
     /// Shows the place as this node has applied it: first together with the answer, and then as
     /// ``Contenders`` describes. The node forgets the sink after its last place.
     func show(_ place: Place, index: UInt64)
@@ -120,6 +122,7 @@ package protocol PlaceSink: ReplySink {
 
 extension PlaceSink {
     package var follower: any PlaceSink { self }
+    package var isPoll: Bool { false }
 }
 
 /// Watches one lease, after the answer to its read. The node calls it on `loop`, in order.

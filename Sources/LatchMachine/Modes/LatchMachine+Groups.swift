@@ -165,7 +165,7 @@ extension LatchMachine {
 
 extension Acquisition {
     /// The part of a group's request for one of its latches.
-    fileprivate func member(_ key: ParticipantKey, _ name: PrimitiveName) -> Acquisition {
+    func member(_ key: ParticipantKey, _ name: PrimitiveName) -> Acquisition {
         Acquisition(
             name, lease: key.owner, requestID: key.requestID, participant: participant,
             value: value, waitMilliseconds: waitMilliseconds, mode: mode)

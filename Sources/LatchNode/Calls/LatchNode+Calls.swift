@@ -87,6 +87,7 @@ extension LatchNode {
         case .command(let command, let slot, let sink):
             admit(signed(command, slot: slot), .reply(sink), at: now, deadline)
         case .join(let command, let sink):
+            if signer == nil, beginRead(for: submission, deadline) { return }
             admit(signed(command), .participant(sink), at: now, deadline)
         case .cancel(let watcher):
             requests.cancel(watcher)
@@ -204,6 +205,8 @@ extension LatchNode {
 
     // MARK: The leader's side
 
+    private static let mostHeldProposals: Int = 16_384
+
     /// Adds the commands of a follower's clients to this turn's proposals. Refuses commands for
     /// another term. Refuses bytes that are no command, because every node would have to apply
     /// them.
@@ -212,6 +215,10 @@ extension LatchNode {
         guard raft.role == .leader, raft.currentTerm == term else {
             let reason: RefusedProposals.Reason = raft.role == .leader ? .otherTerm : .notLeader
             return refuse(all.map(\.number), reason, term, to: server)
+        }
+        // A stall can hold the first command back for long, while the followers' clients repeat.
+        guard proposals.count < Self.mostHeldProposals || !awaitsFirstCommand else {
+            return refuse(all.map(\.number), .overloaded, term, to: server)
         }
         raft.step(.followerAwaitsCommit(server), at: now, into: &effects)
         var unknown: [UInt64] = []

@@ -37,7 +37,9 @@ extension LatchNode {
         else { return }
         let end: NIODeadline = endOfSlice
         while let read = requests.reads.ready.popFirst() {
-            if let result = answer(read) {
+            if let poll: Submission = read.poll {
+                answer(poll: poll, at: now, read.deadline)
+            } else if let result = answer(read) {
                 outbox.complete(read.sink, with: result)
             } else if case .get(_, let session, _) = read.query {
                 requests.reads.park(read, for: session, closeGapAt: endOfGap)

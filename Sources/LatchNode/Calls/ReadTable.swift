@@ -11,6 +11,8 @@ struct PendingRead {
     let deadline: Instant
     /// For a Get that waits for commands of its session: the moment to give them up.
     var closeGapAt: Instant = .never
+    /// The repeated acquisition that this read answers.
+    var poll: Submission?
 }
 
 /// A list that takes several turns. It searches a copy, so all its rows are of one index.

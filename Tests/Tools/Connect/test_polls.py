@@ -5,7 +5,10 @@
 """
 import http.client
 import json
+import os
 import shutil
+import socket
+import ssl
 import subprocess
 import sys
 import time
@@ -92,6 +95,40 @@ class Calls(unittest.TestCase):
         self.assertEqual(third.answer()["state"], "ACQUIRE_STATE_HOLDING")
         self.assertEqual(self.state(2), "OUT")
 
+    def test_a_repeated_poll_writes_only_if_it_changes_something(self):
+        grant, group = self.hold(1, keepsGrant=True), {"also": [self.latch | {"name": "beside"}]}
+        polls = [(1, {"keepsGrant": True}), (2, {"priority": 1}), (3, group)]
+        for number, more in polls:
+            # The leader's own entries come once a second.
+            def is_read(number=number, more=more):
+                return self.poll(number, **more).answer() == self.poll(number, **more).answer()
+
+            until(f"two answers to poll {number} with one index", PATIENCE, is_read)
+        self.assertEqual(self.poll(2, participant="other").answer(), "invalid")
+        self.state(2, priority=1, preemptDrainMs=LONG)
+        self.assertEqual(self.verdicts(grant)[0][0], "DRAINING")
+        waiting = self.poll(2, LONG, priority=1, preemptDrainMs=LONG)
+        self.release(1)
+        self.assertEqual(waiting.answer()["state"], "ACQUIRE_STATE_HOLDING")
+
+    def test_a_half_closed_poll_is_answered_at_once(self):
+        self.hold(1)
+        call = self.poll(2, LONG)
+        call.connection.sock.shutdown(socket.SHUT_WR)
+        self.assertEqual(call.answer()["state"], "ACQUIRE_STATE_QUEUED")
+
+    def test_an_empty_identity_is_none(self):
+        self.assertIn("identity", ask(self.nodes.addresses[1], "Identify", {"latchd-identity": ""}))
+
+    def test_a_flood_of_empty_entries_is_refused_before_it_is_decoded(self):
+        # The second flood follows an unknown group, and the third lies in many small messages that are merged.
+        for method, body in (("Renew", b"\x12\0" * 70_000), ("Renew", b"\x7b\x7c" + b"\x12\0" * 70_000),
+                             ("PollAcquire", (b"\x0a\x64" + b"\x6a\0" * 50) * 1400)):
+            connection = http.client.HTTPConnection(self.nodes.addresses[1], timeout=PATIENCE)
+            self.addCleanup(connection.close)
+            connection.request("POST", f"/latchd.v1.LatchService/{method}", body, {"content-type": "application/proto"})
+            self.assertIn("more than 65536 entries", json.load(connection.getresponse())["message"])
+
     def test_all_modes_work(self):
         self.assertEqual([self.state(1, shared=True), self.state(2, shared=True)], ["HOLDING"] * 2)
         self.assertEqual([self.state(3, LONG, waitMs=0), self.state(4, LONG, waitMs=20)], ["BUSY"] * 2)
@@ -148,6 +185,36 @@ class Calls(unittest.TestCase):
         self.assertEqual([call.answer() for call in calls], ["invalid"] * 12)
 
 
+class Certificates(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.nodes = cls.enterClassContext(calm_nodes(PROGRAMS, count=1))
+
+    def ask(self, method, who="app", **body):
+        """Ends its side of the connection after the request, and reads to the end of the other side."""
+        folder, text = f"{self.nodes.folder}/{who}", json.dumps(body)
+        context = ssl.create_default_context(cafile=f"{folder}/ca.crt")
+        context.load_cert_chain(f"{folder}/tls.crt", f"{folder}/tls.key")
+        with context.wrap_socket(socket.create_connection(("127.0.0.1", self.nodes.client[1]), PATIENCE),
+                                 server_hostname="127.0.0.1") as link:
+            link.sendall(f"POST /latchd.v1.LatchService/{method} HTTP/1.1\r\nHost: 127.0.0.1\r\n"
+                         f"Content-Type: application/json\r\nContent-Length: {len(text)}\r\n\r\n{text}".encode())
+            socket.socket.shutdown(link, socket.SHUT_WR)
+            return json.loads(b"".join(iter(link.recv, b"")).split(b"\r\n\r\n")[1])
+
+    def test_a_repeated_poll_needs_its_owner_and_its_right_and_restores_a_withdrawn_grant(self):
+        lease = self.ask("GrantLease", ttlMs=LONG)["leaseId"]
+        acquire = {"leaseId": lease, "requestId": 1, "latch": {"namespace": "default", "name": "a"}, "participant": "p"}
+        grants = [{"requestId": 1, "fencingToken": self.ask("PollAcquire", acquire=acquire)["fencingToken"]}]
+        self.assertEqual(self.ask("PollAcquire", "admin", acquire=acquire)["code"], "failed_precondition")
+        self.nodes.latchctl("access", "drop", "app")
+        self.assertEqual(self.ask("PollAcquire", acquire=acquire)["code"], "permission_denied")
+        self.assertEqual(self.ask("Renew", leaseId=lease, grants=grants)["grants"][0]["state"], "GRANT_STATE_GONE")
+        self.nodes.allow()
+        self.ask("PollAcquire", acquire=acquire)
+        self.assertEqual(self.ask("Renew", leaseId=lease, grants=grants)["grants"][0]["state"], "GRANT_STATE_VALID")
+
+
 class Identity(unittest.TestCase):
     def setUp(self):
         self.nodes = self.enterContext(Latchd(PROGRAMS, 1))
@@ -197,7 +264,7 @@ class NodeWorker(unittest.TestCase):
         with self.log.open("ab") as log:
             self.nodes.clients[name] = subprocess.Popen(
                 [self.SCRIPT, "--name", name, "--endpoints", endpoints, "--ttl", str(ttl), "--tls", self.nodes.tls or ""],
-                stdout=log, stderr=log)
+                stdout=log, stderr=log, env=os.environ | {"LATCHCTL_ENDPOINTS": ""})
 
     def read(self, text):
         until(f"the line {text!r}", PATIENCE, lambda: text in self.log.read_text())
@@ -205,6 +272,15 @@ class NodeWorker(unittest.TestCase):
 
     def test_it_has_at_most_150_lines(self):
         self.assertLessEqual(len(Path(self.SCRIPT).read_text().splitlines()), 150)
+
+    def test_it_reads_the_endpoints_of_its_folder_and_a_drain_is_no_success(self):
+        self.nodes = self.enterContext(calm_nodes(PROGRAMS, count=1))
+        Path(self.nodes.tls, "endpoints").write_text(f"{self.nodes.endpoints}\n")
+        self.nodes.latchctl("expect", "node-worker", "--success-every", "1d")
+        self.start("ada", "", 600)
+        self.read("ada works")
+        self.nodes.latchctl("pause", "node-worker", "--reason", "repair", "--drain", "50s")
+        self.assertIsNone(json.loads(self.nodes.latchctl("get", "node-worker", "--json"))["job"].get("last_success_ms"))
 
     def test_a_holder_and_a_waiter_outlast_their_node(self):
         self.nodes = self.enterContext(calm_nodes(PROGRAMS))
