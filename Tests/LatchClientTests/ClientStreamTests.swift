@@ -38,7 +38,7 @@ struct ClientStreamTests {
                 try await until("a watch is open") { !leases.seen.watches.isEmpty }
             }
             // This revokes the idle lease, and leaves the connections open.
-            await client.leases.shutDown()
+            _ = await client.leases.shutDown()
             #expect(leases.seen.revoked == [1])
             #expect(try await cancelled(at: node) == [])
         }

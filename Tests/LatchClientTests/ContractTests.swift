@@ -76,18 +76,46 @@ struct ContractTests {
         }
     }
 
-    @Test("a shutdown cancels running work, and takes no latch from it")
+    @Test("a shutdown cancels running work, and frees its latch when it has ended")
     func shutdown() async throws {
-        try await RecordedLog.with { leases, _, client in
+        try await RecordedLog.with(settings: .patient { $0.shutdownTime = .seconds(10) }) {
+            leases, _, client in
             let error = await #expect(throws: LatchError.self) {
                 try await client.withLatch("a", ttl: long) { grant in
                     await client.shutdown()
                     #expect(!grant.isValid)
+                    #expect(leases.seen.released == [] && leases.seen.revoked == [])
                     try await Task.sleep(for: long)
                 }
             }
             #expect(error?.code == .grantLost)
-            #expect(leases.seen.released == [] && leases.seen.revoked == [])
+            #expect(leases.seen.released == [1] && leases.seen.revoked == [1])
+            #expect(leases.seen.successes.isEmpty)
+        }
+    }
+
+    @Test("an election steps down at a drain, and returns the result of work that has finished")
+    func election() async throws {
+        try await RecordedLog.with { leases, _, client in
+            let token: UInt64 = try await client.elect("a", options: LatchOptions(ttl: long)) {
+                if $0.fencingToken == 10 {
+                    try await leases.drain(1, token: 10, .handOver)
+                    try? await Task.sleep(for: long)
+                }
+                return $0.fencingToken
+            }
+            #expect(token == 20 && leases.seen.successes == [2])
+        }
+    }
+
+    @Test("a block that keeps a preemptor waiting goes on with a warning")
+    func overdueBlock() async throws {
+        try await RecordedLog.with { leases, log, client in
+            try await client.withLatch("a", ttl: long) { grant in
+                try await leases.drain(1, token: 10, .preemption, within: 0)
+                try await log.expect("a preemptor still waits")
+                #expect(grant.isValid)
+            }
         }
     }
 

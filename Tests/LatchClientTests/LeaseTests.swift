@@ -157,6 +157,21 @@ struct SharedLeaseTests {
         }
     }
 
+    @Test("the late answer to an Acquire counts, although its repetitions fail")
+    func lateAnswer() async throws {
+        let settings: LatchSettings = .patient {
+            ($0.attemptTimeout, $0.streamPatience) = (.milliseconds(500), .seconds(60))
+        }
+        try await ScriptedLeases.with(settings: settings) {
+            $0 == 1 ? .silent : .refused(.unavailable, reason: "no-leader")
+        } _: { leases, _, client in
+            async let token: UInt64 = client.withLatch("a", ttl: long) { $0.fencingToken }
+            try await until("a repetition") { leases.seen.acquires.count > 1 }
+            leases.answerOpen(.holding(token: 10))
+            #expect(try await token == 10)
+        }
+    }
+
     @Test("an Acquire without an answer is repeated under its request id")
     func silence() async throws {
         try await ScriptedLeases.with(settings: .patient { $0.attemptTimeout = .milliseconds(500) })

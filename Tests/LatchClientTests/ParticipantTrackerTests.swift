@@ -246,53 +246,53 @@ struct BeatBookTests {
     @Test("one beat renews all sessions that are due soon, each every third of its TTL")
     func together() throws {
         var book = BeatBook()
-        book.add(1, schedule: schedule(3_000), confirmedAt: at(0))
-        book.add(2, schedule: schedule(3_000), confirmedAt: at(100))
-        book.add(3, schedule: schedule(30_000), confirmedAt: at(0))
-        #expect(book.nextDue == at(1_000))
-        let none = book.takeDue(on: 1, at: at(999))
+        book.add(1, schedule: schedule(6_000), confirmedAt: at(0))
+        book.add(2, schedule: schedule(6_000), confirmedAt: at(200))
+        book.add(3, schedule: schedule(60_000), confirmedAt: at(0))
+        #expect(book.nextDue == at(2_000))
+        let none = book.takeDue(on: 1, at: at(1_999))
         #expect(none == [])
-        let taken = book.takeDue(on: 1, at: at(1_000)).first
+        let taken = book.takeDue(on: 1, at: at(2_000)).first
         let beat = try #require(taken)
         #expect(beat.sessions == [1, 2])
-        #expect(beat.sentAt == at(1_000))
-        #expect(book.nextDue == at(2_000))
+        #expect(beat.sentAt == at(2_000))
+        #expect(book.nextDue == at(4_000))
     }
 
     @Test("a further stream renews all sessions, and no session waits for a stream that has lost")
     func overtaken() {
         var book = BeatBook()
-        book.add(1, schedule: schedule(3_000), confirmedAt: at(0))
-        book.add(2, schedule: schedule(30_000), confirmedAt: at(0))
-        let first = book.takeDue(on: 1, at: at(1_000))[0]
-        #expect(book.nextTry == at(1_150))
-        let second = book.takeAll(on: 2, at: at(1_150))[0]
-        book.add(3, schedule: schedule(3_000), confirmedAt: at(160))
-        let third = book.takeDue(on: 1, at: at(1_160))[0]
+        book.add(1, schedule: schedule(6_000), confirmedAt: at(0))
+        book.add(2, schedule: schedule(60_000), confirmedAt: at(0))
+        let first = book.takeDue(on: 1, at: at(2_000))[0]
+        #expect(book.nextTry == at(2_300))
+        let second = book.takeAll(on: 2, at: at(2_300))[0]
+        book.add(3, schedule: schedule(6_000), confirmedAt: at(320))
+        let third = book.takeDue(on: 1, at: at(2_320))[0]
         #expect([first, second, third].map(\.sessions) == [[1], [1, 2], [3]])
         let verdicts = [second, first].map {
-            book.answer($0, decided: Set($0.sessions), at: at(1_170))
+            book.answer($0, decided: Set($0.sessions), at: at(2_340))
         }
         #expect(verdicts == [.won, .late] && book.nextTry == nil)
-        let again = book.takeDue(on: 2, at: at(1_170))
-        #expect(again.map(\.sessions) == [[3]] && book.nextDue == at(2_150))
+        let again = book.takeDue(on: 2, at: at(2_340))
+        #expect(again.map(\.sessions) == [[3]] && book.nextDue == at(4_300))
     }
 
     @Test("a beat behind a confirmed one can be late too, and an undecided session comes again")
     func pipelined() {
         var book = BeatBook()
-        for (key, time) in [(1, 0), (2, 0), (3, 130)] {
-            book.add(UInt64(key), schedule: schedule(3_000), confirmedAt: at(time))
+        for (key, time) in [(1, 0), (2, 0), (3, 260)] {
+            book.add(UInt64(key), schedule: schedule(6_000), confirmedAt: at(time))
         }
-        let first = book.takeDue(on: 1, at: at(1_000))[0]
-        let second = book.takeDue(on: 1, at: at(1_130))[0]
-        let verdict = book.answer(first, decided: [1], at: at(1_140))
-        #expect(verdict == .won && book.nextTry == at(1_410))
-        #expect(book.nextDue == at(1_440))
+        let first = book.takeDue(on: 1, at: at(2_000))[0]
+        let second = book.takeDue(on: 1, at: at(2_260))[0]
+        let verdict = book.answer(first, decided: [1], at: at(2_280))
+        #expect(verdict == .won && book.nextTry == at(2_820))
+        #expect(book.nextDue == at(2_880))
         // The answer to an old beat must not pass for that of a new one.
         book.removeAll()
-        book.add(4, schedule: schedule(3_000), confirmedAt: at(0))
-        let later = book.takeDue(on: 1, at: at(1_800))[0]
+        book.add(4, schedule: schedule(6_000), confirmedAt: at(0))
+        let later = book.takeDue(on: 1, at: at(3_600))[0]
         #expect(later.sequence > second.sequence)
     }
 
@@ -300,9 +300,9 @@ struct BeatBookTests {
     func many() {
         var book = BeatBook()
         for key in 1...2_500 {
-            book.add(UInt64(key), schedule: schedule(3_000), confirmedAt: at(0))
+            book.add(UInt64(key), schedule: schedule(6_000), confirmedAt: at(0))
         }
-        let sizes = book.takeDue(on: 1, at: at(1_000)).map(\.sessions.count)
+        let sizes = book.takeDue(on: 1, at: at(2_000)).map(\.sessions.count)
         #expect(sizes == [1_000, 1_000, 500])
     }
 }

@@ -54,7 +54,7 @@ public final class Latch: Service {
         /// How long the work may take to end on shutdown. After that time the deadline of the grant
         /// no longer moves, so the latch is free after the TTL even if the work never ends.
         /// If a preemptor can take the latch by force, a drain gives the work this time too, or its
-        /// own if that is longer.
+        /// own if that is longer. ``LatchCluster/elect(_:options:_:)`` has no such limit.
         public var shutdownPatience: Duration = .seconds(10)
 
         /// Creates the default settings.
@@ -88,6 +88,7 @@ public final class Latch: Service {
     ) throws {
         var request: ParticipationRequest = try configuration.options.request(for: name)
         request.isStandby = true
+        request.isBlock = work != nil
         self.request = request
         self.name = name
         self.configuration = configuration
@@ -213,6 +214,7 @@ public final class Latch: Service {
         patience.cancel()
         // If no node confirms this, the latch is free after the TTL.
         try? await hold.leave()
+        await cluster.finishShutdown(after: hold.participation)
         if let failure = hold.failure { throw failure }
         let reason: LossReason = try result.get()
         // The operator wants the participant out for a while, however it has left.

@@ -90,8 +90,10 @@ extension LatchCluster {
             }
             let index = try await calls.perform(calls.plan) { attempt -> UInt64? in
                 do {
-                    return try await attempt.cluster.changeAccess(request, options: attempt.options)
-                        .index
+                    let response: Latchd_V1_ChangeAccessResponse = try await calls.write(
+                        ClusterMethod.ChangeAccess.descriptor, request, in: attempt
+                    ).response
+                    return response.index
                 } catch let error as RPCError
                     where Refusal(trailers: error.metadata)?.reason == .rulesMoved
                 {

@@ -50,7 +50,9 @@ extension LatchCluster {
             $0.expectation.maxHeldMs = wire(limits.maxHeld)
             $0.expectation.maxVacantMs = wire(limits.maxVacant)
         }
-        try await performForJobs { try await $0.cluster.expect(request, options: $0.options) }
+        try await performForJobs {
+            try await calls.call(ClusterMethod.Expect.descriptor, request, in: $0)
+        }
     }
 
     /// Stops new grants of a latch. Without a `time` the pause lasts until it is resumed.
@@ -61,14 +63,18 @@ extension LatchCluster {
             $0.latch = try LatchName(checking: name, namespace: namespace).wire
             ($0.reason, $0.by, $0.forMs) = (reason, author, wire(time))
         }
-        try await performForJobs { try await $0.cluster.pause(request, options: $0.options) }
+        try await performForJobs {
+            try await calls.call(ClusterMethod.Pause.descriptor, request, in: $0)
+        }
     }
 
     package func resume(_ name: String, namespace: String) async throws {
         let request: Latchd_V1_ResumeRequest = try .with {
             $0.latch = try LatchName(checking: name, namespace: namespace).wire
         }
-        try await performForJobs { try await $0.cluster.resume(request, options: $0.options) }
+        try await performForJobs {
+            try await calls.call(ClusterMethod.Resume.descriptor, request, in: $0)
+        }
     }
 
     /// Reads the jobs that the caller may see, page by page, until it has `enough`.

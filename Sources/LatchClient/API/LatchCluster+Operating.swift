@@ -37,8 +37,8 @@ extension LatchCluster {
             $0.sessionID = sessionID ?? 0
             $0.fencingToken = fencingToken ?? 0
         }
-        let response = try await calls.performUnnumbered(on: name) {
-            try await $0.latches.evict(request, options: $0.options)
+        let response: Latchd_V1_EvictResponse = try await calls.performUnnumbered(on: name) {
+            try await calls.write(LatchMethod.Evict.descriptor, request, in: $0).response
         }
         return LatchInfo(name, response.state, index: response.index)
     }
@@ -82,8 +82,8 @@ extension LatchCluster {
             $0.fencingToken = fencingToken
             $0.to = participant
         }
-        let response = try await calls.performUnnumbered(on: name) {
-            try await $0.latches.handOver(request, options: $0.options)
+        let response: Latchd_V1_HandOverResponse = try await calls.performUnnumbered(on: name) {
+            try await calls.write(LatchMethod.HandOver.descriptor, request, in: $0).response
         }
         return LatchInfo(name, response.state, index: response.index)
     }
@@ -132,7 +132,7 @@ extension LatchCluster {
         }
         let response: Latchd_V1_DrainResponse = try await calls.performUnnumbered(on: name) {
             do {
-                return try await $0.latches.drain(request, options: $0.options)
+                return try await calls.write(LatchMethod.Drain.descriptor, request, in: $0).response
             } catch {
                 throw Refusal.ofModes(error)
             }
@@ -170,8 +170,8 @@ extension LatchCluster {
                 $0.latches = Array(wire.prefix(100))
                 $0.evenIfHeld = evenIfHeld
             }
-            let response = try await calls.perform(calls.plan) {
-                try await $0.latches.delete(request, options: $0.options)
+            let response: Latchd_V1_DeleteResponse = try await calls.perform(calls.plan) {
+                try await calls.write(LatchMethod.Delete.descriptor, request, in: $0).response
             }
             deletions += response.deletions.map(LatchDeletion.init)
             wire = wire.dropFirst(100)
@@ -257,7 +257,7 @@ extension LatchCluster {
         if node == nil { plan.attemptTimeout = min(plan.attemptTimeout, plan.timeout / 2) }
         try await calls.perform(plan) { attempt in
             do {
-                _ = try await attempt.latches.closeSession(request, options: attempt.options)
+                try await calls.call(LatchMethod.CloseSession.descriptor, request, in: attempt)
             } catch let error as RPCError where error.code == .permissionDenied {
                 // The certificate of a node may only ask for the status. An older node writes
                 // nothing then.

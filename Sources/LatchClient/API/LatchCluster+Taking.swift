@@ -195,6 +195,7 @@ extension LatchCluster {
         var request: ParticipationRequest = wanted
         if let wait { try request.wait(atMost: wait) }
         request.isForOneGrant = true
+        request.isBlock = true
         request.showsPosition = false
         var unseen: UnseenTerm = UnseenTerm()
         var schedule = RejoinSchedule(policy: .default)
@@ -224,6 +225,7 @@ extension LatchCluster {
 
     /// Joins a latch and stays in it until ``LatchHold/leave()``. Returns as soon as the
     /// participant is in the queue, so others may still be before it. ``LatchHold`` has an example.
+    /// Prefer `withLatch` or ``elect(_:options:_:)``, which see when and how the work ends.
     /// - Parameters:
     ///   - name: The latch. It is created if it does not exist.
     ///   - namespace: The namespace of the latch.

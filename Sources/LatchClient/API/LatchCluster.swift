@@ -1,4 +1,5 @@
 import LatchAPI
+import Synchronization
 
 /// A client of one `latchd` cluster. It may call any node, and it goes to the next node when one
 /// does not answer.
@@ -16,6 +17,7 @@ import LatchAPI
 /// - ``withLatch(_:namespace:participant:ttl:wait:_:)``
 /// - ``withLatch(_:namespace:participant:ttl:wait:slots:minimumInterval:_:)``
 /// - ``withLatch(_:options:wait:_:)``
+/// - ``elect(_:options:_:)``
 /// - ``Latch``
 /// - ``hold(_:also:options:file:line:)``
 /// - ``hold(_:namespace:participant:ttl:slots:minimumInterval:file:line:)``
@@ -40,6 +42,8 @@ public final class LatchCluster: Sendable {
     /// Renews the leases and sessions of this client.
     let keeper: SessionKeeper
     let leases: LeasePool
+    /// The newest round of the shutdown. The end of each block adds one.
+    private let closing: Mutex<Task<Void, Never>?> = Mutex(nil)
 
     /// Creates a client. It connects when the first call is made.
     /// - Parameters:
@@ -83,14 +87,31 @@ public final class LatchCluster: Sendable {
     /// The endpoints, without duplicates.
     public var endpoints: [Endpoint] { calls.endpoints }
 
-    /// Ends all grants and observations, and closes all connections. Leave the latches first: the
-    /// work under a latch may still run, so that latch stays held until its TTL has passed. Waiters
-    /// leave their queues, if a node answers within a quarter of a second.
+    /// Ends all grants and observations, and closes all connections. Waiters leave their queues, if
+    /// a node answers within a quarter of a second.
+    ///
+    /// The work of `withLatch`, `elect` and ``Latch`` is cancelled, and keeps its latch and the
+    /// connections until it has ended. This call does not wait for that. Leave each `hold` first:
+    /// its work may still run, so its latch stays held until its TTL has passed.
     public func shutdown() async {
-        await leases.shutDown()
-        await calls.channels.shutdown()
-        keeper.abandonAll(.shutDown)
+        calls.isClosed.store(true, ordering: .relaxed)
+        let round: Task<Void, Never>? = closing.withLock { newest in
+            newest = LibraryThread.releases.start { [self, earlier = newest] in
+                await earlier?.value
+                guard await leases.shutDown() else { return }
+                await calls.channels.shutdown()
+                keeper.abandonAll(.shutDown)
+            }
+            return newest
+        }
+        await round?.value
         await calls.log.flush()
+    }
+
+    /// Goes on with a shutdown that has met this block.
+    func finishShutdown(after block: Acquisition) async {
+        guard calls.isClosed.load(ordering: .relaxed), block.current.hasBegun else { return }
+        await shutdown()
     }
 
     // MARK: Status

@@ -170,8 +170,8 @@ public final class LatchHold: Sendable {
             $0.value = value
         }
         let calls = participation.calls
-        _ = try await calls.perform(calls.plan) {
-            try await $0.latches.publish(message, options: $0.options)
+        try await calls.perform(calls.plan) {
+            try await calls.call(LatchMethod.Publish.descriptor, message, in: $0)
         }
     }
 
@@ -212,8 +212,8 @@ public final class LatchHold: Sendable {
             $0.to = participant
         }
         do {
-            _ = try await calls.performUnnumbered(on: name) {
-                try await $0.latches.handOver(message, options: $0.options)
+            try await calls.performUnnumbered(on: name) {
+                try await calls.call(LatchMethod.HandOver.descriptor, message, in: $0)
             }
         } catch {
             // The servers may still count this participant as the holder, but its user knows that

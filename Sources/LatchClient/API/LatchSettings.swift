@@ -18,8 +18,9 @@ public struct LatchSettings: Sendable {
     public var tls: String?
     /// The time limit of a call with all its attempts.
     public var timeout: Duration = .seconds(10)
-    /// The time limit of one attempt. After it the client asks the next node. A participant that
-    /// has its place waits longer while its renewals are slower.
+    /// The time limit of one attempt. After it the client asks the next node, but a late answer to
+    /// a write still counts. A participant that has its place waits longer while its renewals are
+    /// slower.
     public var attemptTimeout: Duration = .seconds(2)
     /// The pause after all nodes have failed once. It doubles with every further round, with
     /// jitter.
@@ -37,6 +38,9 @@ public struct LatchSettings: Sendable {
 
     /// Whether the client logs. A program that reports every state itself turns this off.
     package var isLogged: Bool = true
+
+    /// Whether a call may take three times as long as the last write, if that exceeds ``timeout``.
+    package var stretchesTimeout: Bool = false
 
     /// The time after which a wait without a limit is logged.
     package var silentWait: Duration = .seconds(10)

@@ -29,20 +29,33 @@ final class SingleGrant: Sendable {
         let participation = try await cluster.participate(request, after: unseen) { change, _ in
             single.note(change)
         }
+        let outcome: Result<Outcome<Value>, any Error>
+        do {
+            outcome = .success(try await single.takePart(in: participation, body))
+        } catch {
+            outcome = .failure(error)
+        }
+        await cluster.finishShutdown(after: participation)
+        return try outcome.get()
+    }
+
+    private func takePart<Value: Sendable>(
+        in participation: Acquisition, _ body: @escaping @Sendable (Grant) async throws -> Value
+    ) async throws -> Outcome<Value> {
         let grant: Grant?
         do {
-            grant = try await single.waitForGrant(in: participation)
+            grant = try await waitForGrant(in: participation)
         } catch {
             // A caller that has waited in vain should not wait for a silent cluster too.
             await participation.tryToLeave()
             throw error
         }
-        if let grant, let value = try await single.work(under: grant, in: participation, body) {
+        if let grant, let value = try await work(under: grant, in: participation, body) {
             return .done(value)
         }
         if grant == nil { await participation.tryToLeave() }
         let reason: LossReason = participation.end ?? .removed
-        cluster.calls.log.say(.info, "joining again: \(reason)", of: request)
+        participation.calls.log.say(.info, "joining again: \(reason)", of: participation.request)
         return .lost(reason, participation.report.unseen)
     }
 

@@ -19,7 +19,7 @@ final class Acquisition: Sendable {
         var requestID: UInt64 = 0
         /// The state of the member until it has joined, and after its end.
         var member: MemberRules
-        var call: (end: DirectCall.End, endpoint: Endpoint, began: ContinuousClock.Instant)?
+        var calls: [(end: DirectCall.End, endpoint: Endpoint, began: ContinuousClock.Instant)] = []
     }
 
     /// An earlier attempt has used up the request id, and its answer was lost. The next attempt
@@ -122,7 +122,7 @@ final class Acquisition: Sendable {
     /// Wakes and starts tasks. Runs after ``record(_:)``, without a lock.
     func react(to notice: LeaseRules.Notice) {
         if notice.last?.isUsedUp == false {
-            state.withLock { $0.call }?.end.fail(CancellationError())
+            for call in state.withLock({ $0.calls }) { call.end.fail(CancellationError()) }
         }
         if let index = notice.withdrawal {
             LibraryThread.releases.start { await self.outlast(withdrawal: index) }
@@ -144,7 +144,7 @@ final class Acquisition: Sendable {
     /// If the caller does not leave after that, the latch is free after the TTL. A failed Acquire
     /// is in ``report``, and a failed Join throws.
     func run() async throws {
-        defer { abandon() }
+        defer { if look({ member, _ in member.release != .afterBlock }) { abandon() } }
         // The user of a hold ends a Join itself, after it has asked for the name of the holder.
         if lease.session != nil { lease.change { rules, _ in rules.waitWithoutLimit(requestID) } }
         try await follow(untilGrant: false)
@@ -195,7 +195,10 @@ final class Acquisition: Sendable {
             }
         } catch let failure as LatchError {
             lease.change { rules, now in
-                rules.update(requestID, at: now) { $0.end(with: failure, at: now) }
+                // A late answer may have come after the last attempt.
+                rules.update(requestID, at: now) {
+                    $0.isPlaced ? [] : $0.end(with: failure, at: now)
+                }
             }
         } catch  where isPlaced || (end != nil && !Task.isCancelled) {
             return
@@ -238,25 +241,23 @@ final class Acquisition: Sendable {
     private func acquire(in attempt: Calls.Attempt) async throws {
         let ask: LeaseRules.Ask = ask()
         guard ask.isWanted else { throw CancellationError() }
-        let isAnswered = Atomic(false)
-        defer { state.withLock { $0.call = nil } }
         do {
             try await calls.call(
                 request.mode.isPlain ? Method.Acquire.descriptor : Method.AcquireInMode.descriptor,
-                request.wire(leaseID: lease.id, requestID: ask.requestID), in: attempt
+                request.wire(leaseID: lease.id, requestID: ask.requestID), in: attempt,
+                isStream: true
             ) { end in
                 let hasEnded: Bool = state.withLock { state in
-                    state.call = (end, attempt.endpoint, .now)
+                    state.calls.append((end, attempt.endpoint, .now))
                     return state.member.tracker.end != nil
+                }
+                end.futureResult.whenComplete { _ in
+                    self.state.withLock { $0.calls.removeAll { $0.end == end } }
                 }
                 if hasEnded { end.fail(CancellationError()) }
             } onResponse: {
-                let response = try Latchd_V1_AcquireResponse(serializedBytes: $0)
-                let isLast: Bool = try self.receive(response, to: ask)
-                isAnswered.store(isLast, ordering: .releasing)
-                return isLast
+                try self.receive(Latchd_V1_AcquireResponse(serializedBytes: $0), to: ask)
             }
-            guard isAnswered.load(ordering: .acquiring) else { throw RPCError.endOfStream }
         } catch {
             let failure: any Error = request.mode.isPlain ? error : Refusal.ofModes(error)
             lease.change { $0.fail(ask, with: failure, at: $1) }
@@ -284,9 +285,11 @@ final class Acquisition: Sendable {
 
     /// Leaves an overtaken endpoint, if the call there began before `moment`.
     func leave(_ endpoint: Endpoint, before moment: ContinuousClock.Instant) {
-        guard let call = state.withLock({ $0.call }), call.endpoint == endpoint, call.began < moment
-        else { return }
-        call.end.fail(RPCError(code: .unavailable, message: "the node does not answer keep-alives"))
+        for call in state.withLock({ $0.calls })
+        where call.endpoint == endpoint && call.began < moment {
+            call.end.fail(
+                RPCError(code: .unavailable, message: "the node does not answer keep-alives"))
+        }
     }
 
     // MARK: The end

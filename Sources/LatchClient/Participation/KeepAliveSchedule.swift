@@ -2,7 +2,8 @@
 package struct KeepAliveSchedule: Hashable, Sendable {
     /// How long the session lives after its last keep-alive.
     package let ttl: Duration
-    /// The time between two keep-alives: a third of the TTL, so that two may be lost.
+    /// The time between two keep-alives: a third of the TTL, so that two may be lost. A short TTL
+    /// needs most of its time for an election and a new connection, so there it is 500 ms at most.
     package let period: Duration
     /// The bounds of the time after which a keep-alive is late. The lower one is above the time for
     /// which a node lets a keep-alive wait for others.
@@ -20,7 +21,7 @@ package struct KeepAliveSchedule: Hashable, Sendable {
     package init(ttl: Duration, longestAttempt: Duration, longestPeriod: Duration = longest) {
         self.ttl = ttl
         let pace: Duration = min(ttl, longestPeriod * 3)
-        period = pace / 3
+        period = ttl < .seconds(5) ? min(pace / 3, .milliseconds(500)) : pace / 3
         let least: Duration = .milliseconds(20)
         let latest: Duration = max(min(ttl / 5, .seconds(2), longestAttempt), least)
         lateness = max(min(ttl / 20, .seconds(1), latest), least)...latest

@@ -44,7 +44,9 @@ final class LeasePool: Sendable {
         listener: @escaping Acquisition.Listener
     ) async throws -> Acquisition? {
         let start = ContinuousClock.now
+        var isFirst: Bool = true
         while true {
+            defer { isFirst = false }
             if state.withLock({ $0.isShutDown }) { throw LatchError.shutDown }
             let known = state.withLock { $0.leases[request.ttl] ?? [] }
             for lease in known {
@@ -65,6 +67,8 @@ final class LeasePool: Sendable {
                     return member
                 }
             } catch let error as LatchError {
+                // The mixture may have ended before this task came.
+                if isFirst, !isOwn, error.code == .mixedClusters { continue }
                 // The call of another task may have used up most of its time before this one came.
                 guard !isOwn, error.mayPass, .now - start < calls.settings.timeout / 2 else {
                     throw error
@@ -135,10 +139,11 @@ final class LeasePool: Sendable {
             $0.ttlMs = UInt64(clamping: milliseconds(ttl))
         }
         return try await calls.perform(calls.plan) { attempt -> SharedLease? in
-            let sentAt: ContinuousClock.Instant = self.calls.now
+            let sentAt: ContinuousClock.Instant
             let response: Latchd_V1_GrantLeaseResponse
             do {
-                response = try await attempt.latches.grantLease(message, options: attempt.options)
+                (response, sentAt) = try await self.calls.write(
+                    LatchMethod.GrantLease.descriptor, message, in: attempt)
             } catch let error as RPCError {
                 let refusal = Refusal(trailers: error.metadata)
                 let reason = refusal?.reason
@@ -160,20 +165,24 @@ final class LeasePool: Sendable {
 
     /// Ends all participations of the client. Takes those without a grant out of their queues, if a
     /// node answers soon. Works in a cancelled task too.
-    func shutDown() async {
+    /// - Returns: False if a block still needs its lease.
+    func shutDown() async -> Bool {
         let limit: Duration = calls.settings.shutdownTime
         let reason: LossReason = .failed(LatchError.shutDown.description)
         let leases: [SharedLease] = state.withLock { state in
             state.isShutDown = true
             return Array(state.leases.values.joined())
         }
-        let ends: [Task<Void, Never>] = (leases + keeper.joinedSessions).map { lease in
+        let ends: [Task<Bool, Never>] = (leases + keeper.joinedSessions).map { lease in
             LibraryThread.releases.start { await lease.shutDown(reason, within: limit) }
         }
-        for end in ends { await end.value }
+        var isOver: Bool = true
+        for end in ends { isOver = await end.value && isOver }
+        guard isOver else { return false }
         // A second shutdown would wait for releases that no connection can carry.
         state.withLock { $0.leases.removeAll() }
         await keeper.waitIfEnding(atMost: limit)
+        return true
     }
 }
 

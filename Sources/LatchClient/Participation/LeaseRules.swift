@@ -188,6 +188,13 @@ package struct LeaseRules: Sendable {
         changeAll(at: now) { $0.tracker.resign(reason, at: now) }
     }
 
+    /// The same, but a block keeps its latch until its release. Returns whether one does.
+    mutating func shutDown(_ reason: LossReason, at now: Instant) -> Bool {
+        advance(to: now)
+        changeAll(at: now) { $0.shutDown(reason, at: now) }
+        return members.values.contains { $0.release == .afterBlock }
+    }
+
     /// Changes one member. Does nothing if the lease no longer has it.
     mutating func update(
         _ requestID: UInt64, at now: Instant, _ body: (inout MemberRules) -> MemberRules.Changes

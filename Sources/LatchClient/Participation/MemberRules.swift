@@ -17,6 +17,8 @@ package struct MemberRules: Sendable {
         case needless
         /// Its work may still run, so it keeps the latch as long as a dead program would.
         case at(Instant)
+        /// The client is shut down, and renews the lease until the work has ended.
+        case afterBlock
         case due
     }
 
@@ -165,6 +167,14 @@ package struct MemberRules: Sendable {
     /// - Parameter expiry: The moment when the lease would end without further renewals.
     mutating func abandon(until expiry: Instant) {
         abandonedUntil = abandonedUntil ?? expiry
+        if release == .afterBlock { release = .at(expiry) }
+    }
+
+    mutating func shutDown(_ reason: LossReason, at now: Instant) -> Changes {
+        if release == nil, request.isBlock, tracker.hasBegun, !isAbandoned, !isOfSession {
+            release = .afterBlock
+        }
+        return tracker.resign(reason, at: now)
     }
 
     /// Notes that the work has ended, or that the program waits no longer.

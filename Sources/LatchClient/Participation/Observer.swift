@@ -45,6 +45,7 @@ final class Observer: LogSubject {
         try await stream.run { attempt in
             try await attempt.latches.observe(self.request, options: attempt.options) { response in
                 for try await message in response.messages {
+                    if self.calls.isClosed.load(ordering: .relaxed) { return }
                     self.stream.noteHeard()
                     self.endWait()
                     self.receive(message)
@@ -52,8 +53,8 @@ final class Observer: LogSubject {
             }
             throw RPCError.endOfStream
         } onBreak: { error, endpoint, failures in
-            // After a shutdown this throws, and the break is no news.
-            _ = try calls.uncheckedAttempt(at: endpoint, timeout: nil)
+            // After a shutdown the break is no news.
+            if calls.isClosed.load(ordering: .relaxed) { throw LatchError.shutDown }
             let (code, reason): (LatchError.Code, String)
             switch CallVerdict(error) {
             case .cancelled: (code, reason) = (.unreachable, "no sign of life in time")

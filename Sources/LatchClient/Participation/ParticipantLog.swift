@@ -67,9 +67,30 @@ final class ParticipantLog: Sendable {
             case .draining:
                 log.say(
                     .info, "the holder of token \(state.token) is asked to release it", of: request)
+                guard request.mode.keepsGrant, !(request.isStandby && request.isBlock) else {
+                    return
+                }
+                LibraryThread.releases.start { [token = state.token] in
+                    await self.warnIfOverdue(token)
+                }
             case .over: state.wait.take().map(log.endWait)
             case .jeopardy, .confirmed: break
             }
+        }
+    }
+
+    /// Warns once if the holder keeps a preemptor waiting beyond the time of its drain.
+    private func warnIfOverdue(_ token: UInt64) async {
+        while (try? await rest(for: .milliseconds(250))) != nil,
+            let last = state.withLock({ $0.participation })?.current, last.held == token
+        {
+            guard last.drains.running?.kind == .preemption,
+                last.drains.drain(of: token, at: .now)?.remaining == .zero
+            else { continue }
+            let text: String =
+                "a preemptor still waits. To yield, watch Grant.isDraining, use elect, or pass "
+                + "priority: -1. To refuse, pass preemptible: false"
+            return log.say(.warning, text, of: request)
         }
     }
 

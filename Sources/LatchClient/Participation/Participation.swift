@@ -19,6 +19,8 @@ package struct ParticipationRequest: Sendable {
     var showsPosition: Bool = true
     /// Whether a long wait is the normal state, as for a ``Latch``.
     var isStandby: Bool = false
+    /// Whether the library runs the work, and so sees its end.
+    var isBlock: Bool = false
 
     /// - Throws: ``LatchError`` (`invalidArgument`).
     package init(
@@ -159,7 +161,7 @@ extension Calls {
     /// The plan for a call that leaves a latch. It has time for at least two nodes.
     func planToLeave(within timeout: Duration) -> Plan {
         var plan = plan
-        plan.timeout = min(timeout, settings.timeout)
+        plan.timeout = min(timeout, plan.timeout)
         plan.attemptTimeout = min(plan.attemptTimeout, plan.timeout / 2)
         plan.isOfSession = true
         plan.lane = .releases

@@ -224,14 +224,16 @@ final class SharedLease: Sendable {
     }
 
     /// Ends all members, and releases those whose work cannot be running.
-    func shutDown(_ reason: LossReason, within limit: Duration) async {
-        change { $0.giveUp(reason, at: $1) }
+    /// - Returns: False if a block still needs the lease.
+    func shutDown(_ reason: LossReason, within limit: Duration) async -> Bool {
+        let hasBlocks: Bool = change { $0.shutDown(reason, at: $1) }
         let first: [UInt64] = read { rules, _ in rules.unreported }
         let timeout: Duration = first.isEmpty ? limit : limit / 2
         await release(first, waitingAtMost: timeout)
         await revokeIfIdle(since: calls.now, within: timeout, dropsReports: true)
-        guard !isClosed || session != nil else { return }
+        guard !isClosed || session != nil else { return true }
         await release(read { rules, _ in Array(rules.due) }, waitingAtMost: timeout)
+        return !hasBlocks
     }
 
     private func release(_ due: [UInt64], waitingAtMost timeout: Duration) async {

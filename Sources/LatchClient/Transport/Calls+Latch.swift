@@ -2,6 +2,9 @@ import GRPCCore
 import LatchAPI
 import SwiftProtobuf
 
+typealias LatchMethod = Latchd_V1_LatchService.Method
+typealias ClusterMethod = Latchd_V1_Cluster.Method
+
 extension Calls.Attempt {
     /// The client of the latch service.
     var latches: Latchd_V1_LatchService.Client<NodeTransport> {

@@ -10,6 +10,7 @@ final class Calls: Sendable {
         let connection: NodeConnection
         let transport: NodeTransport
         let options: CallOptions
+        let overlap: Overlap
         var began: ContinuousClock.Instant = .now
     }
 
@@ -17,10 +18,13 @@ final class Calls: Sendable {
     let cluster: KnownCluster
     let channels: Channels
     let log: ClientLog
+    /// After a shutdown the connections serve only the leases of running work.
+    let isClosed: Atomic<Bool> = Atomic(false)
     private let rotation: Mutex<EndpointRotation>
     /// The number of the program's calls on the connections of the renewals.
     private let riders: Mutex<Int> = Mutex(0)
     private static let mostRiders: Int = 6
+    private let lastWrite: Mutex<Duration> = Mutex(.zero)
 
     init(endpoints: [Endpoint], settings: LatchSettings) {
         self.settings = settings
@@ -60,6 +64,10 @@ final class Calls: Sendable {
 
     func noteRenewal(took time: Duration) { channels.roundTrip = time }
 
+    func noteWrite(took time: Duration) {
+        if settings.stretchesTimeout { lastWrite.withLock { $0 = min(time, settings.timeout) } }
+    }
+
     func learn(_ status: NodeStatus, from endpoint: Endpoint) {
         let addresses = status.members.compactMap { Endpoint($0.clientAddress) }
         rotation.withLock {
@@ -76,8 +84,9 @@ final class Calls: Sendable {
     ///   wait: the session continues in its own cluster.
     func withAttempt<Result: Sendable>(
         at endpoint: Endpoint, timeout: Duration?, isOfSession: Bool, in lane: Lane,
-        mayRide: Bool = true, _ body: (Attempt) async throws -> Result
+        mayRide: Bool = true, overlap: Overlap, _ body: (Attempt) async throws -> Result
     ) async throws -> Result {
+        if !isOfSession, isClosed.load(ordering: .relaxed) { throw LatchError.shutDown }
         // Behind a balancer only the connection of the renewals is known to work.
         let rides: Bool =
             mayRide && lane == .calls && !isDirect(endpoint)
@@ -87,7 +96,7 @@ final class Calls: Sendable {
             }
         defer { if rides { riders.withLock { $0 -= 1 } } }
         var attempt: Attempt = try uncheckedAttempt(
-            at: endpoint, timeout: timeout, in: rides ? .renewals : lane)
+            at: endpoint, timeout: timeout, in: rides ? .renewals : lane, overlap: overlap)
         if !isOfSession { try await checkCluster(before: endpoint) }
         attempt.began = .now
         do {
@@ -104,7 +113,8 @@ final class Calls: Sendable {
     /// Returns an attempt without the check of the cluster. That check needs it for its own
     /// question.
     func uncheckedAttempt(
-        at endpoint: Endpoint, timeout: Duration?, in lane: Lane = .calls
+        at endpoint: Endpoint, timeout: Duration?, in lane: Lane = .calls,
+        overlap: Overlap = Overlap()
     ) throws -> Attempt {
         var options = CallOptions.defaults
         options.timeout = timeout
@@ -112,7 +122,7 @@ final class Calls: Sendable {
         let channel = try channels.channel(for: endpoint, in: lane)
         return Attempt(
             endpoint: endpoint, connection: channel.client, transport: channel.transport,
-            options: options)
+            options: options, overlap: overlap)
     }
 
     /// The time limits of a call, and the node to try first.
@@ -124,7 +134,7 @@ final class Calls: Sendable {
         var backoff: Backoff
         /// The node to ask first in each round.
         var wanted: Endpoint?
-        /// See ``Calls/withAttempt(at:timeout:isOfSession:in:mayRide:_:)``.
+        /// See ``Calls/withAttempt(at:timeout:isOfSession:in:mayRide:overlap:_:)``.
         var isOfSession = false
         var lane: Lane = .calls
         /// The latch that the call changes without a request id. A node may refuse a repetition
@@ -145,8 +155,8 @@ final class Calls: Sendable {
 
     var plan: Plan {
         Plan(
-            timeout: settings.timeout, attemptTimeout: settings.attemptTimeout,
-            backoff: settings.backoff)
+            timeout: max(settings.timeout, lastWrite.withLock { $0 } * 3),
+            attemptTimeout: settings.attemptTimeout, backoff: settings.backoff)
     }
 
     /// Runs `body` against one node after the other until it returns. `body` must be safe to
@@ -162,6 +172,8 @@ final class Calls: Sendable {
         var log = AttemptLog()
         var round = 0
         let era = cluster.era
+        let overlap: Overlap = Overlap()
+        defer { overlap.close() }
         func summary() -> LatchError {
             let error = log.summary(after: clock.now - start, isNumbered: plan.unnumbered == nil)
             return error.code == .refused ? cluster.objection ?? error : error
@@ -180,7 +192,7 @@ final class Calls: Sendable {
                     let timeout = min(plan.attemptTimeout, remaining)
                     let result = try await withAttempt(
                         at: endpoint, timeout: timeout, isOfSession: plan.isOfSession,
-                        in: plan.lane, body)
+                        in: plan.lane, overlap: overlap, body)
                     recordOutcome(of: endpoint, failed: false)
                     return result
                 } catch {

@@ -1,9 +1,10 @@
 import GRPCCore
 import NIOCore
 import SwiftProtobuf
+import Synchronization
 
 /// A call with one request, whose responses are handled on the thread of the connection. It needs
-/// no task and no timer of its own, so Acquire and Release use it instead of the generated client.
+/// no task and no timer of its own, and it can outlast its attempt. So writes use it.
 struct DirectCall: Sendable {
     /// Completes when the caller stops waiting. Fail it to drop the call: the stream then gets a
     /// short time to end by itself, see ``grace``.
@@ -12,10 +13,13 @@ struct DirectCall: Sendable {
     let method: MethodDescriptor
     let metadata: Metadata
     let request: [UInt8]
-    /// The time limit for the first response.
+    /// The time after which the first response is late.
     let timeout: Duration
-    /// The time limit for each later response.
+    /// The time limit for each response.
     let patience: Duration
+    let overlap: Overlap
+    /// Whether the call fails if the stream ends before `onResponse` has returned true.
+    let isStream: Bool
     /// Receives each response. Returns true if the caller needs nothing more of this stream.
     let onResponse: @Sendable ([UInt8]) throws -> Bool
 
@@ -31,7 +35,7 @@ extension Calls {
     /// - Parameter onStart: Receives the means to drop the call, before the request is sent.
     func call(
         _ method: MethodDescriptor, _ request: some Message, in attempt: Attempt,
-        onStart: (DirectCall.End) -> Void = { _ in },
+        isStream: Bool = false, onStart: (DirectCall.End) -> Void = { _ in },
         onResponse: @escaping @Sendable ([UInt8]) throws -> Bool = { _ in false }
     ) async throws {
         var metadata = Metadata()
@@ -39,13 +43,35 @@ extension Calls {
         let call = DirectCall(
             method: method, metadata: metadata, request: try request.serializedBytes(),
             timeout: attempt.options.timeout ?? firstAnswerTime,
-            patience: settings.streamPatience, onResponse: onResponse)
+            patience: settings.streamPatience, overlap: attempt.overlap, isStream: isStream,
+            onResponse: onResponse)
         do {
-            try await attempt.transport.perform(call, onStart: onStart)
+            try await attempt.overlap.run {
+                try await attempt.transport.perform(call, onStart: onStart)
+            }
         } catch let error as RPCError {
             cluster.record(refusal: error, of: attempt.endpoint)
             throw error
         }
+    }
+
+    /// Makes a unary ``DirectCall``. The response may be that of an earlier attempt.
+    func write<Response: Message>(
+        _ method: MethodDescriptor, _ request: some Message, in attempt: Attempt
+    ) async throws -> (response: Response, sentAt: ContinuousClock.Instant) {
+        let (sentAt, era): (ContinuousClock.Instant, Int) = (now, cluster.era)
+        let overlap: Overlap = attempt.overlap
+        try await call(
+            method, request, in: attempt,
+            onResponse: { bytes in
+                overlap.reply.withLock { $0 = .init(bytes: bytes, sentAt: sentAt, era: era) }
+                return false
+            })
+        guard let reply = overlap.reply.withLock({ $0.take() }), reply.era == era else {
+            throw RPCError.endOfStream
+        }
+        noteWrite(took: now - reply.sentAt)
+        return (try Response(serializedBytes: reply.bytes), reply.sentAt)
     }
 }
 
@@ -59,6 +85,8 @@ final class DirectCallHandler: ChannelInboundHandler {
     private let channel: any Channel
     private let watch: SilenceWatch
     private var isAwaited = true
+    private var isLate: Bool = false
+    private var hasWon: Bool = false
 
     init(_ call: DirectCall, end: DirectCall.End, channel: any Channel, watch: SilenceWatch) {
         self.call = call
@@ -71,6 +99,7 @@ final class DirectCallHandler: ChannelInboundHandler {
         watch.allow(call.timeout, to: self)
         end.futureResult.assumeIsolated().whenComplete { _ in
             self.isAwaited = false
+            if self.isLate, !self.hasWon { return self.channel.close(promise: nil) }
             if self.watch.watches(self) { self.watch.allow(DirectCall.grace, to: self) }
         }
     }
@@ -92,6 +121,7 @@ final class DirectCallHandler: ChannelInboundHandler {
         switch unwrapInboundIn(data) {
         case .metadata: break
         case .message(let bytes):
+            guard claim() else { return }
             do {
                 if try call.onResponse(bytes) { return end.succeed() }
                 if isAwaited { watch.allow(call.patience, to: self) }
@@ -100,13 +130,25 @@ final class DirectCallHandler: ChannelInboundHandler {
             }
         case .status(let status, let trailers):
             guard let error = RPCError(status: status, metadata: trailers) else {
-                return end.succeed()
+                return hasWon && !call.isStream ? end.succeed() : end.fail(RPCError.endOfStream)
             }
+            // Another attempt would get the same final refusal.
+            if case .fail = CallVerdict(error), !claim() { return }
             end.fail(error)
         }
     }
 
+    private func claim() -> Bool {
+        hasWon = hasWon || call.overlap.claim(for: end)
+        return hasWon
+    }
+
     fileprivate func cut() {
+        if isAwaited, !hasWon, !isLate, call.patience > call.timeout {
+            isLate = true
+            watch.allow(call.patience - call.timeout, to: self)
+            return call.overlap.noteSilence(of: end)
+        }
         end.fail(DirectCall.silence)
         channel.close(promise: nil)
     }

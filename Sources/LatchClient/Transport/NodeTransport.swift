@@ -217,7 +217,7 @@ package final class NodeTransport: ClientTransport {
         }
     }
 
-    /// Makes a call, and waits for its end.
+    /// Makes a call, and waits until it ends or is late.
     /// - Parameter onStart: Receives the means to drop the call, before the request is sent.
     func perform(_ call: DirectCall, onStart: (DirectCall.End) -> Void) async throws {
         let link: NodeLink
@@ -228,8 +228,9 @@ package final class NodeTransport: ClientTransport {
         }
         let end = link.channel.eventLoop.makePromise(of: Void.self)
         onStart(end)
+        let wait: DirectCall.End = call.overlap.add(end)
         link.start(call, end: end)
-        try await end.getOrFailOnCancel()
+        try await wait.getOrFailOnCancel()
     }
 
     /// - Parameter waits: Whether to try again while there is no connection.

@@ -59,6 +59,8 @@ final class StreamFollower: Sendable {
         let backoff = calls.settings.backoff
         var failures = 0
         var failed: Endpoint?
+        let overlap: Overlap = Overlap()
+        defer { overlap.close() }
         while !Task.isCancelled {
             let best = wanted()
             let endpoint = calls.order(wanted: best == failed ? nil : best)[0]
@@ -67,7 +69,7 @@ final class StreamFollower: Sendable {
                 // Observers and backups carry too much for the connection of the renewals.
                 return try await calls.withAttempt(
                     at: endpoint, timeout: nil, isOfSession: isOfSession, in: lane,
-                    mayRide: isOfSession
+                    mayRide: isOfSession, overlap: overlap
                 ) { try await readOnce($0, read) }
             } catch {
                 if Task.isCancelled { return }
