@@ -248,6 +248,38 @@ def slow_node(stage, ttl=15, delay=2.5):
     until("the releases", PATIENCE, lambda: len(node.seen["release"]) >= len(team.runners))
 
 
+def slow_writes(stage):
+    """Renewals are fast. A write is answered only after the library has sent it again, and no repetition is."""
+    def delay(node, kind, context):
+        count, first = len(node.seen[kind]), firsts.setdefault((node, kind), context)
+        if first is context:
+            until("a repetition", PATIENCE, lambda: len(node.seen[kind]) > count)
+        else:
+            node.stay(context)
+        return [holding(3)]
+
+    nodes, firsts = {name: stage.scripted_node() for name in stage.commands}, {}
+    for node in nodes.values():
+        node.on_grant, node.on_release = (functools.partial(delay, node, kind) for kind in ("grant", "release"))
+        node.on_acquire = lambda _, context, node=node: delay(node, "acquire", context)
+    team = stage.team(lambda name: nodes[name].address_for(name), is_known=False)
+    # No renewal moves this deadline.
+    team.take("a", ttl=600)
+    team.held("a")
+    left = {latch: int(words[0]) / 1000 for latch, words in team.check("a", "valid").items()}
+    expect(f"the deadline counts from the first GrantLease, two attempts ago: {left}", max(left.values()) < 600 - 4)
+    team.release("a")
+    for node in nodes.values():
+        node.on_grant, node.on_acquire = lambda _: None, lambda *_: [holding(4)]
+    team.take("b", ttl=TTL)
+    team.held("b")
+    for _ in range(2):
+        team.renewed("b", TTL)
+    for name, node in nodes.items():
+        expect(f"{name} has taken the late answer to its Release: {node.seen['release']}", len(node.seen["release"]) <= 3)
+        node.on_release = lambda _: None
+
+
 def late_answer(stage, has_leases=True):
     """The first renewal is answered after the library has sent it again, and no other one is. It counts.
 

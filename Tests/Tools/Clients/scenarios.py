@@ -18,6 +18,13 @@ import tempfile
 import time
 from contextlib import ExitStack
 
+from endings import (
+    endings,
+    endings_close,
+    endings_drain,
+    endings_long_step,
+    endings_outage,
+)
 from harness import (
     PATIENCE,
     RELEASED_BACKUP,
@@ -399,11 +406,11 @@ def level_1(stage):
 
 
 MAIN = (basics, slots_and_interval, refusals, late_answer, unlucky_balancer, killed_leader, no_quorum, paused_client,
-        eviction, withdrawn_right, blind_site, preferred_leader, modes_at_old_nodes)
+        eviction, withdrawn_right, blind_site, preferred_leader, modes_at_old_nodes, endings)
 OTHERS = (late_answer_for_a_session, frozen_node, full_latch, outage, hand_over, returned_right, rotated_certificate,
           restore, two_clusters, level_1, forgotten_after_an_outage, readers, groups, drained_hand_over, forced_drains,
           slow_node, slow_members, forgotten_connections, unlucky_new_client, races_leave_no_connection, two_silent_of_five,
-          asked_holder, refused_preemption, mixture_is_over,
+          asked_holder, refused_preemption, endings_long_step, endings_close, endings_drain, endings_outage, mixture_is_over,
           jeopardy_in_a_full_proxy, idle_stream_ends, slow_writes, hung_disk_behind_a_balancer)
 SCENARIOS = {scenario.__name__.replace("_", "-"): scenario for scenario in MAIN + OTHERS}
 

@@ -24,6 +24,9 @@ const step = 50 * time.Millisecond
 
 var client atomic.Pointer[latchd.Client]
 
+// program.go sets it. Without that file the worker builds with older packages.
+var program func(j *job, latch, ttl, form, ending, folder string)
+
 func now() time.Duration {
 	const clockBoottime = 7
 	var at syscall.Timespec
@@ -252,6 +255,9 @@ func main() {
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		words := strings.Fields(lines.Text())
 		switch j := jobs[words[1]]; words[0] {
+		case "program":
+			program(&job{name: words[1]}, words[2], words[3], words[4], words[5], words[6])
+			return
 		case "check":
 			if grant := j.grant.Load(); grant != nil && grant.Err() == nil {
 				j.record("valid", time.Until(grant.Deadline()).Milliseconds())

@@ -13,6 +13,7 @@ import traceback
 from concurrent.futures import ThreadPoolExecutor
 
 import latchd
+from program import Program
 
 STEP = 0.05
 KINDS = {
@@ -320,6 +321,9 @@ threading.Thread(target=loop.run_forever, name=sys.argv[1], daemon=True).start()
 # A child of multiprocessing closes sys.stdin, and would wait for the lock of a reading thread.
 with open(os.dup(0), encoding="utf-8") as commands:
     for words in map(str.split, commands):
+        if words[0] == "program":
+            program = Program(client, record, *words[1:])
+            sys.exit(asyncio.run(program.run_async()) if IS_ASYNC else program.run())
         thread = threading.Thread(target=perform, name=words[1], args=words)
         if VERBS[words[0]] is take:
             jobs[words[1]], threads[words[1]] = Job(*words), thread

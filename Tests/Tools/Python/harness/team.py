@@ -26,10 +26,10 @@ def commands(programs, go):
 
 
 class Runner:
-    def __init__(self, name, command, environment):
+    def __init__(self, name, command, environment, stderr=None):
         self.name = name
         self.process = subprocess.Popen(
-            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8", env=environment)
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=stderr, encoding="utf-8", env=environment)
         self.lock = threading.Lock()
         self.queues = collections.defaultdict(queue.SimpleQueue)
         # The moment of the newest event of each id.

@@ -19,6 +19,7 @@ enum Worker {
         for await line in lines {
             let words: [String] = line.split(separator: " ").map { String($0) }
             switch (words[0], jobs[words[1]]) {
+            case ("program", _): return await Program(job: Job(words)).run()
             case ("check", let known?): known.job.check()
             case ("publish", let known?): Task { await known.job.publish(words[2]) }
             case ("cancel", let known?):
