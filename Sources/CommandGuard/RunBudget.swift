@@ -41,8 +41,9 @@ package struct RunBudget: Hashable, Sendable {
     /// has failed.
     var untilJeopardy: Duration { ttl / 2 }
     /// The time from the last renewal to the second attempt of the next one, if answers are slow.
+    /// It counts the longest period, so that a longer TTL never allows a shorter kill grace.
     var untilSecondTry: Duration {
-        schedule.period + min(schedule.lateness.upperBound, Lifetime.certainLife(of: ttl) / 5)
+        ttl / 3 + min(schedule.lateness.upperBound, Lifetime.certainLife(of: ttl) / 5)
     }
 
     /// The earliest time for SIGTERM. The second attempt gets a tenth of the TTL for its answer,

@@ -26,11 +26,14 @@ struct ClusterOptions: ParsableArguments {
     var tls: String?
 
     @Option(
+        name: .customLong("timeout"),
         help: ArgumentHelp(
             "The time limit for an answer, for all nodes together. Default: 5s.",
             valueName: "duration"),
         transform: TimeSpan.parse)
-    var timeout: TimeSpan = TimeSpan(.seconds(5))
+    var givenTimeout: TimeSpan?
+
+    var timeout: TimeSpan { givenTimeout ?? TimeSpan(.seconds(5)) }
 
     mutating func validate() throws {
         // An error in the environment variable is not a usage error. `makeCluster()` checks it.
@@ -106,6 +109,8 @@ struct ClusterOptions: ParsableArguments {
         settings.workTime = workTime
         settings.tls = tlsDirectory
         settings.timeout = timeout.duration
+        // An Acquire just misses the sync after its lease, so it can take twice as long.
+        settings.stretchesTimeout = givenTimeout == nil
         settings.attemptTimeout = min(settings.attemptTimeout, timeout.duration)
         let texts: [String] = try addresses()
         if let objection = Self.objection(to: texts) {

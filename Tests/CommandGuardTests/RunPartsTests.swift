@@ -40,6 +40,15 @@ struct RunPartsTests {
         #expect(longest.untilJeopardy <= longest.untilTerm)
     }
 
+    @Test("from a TTL of 3 s on, a renewal has 1.4 s until SIGTERM")
+    func shortTTL() {
+        for count in stride(from: 3_000, through: 10_000, by: 100) {
+            let ttl: Duration = .milliseconds(count)
+            let period: Duration = KeepAliveSchedule(ttl: ttl, longestAttempt: ttl).period
+            #expect(RunBudget(ttl: ttl).untilTerm - period > .milliseconds(1_400), "\(ttl)")
+        }
+    }
+
     @Test("by default a renewal has 14 tries that leave 100 ms until SIGTERM")
     func tries() {
         let budget = RunBudget(ttl: .seconds(10))

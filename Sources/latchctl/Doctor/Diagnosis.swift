@@ -71,7 +71,7 @@ struct Diagnosis: Hashable {
         findings.append(Finding(level: level, text: text))
     }
 
-    /// The next renewal is due after a third of the TTL, and one more attempt must fit before the
+    /// The next renewal is due within a third of the TTL, and one more attempt must fit before the
     /// deadline. Each of them may take as long as the longest write.
     private mutating func judge(_ renewal: Spread) {
         let period = ttl / 3
@@ -91,10 +91,11 @@ struct Diagnosis: Hashable {
                 a renewal late. A TTL of \(readable(longest * 9)) is safe.
                 """)
         } else {
+            let due: Duration = KeepAliveSchedule(ttl: ttl, longestAttempt: ttl).period
             add(
                 .good,
                 """
-                a renewal is due every \(readable(period)), and the longest write took \(readable(longest)): \
+                a renewal is due every \(readable(due)), and the longest write took \(readable(longest)): \
                 \(Int(period / longest)) times as fast as necessary.
                 """)
         }
