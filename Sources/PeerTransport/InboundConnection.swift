@@ -33,9 +33,8 @@ final class InboundConnection: ChannelInboundHandler {
     private var hasDelivered = false
     /// Whether another process had replaced the peer's when its Hello came.
     private var hasReturned: Bool = false
-    private var unansweredPing: UInt64?
-    private var silentTicks = 0
-    private var silentTicksAllowed = Int.max
+    private var pulse: Pulse = Pulse()
+    private var welcomedAt: NIODeadline = .now()
     /// The number of the peer's data directory.
     private(set) var disk: UInt64 = 0
     /// The newest level that the peer knows.
@@ -70,7 +69,7 @@ final class InboundConnection: ChannelInboundHandler {
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        silentTicks = 0
+        pulse.noteBytes()
         assembler.append(unwrapInboundIn(data))
         do throws(DecodingFailure) {
             while try readFrame() {}
@@ -95,8 +94,14 @@ final class InboundConnection: ChannelInboundHandler {
     /// Counts one tick without received bytes. The peer sends a ping every tick, so a silent
     /// connection is dead (N8).
     func tick() {
-        silentTicks += 1
-        if silentTicks >= silentTicksAllowed { close() }
+        let back: OutboundConnection? = peer.flatMap { transport.mainLinks[$0.server]?.connection }
+        if pulse.tick(roundTripTicks: back?.roundTripTicks ?? 0) { answerPing() } else { close() }
+    }
+
+    /// Whether only the Confirm is missing to make this the connection of `peer`.
+    func awaitsConfirm(of peer: PeerTransport.InboundKey) -> Bool {
+        guard case .awaitingConfirm(let hello, _) = phase else { return false }
+        return hello.sender == peer.server && hello.kind == peer.kind
     }
 
     /// The server that the peer says it is. Nil before its Hello.
@@ -240,8 +245,7 @@ extension InboundConnection {
         level = hello.level
         phase = .established(peer)
         deadline?.cancel()
-        silentTicksAllowed = transport.configuration.silentTicks(
-            for: hello.kind, dialledWith: hello.linkTimeoutMilliseconds)
+        pulse = Pulse(after: hello, welcomedAt: welcomedAt, with: transport.configuration)
         assembler.limit = transport.configuration.maximumFrameBytes
         transport.established(self, server: peer.server, kind: peer.kind)
         return true
@@ -268,7 +272,7 @@ extension InboundConnection {
         }
         switch received {
         case .ping(let number, let wallTime):
-            unansweredPing = number
+            pulse.notePing(number)
             transport.noteClock(of: peer.server, wallTime)
         case .introduction(let member):
             transport.emit(.introduced(member))
@@ -295,6 +299,7 @@ extension InboundConnection {
     private func welcome(_ hello: Hello, _ version: UInt16) {
         let nonce = transport.makeNonce()
         phase = .awaitingConfirm(hello, nonce: nonce)
+        welcomedAt = .now()
         receiveSeal = FrameSeal(
             diallerNonce: hello.nonce, listenerNonce: nonce, direction: .fromDialler)
         sendSeal = FrameSeal(
@@ -335,8 +340,8 @@ extension InboundConnection {
 
     /// Answers only the newest ping, and only if the peer reads.
     private func answerPing() {
-        guard let number = unansweredPing, let context, context.channel.isWritable else { return }
-        unansweredPing = nil
+        guard pulse.owesPong, let context, context.channel.isWritable else { return }
+        let number: UInt64 = pulse.takePong()
         var bytes = ByteBuffer()
         _ = bytes.writeFrame(.pong, seal: &sendSeal) { $0.writeInteger(number) }
         context.writeAndFlush(wrapOutboundOut(bytes), promise: nil)

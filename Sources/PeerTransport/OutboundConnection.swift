@@ -16,11 +16,11 @@ final class OutboundConnection: ChannelInboundHandler {
     }
 
     private let link: OutboundLink
+    private let endpoint: Endpoint
     private let nonce: UInt64
     private let batchLimit: Int
     private var phase = Phase.connecting
     private var context: ChannelHandlerContext?
-    private var deadline: Scheduled<Void>?
     private var assembler = FrameAssembler(limit: WireLimits.handshakeFrameBytes)
     private var receiveSeal = FrameSeal.unbound
     private var sendSeal = FrameSeal.unbound
@@ -41,9 +41,12 @@ final class OutboundConnection: ChannelInboundHandler {
     private var lastPong: UInt64 = 0
     private var silentTicks = 0
     private var idleTicks = 0
+    /// The whole ticks that the newest answer took: the Welcome, and then each pong.
+    private(set) var roundTripTicks: Int = 0
 
-    init(of link: OutboundLink) {
+    init(of link: OutboundLink, to endpoint: Endpoint) {
         self.link = link
+        self.endpoint = endpoint
         nonce = link.transport.makeNonce()
         batchLimit = link.transport.configuration.maximumQueuedBytesPerPeer / 2
     }
@@ -58,7 +61,6 @@ final class OutboundConnection: ChannelInboundHandler {
     func channelActive(context: ChannelHandlerContext) { sayHello(context) }
 
     func channelInactive(context: ChannelHandlerContext) {
-        deadline?.cancel()
         if phase != .established, phase != .closed { link.obstacle = PeerTransport.silentPort }
         phase = .closed
         link.closed(self)
@@ -89,7 +91,6 @@ final class OutboundConnection: ChannelInboundHandler {
     @discardableResult
     func close() -> [EventLoopFuture<Void>] {
         phase = .closed
-        deadline?.cancel()
         guard let context else { return [] }
         context.close(promise: nil)
         return [context.channel.closeFuture]
@@ -143,10 +144,11 @@ extension OutboundConnection {
         silentTicks += 1
         idleTicks += 1
         let configuration = link.transport.configuration
-        if silentTicks >= configuration.silentTicks(for: link.kind) {
+        let slack: Int = PeerTransport.roundTripsOfSilence * roundTripTicks
+        if silentTicks >= configuration.silentTicks(for: link.kind) + slack {
             link.obstacle = "the connection was up, but nothing came back over it any more"
             close()
-        } else if link.kind == .snapshot, idleTicks >= configuration.idleTicks {
+        } else if link.kind == .snapshot, idleTicks >= configuration.idleTicks + slack {
             close()
         } else {
             ping()
@@ -174,13 +176,6 @@ extension OutboundConnection {
     private func sayHello(_ context: ChannelHandlerContext) {
         guard phase == .connecting else { return }
         phase = .awaitingWelcome
-        let timeout = link.transport.configuration.attemptTimeout
-        deadline = context.eventLoop.assumeIsolated().scheduleTask(in: timeout) { [self] in
-            link.obstacle =
-                "it accepts connections, but does not answer within "
-                + "\(timeout.nanoseconds / 1_000_000) ms"
-            close()
-        }
         var bytes = ByteBuffer()
         var hello = link.transport.rules.hello(to: link.peer.id, kind: link.kind, nonce: nonce)
         if link.isVisit { hello.linkTimeoutMilliseconds = 0 }
@@ -211,7 +206,7 @@ extension OutboundConnection {
             }
         }
         if case .failure(let refusal) = answer, refusal.showsRival {
-            link.transport.noteRival(behind: link)
+            link.transport.noteRival(link.peer.id, at: endpoint)
         }
         switch answer {
         case .some where link.isVisit:
@@ -243,21 +238,22 @@ extension OutboundConnection {
             return try reader.read(UInt64.self, "pong.number")
         }
         guard let number else { return false }
-        guard number > lastPong, number <= lastPing else {
+        guard number >= lastPong, number <= lastPing else {
             throw .invalid(field: "pong.number", reason: "\(number) was not asked for")
         }
         lastPong = number
+        roundTripTicks = Int(lastPing - number)
         if number == lastPing { confirmedAt = pingedAt }
         silentTicks = 0
         return true
     }
 
     private func establish(_ welcome: Welcome) {
-        deadline?.cancel()
         phase = .established
         level = welcome.level
         peerProcess = process(ofNonce: welcome.nonce)
         establishedAt = .now()
+        roundTripTicks = link.transport.configuration.wholeTicks(since: confirmedAt)
         sendSeal = FrameSeal(
             diallerNonce: nonce, listenerNonce: welcome.nonce, direction: .fromDialler)
         receiveSeal = FrameSeal(
@@ -268,11 +264,11 @@ extension OutboundConnection {
         }
         flush()
         link.established(self)
+        // The peer may only have paused. A quick pong then restores the short limit.
+        if roundTripTicks > 0 { ping() }
     }
 
     private func refused(_ reason: String) {
-        // Closing moves the link on to its next address.
-        let endpoint: Endpoint = link.endpoint
         close()
         link.refused(reason, at: endpoint)
     }

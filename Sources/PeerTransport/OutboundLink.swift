@@ -1,16 +1,17 @@
 import NIOCore
-import NIOPosix
 import RaftCore
 import Sockets
 
 /// The outbound link to one peer. It opens one connection after the other, as needed.
+///
+/// A silent attempt may be lost or only slow. So the next one begins on time, and the overdue one
+/// runs on beside it. The first Welcome ends all others, so only one connection carries frames.
 final class OutboundLink {
     private enum State {
         /// There is no connection, and none is needed: a snapshot link between snapshots.
         case idle
         case waiting(Scheduled<Void>)
-        case dialling(NameResolver)
-        case handshaking(OutboundConnection)
+        case connecting(Attempt)
         case up(OutboundConnection, since: NIODeadline)
         case stopped
     }
@@ -29,6 +30,8 @@ final class OutboundLink {
     var twins: TwinWatch = TwinWatch()
 
     private var state = State.idle
+    /// The attempts that run on beside the current one, at most one for each address.
+    private var overdue: [Attempt] = []
     /// The number of failed attempts in a row.
     private var failures = 0
     /// The number of failed attempts since the start. Each one goes on with the next address.
@@ -38,7 +41,6 @@ final class OutboundLink {
     /// Whether the link was up and is lost. A refused connection then shows a dead process.
     private var lostLink = false
     private var wasRefused = false
-    private var attemptBegan = NIODeadline.now()
     /// The reason why there is no link, from the last attempt or the end of the last connection.
     var obstacle = "no attempt to connect has ended yet"
     /// Whether the peer is on another machine. False while its address is unknown.
@@ -59,11 +61,10 @@ final class OutboundLink {
 
     var isUp: Bool { connection != nil }
 
-    var isConnecting: Bool {
-        switch state {
-        case .dialling, .handshaking: true
-        case .idle, .waiting, .up, .stopped: false
-        }
+    var isConnecting: Bool { !attempts.isEmpty }
+
+    private var attempts: [Attempt] {
+        if case .connecting(let current) = state { overdue + [current] } else { overdue }
     }
 
     /// The newest level that the peer knows. Nil if the link is not up.
@@ -75,7 +76,7 @@ final class OutboundLink {
     var connection: OutboundConnection? {
         switch state {
         case .up(let connection, _): connection
-        case .idle, .waiting, .dialling, .handshaking, .stopped: nil
+        case .idle, .waiting, .connecting, .stopped: nil
         }
     }
 
@@ -89,7 +90,7 @@ final class OutboundLink {
             waitingFrames = [frame]
             dial()
             return true
-        case .dialling, .handshaking:
+        case .connecting:
             guard kind == .snapshot, waitingFrames.count < 4 else { return false }
             waitingFrames.append(frame)
             return true
@@ -109,13 +110,14 @@ final class OutboundLink {
         case .waiting:
             // A peer that refuses this node is alive all the time, so its connection is no news.
             if !wasRefused { dialNow() }
-        case .dialling(let resolver):
+        case .connecting(let attempt):
             // The first packet of such a long attempt is probably lost. The system would repeat it
             // only after a second.
-            guard NIODeadline.now() - attemptBegan > .milliseconds(200) else { return }
-            resolver.cancelQueries()
+            guard attempt.connection == nil, .now() - attempt.began > .milliseconds(200)
+            else { return }
+            setAside(attempt)
             dial()
-        case .idle, .handshaking, .up, .stopped:
+        case .idle, .up, .stopped:
             break
         }
     }
@@ -129,28 +131,23 @@ final class OutboundLink {
 
     /// Closes the current connection, if any. The link then reconnects as after any loss.
     func close() {
-        switch state {
-        case .handshaking(let connection), .up(let connection, _): connection.close()
-        case .idle, .waiting, .dialling, .stopped: break
-        }
+        connection?.close()
+        for attempt in attempts { attempt.connection?.close() }
     }
 
     /// Ends the link for good.
     func stop() -> [EventLoopFuture<Void>] {
-        defer { state = .stopped }
-        switch state {
-        case .waiting(let timer):
-            timer.cancel()
-            return []
-        case .handshaking(let connection), .up(let connection, _):
-            return connection.close()
-        case .dialling(let resolver):
-            // No callback may reach the event loop after its end.
-            resolver.cancelQueries()
-            return []
-        case .idle, .stopped:
-            return []
-        }
+        let closing: [EventLoopFuture<Void>] = connection?.close() ?? []
+        return closing + settle(in: .stopped)
+    }
+
+    /// Enters a state that needs no attempts. Ends the pause, and each attempt that has not won.
+    private func settle(in next: State) -> [EventLoopFuture<Void>] {
+        if case .waiting(let timer) = state { timer.cancel() }
+        let ended: [Attempt] = attempts
+        (state, overdue) = (next, [])
+        for winner in ended where winner.connection === connection { winner.connection = nil }
+        return ended.flatMap { $0.cancel() }
     }
 }
 
@@ -158,61 +155,90 @@ final class OutboundLink {
 
 extension OutboundLink {
     func dial() {
-        let resolver = NameResolver(on: transport.loop, names: transport.configuration.names)
-        state = .dialling(resolver)
+        let attempt: Attempt = Attempt(to: endpoint, of: transport)
+        state = .connecting(attempt)
         wasRefused = false
-        let configuration = transport.configuration
-        let high = max(configuration.maximumQueuedBytesPerPeer / 2, 2)
-        let bootstrap = ClientBootstrap(group: transport.loop)
-            .connectTimeout(configuration.attemptTimeout)
-            .channelOption(.tcpOption(.tcp_nodelay), value: 1)
-            .channelOption(
-                .writeBufferWaterMark, value: .init(low: high / 2, high: high))
-        attemptBegan = .now()
-        let attempt = bootstrap.connect(to: endpoint, resolver: resolver)
-        attempt.hop(to: transport.loop).assumeIsolated().whenComplete { [self] result in
-            noteAddresses(resolver)
-            dialled(result, by: resolver)
+        awaitStep(of: attempt, orReport: "no answer")
+        attempt.connect(with: transport.configuration) { [self] result in
+            noteAddresses(of: attempt)
+            dialled(result, by: attempt)
         }
     }
 
-    private func noteAddresses(_ resolver: NameResolver) {
-        let addresses =
-            endpoint.socketAddress.map { [$0] } ?? (try? resolver.answer?.get()) ?? []
-        isElsewhere = addresses.contains { Endpoint($0)?.isLoopback == false }
+    private func isCurrent(_ attempt: Attempt) -> Bool {
+        if case .connecting(let current) = state { current === attempt } else { false }
     }
 
-    private func dialled(_ result: Result<any Channel, any Error>, by resolver: NameResolver) {
-        switch (state, result) {
-        case (.dialling(let current), .success(let channel)) where current === resolver:
-            let connection = OutboundConnection(of: self)
-            state = .handshaking(connection)
+    /// Goes on with the next attempt unless this one makes its next step in time.
+    private func awaitStep(of attempt: Attempt, orReport silence: String) {
+        let timeout: TimeAmount = transport.configuration.attemptTimeout
+        attempt.setTimer(at: .now() + timeout) { [self] in
+            // An unanswered look-up fails the attempt here. A later attempt gets its answer.
+            attempt.resolver.cancelQueries()
+            guard isCurrent(attempt) else { return }
+            obstacle = "\(silence) within \(timeout.nanoseconds / 1_000_000) ms"
+            noteAddresses(of: attempt)
+            failed(attempt)
+            setAside(attempt)
+        }
+    }
+
+    /// Lets an attempt run on, unless an older one to its address does.
+    private func setAside(_ attempt: Attempt) {
+        guard !overdue.contains(where: { $0.endpoint == attempt.endpoint }) else {
+            attempt.cancel()
+            return
+        }
+        overdue.append(attempt)
+        attempt.setTimer(at: attempt.began + transport.configuration.handshakeTimeout) { [self] in
+            end(attempt)
+        }
+    }
+
+    private func end(_ attempt: Attempt) {
+        overdue.removeAll { $0 === attempt }
+        if isCurrent(attempt) { failed(attempt) }
+        if !isConnecting { waitingFrames = [] }
+        attempt.cancel()
+    }
+
+    private func noteAddresses(of attempt: Attempt) {
+        isElsewhere = attempt.addresses.contains { Endpoint($0)?.isLoopback == false }
+    }
+
+    private func dialled(_ result: Result<any Channel, any Error>, by attempt: Attempt) {
+        switch result {
+        case .success(let channel):
+            let connection = OutboundConnection(of: self, to: attempt.endpoint)
+            attempt.connection = connection
+            if isCurrent(attempt) {
+                awaitStep(of: attempt, orReport: "it accepts connections, but does not answer")
+            }
             do {
                 let pipeline = channel.pipeline.syncOperations
                 if let credentials = transport.configuration.credentials?.current {
                     try pipeline.addHandler(
-                        TLSHandler(diallingWith: credentials, to: peer.id.number, at: endpoint))
+                        TLSHandler(
+                            diallingWith: credentials, to: peer.id.number, at: attempt.endpoint))
                 }
                 try pipeline.addHandler(connection)
             } catch {
                 // The connection closed before the handler was in place.
                 closed(connection)
             }
-        case (.dialling(let current), .failure(let error)) where current === resolver:
+        case .failure(let error):
             obstacle = "\(error)"
+            end(attempt)
             if lostLink, (error as? ConnectFailure)?.isRefused == true {
                 transport.emit(.unreachable(peer.id))
             }
-            failed()
-        case (_, .success(let channel)):
-            channel.close(promise: nil)
-        case (_, .failure):
-            break
         }
     }
 
     func established(_ connection: OutboundConnection) {
-        state = .up(connection, since: .now())
+        // The write of the Confirm may have closed the connection.
+        guard attempts.contains(where: { $0.connection === connection }) else { return }
+        _ = settle(in: .up(connection, since: .now()))
         failures = 0
         lostLink = false
         lastRefusal = nil
@@ -239,13 +265,11 @@ extension OutboundLink {
     }
 
     func closed(_ connection: OutboundConnection) {
-        switch state {
-        case .handshaking(let current) where current === connection:
-            failed()
-        case .up(let current, let since) where current === connection:
+        if case .up(let current, let since) = state, current === connection {
             lost(since: since)
-        case .idle, .waiting, .dialling, .handshaking, .up, .stopped:
-            break
+        } else if let attempt = attempts.first(where: { $0.connection === connection }) {
+            attempt.connection = nil
+            end(attempt)
         }
     }
 
@@ -265,14 +289,13 @@ extension OutboundLink {
         }
     }
 
-    private func failed() {
+    private func failed(_ attempt: Attempt) {
         failures += 1
         turns += 1
-        waitingFrames = []
         // The time that the attempt took counts as a part of the delay.
         retry(
             afterFailures: wasRefused ? .max : failures,
-            waited: NIODeadline.now() - attemptBegan)
+            waited: NIODeadline.now() - attempt.began)
     }
 
     private func retry(afterFailures failures: Int, waited: TimeAmount = .zero) {
@@ -283,7 +306,7 @@ extension OutboundLink {
             switch (state, kind) {
             case (.waiting, .main): dial()
             case (.waiting, .snapshot): state = .idle
-            case (.idle, _), (.dialling, _), (.handshaking, _), (.up, _), (.stopped, _): break
+            case (.idle, _), (.connecting, _), (.up, _), (.stopped, _): break
             }
         }
         state = .waiting(timer)

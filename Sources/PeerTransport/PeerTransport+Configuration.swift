@@ -62,8 +62,9 @@ extension PeerTransport {
         /// Only a stalled peer reaches it, because the core's limit for unacknowledged entries is
         /// lower.
         package var maximumQueuedBytesPerPeer = 16 << 20
-        /// The time limit for the handshake after a connection is accepted (N10).
-        package var handshakeTimeoutMilliseconds: UInt64
+        /// The time limit for the handshake on each side (N10). With TLS it takes the dialler
+        /// three round trips.
+        package var handshakeTimeoutMilliseconds: UInt64 = 30_000
         /// The time for which a silent rival counts. One that runs connects about once a second,
         /// or as often as a slow link allows.
         var rivalMemoryMilliseconds: UInt64
@@ -97,14 +98,16 @@ extension PeerTransport {
             self.linkTimeoutMilliseconds = linkTimeoutMilliseconds
             let attempt: UInt64 = min(
                 linkTimeoutMilliseconds, PeerTransport.longestAttemptMilliseconds)
-            handshakeTimeoutMilliseconds = max(2_000, attempt)
             rivalMemoryMilliseconds = max(3_000, attempt)
         }
     }
 
-    /// The limits of a handshake grow with the link timeout, which is many round trips. This bound
-    /// keeps a stranger from staying for long, and allows for a round trip of several seconds.
+    /// The time until an attempt is overdue grows with the link timeout, up to this bound.
     static let longestAttemptMilliseconds: UInt64 = 10_000
+
+    /// A connection may be silent for so many round trips beyond the link timeout. TCP waits for
+    /// one when its window is full, and for up to three before it repeats a lost packet.
+    static let roundTripsOfSilence: Int = 3
 }
 
 extension PeerTransport.Configuration {
@@ -115,9 +118,10 @@ extension PeerTransport.Configuration {
             formerLives: formerLives, linkTimeoutMilliseconds: linkTimeoutMilliseconds)
     }
 
-    /// The time limit for a peer to accept a connection, and again to answer the Hello. A slower
-    /// peer could not keep the link up. After a lost packet, a new attempt beats the system's
-    /// retry.
+    var handshakeTimeout: TimeAmount { .bounded(milliseconds: handshakeTimeoutMilliseconds) }
+
+    /// The time for a peer to accept a connection, and again to answer the Hello, before the next
+    /// attempt begins. After a lost packet, a new attempt beats the system's retry.
     package var attemptTimeout: TimeAmount {
         .bounded(milliseconds: min(max(linkTimeoutMilliseconds, 500), longestAttemptMilliseconds))
     }
@@ -150,6 +154,10 @@ extension PeerTransport.Configuration {
 
     /// The number of ticks without a chunk after which a snapshot connection closes.
     var idleTicks: Int { ticks(in: snapshotIdleMilliseconds) }
+
+    func wholeTicks(since moment: NIODeadline) -> Int {
+        Int((NIODeadline.now() - moment).nanoseconds / tickInterval.nanoseconds)
+    }
 
     private func ticks(in milliseconds: UInt64) -> Int {
         let tick = UInt64(max(1, tickInterval.nanoseconds / 1_000_000))

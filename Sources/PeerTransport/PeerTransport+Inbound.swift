@@ -29,8 +29,12 @@ extension PeerTransport {
     /// A connection has finished its handshake. It replaces the peer's older connection of the same
     /// kind (N18), whose end this node has not noticed yet.
     func established(_ connection: InboundConnection, server: ServerID, kind: ConnectionKind) {
-        unauthenticated.removeAll { $0 === connection }
         let key = InboundKey(server: server, kind: kind)
+        // The peer has given these up. A late Confirm must not bring their frames after newer ones.
+        let overtaken: [InboundConnection] = unauthenticated.prefix { $0 !== connection }
+            .filter { $0.awaitsConfirm(of: key) }
+        for earlier in overtaken { earlier.close() }
+        unauthenticated.removeAll { $0 === connection }
         let older = inbound.updateValue(connection, forKey: key)
         older?.close()
         switch kind {

@@ -55,8 +55,12 @@ extension PeerTransport {
         }
         let id = configuration.serverID
         guard let onJoin else { return answer(.later("node \(id.number) is starting")) }
+        // On a fast network the refusal must come within the 5 s of the node's first question.
+        let ticks: Int = mainLinks.values.compactMap { $0.connection?.roundTripTicks }.max() ?? 0
+        let limit: TimeAmount = max(
+            .seconds(4), configuration.attemptTimeout, configuration.tickInterval * (2 * ticks))
         ClientBootstrap(group: loop)
-            .connectTimeout(configuration.attemptTimeout)
+            .connectTimeout(limit)
             .connect(to: endpoint, resolver: NameResolver(on: loop, names: configuration.names))
             .hop(to: loop).assumeIsolated().whenComplete { [self] result in
                 switch result {
@@ -75,15 +79,19 @@ extension PeerTransport {
 
     /// Asks one member to let this node join.
     ///
+    /// - Parameter silences: The earlier questions that ran out of time. Each of the first three
+    ///   doubles the time limit.
     /// - Throws: The reason why there is no answer.
     package static func ask(
         _ node: UInt16, at endpoint: Endpoint, _ request: JoinRequest,
-        credentials: Credentials?, linkTimeoutMilliseconds: UInt64, on loop: any EventLoop
+        credentials: Credentials?, linkTimeoutMilliseconds: UInt64, silences: Int = 0,
+        on loop: any EventLoop
     ) async throws -> JoinAnswer {
         // This node connects, the member connects back, and the cluster decides.
         let steps: UInt64 = 3 * min(linkTimeoutMilliseconds, longestAttemptMilliseconds)
+        let limit: UInt64 = max(5_000 << min(silences, 3), steps)
         return try await ClientBootstrap.ask(
-            endpoint, on: loop, within: .bounded(milliseconds: max(5_000, steps)),
+            endpoint, on: loop, within: .bounded(milliseconds: limit),
             tls: { credentials.map { TLSHandler(diallingWith: $0, to: node, at: endpoint) } },
             { try $0.addHandler(JoinHandler(request, $1)) })
     }

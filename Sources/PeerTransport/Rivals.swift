@@ -1,5 +1,6 @@
 import NIOCore
 import RaftCore
+import Sockets
 
 /// A node that has the name of this cluster, but another log.
 package struct Rival: Hashable, Sendable, CustomStringConvertible {
@@ -110,8 +111,8 @@ extension PeerTransport {
     }
 
     /// Notes that a rival has refused this node.
-    func noteRival(behind link: OutboundLink) {
-        let rival = Rival(number: link.peer.id.number, address: "\(link.endpoint)")
+    func noteRival(_ server: ServerID, at endpoint: Endpoint) {
+        let rival = Rival(number: server.number, address: "\(endpoint)")
         _ = rivalTable.note(rival, isDialled: true, at: .now())
         reportRivals()
     }

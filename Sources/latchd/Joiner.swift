@@ -68,13 +68,17 @@ struct Joiner {
         var reminder = began
         var asked = members[0]
         var turn = 0
+        var silences: Int = 0
         while true {
             turn += 1
+            // No question runs out of time before this moment.
+            let slow: ContinuousClock.Instant = .now + .seconds(2)
             let reason: String
             do {
                 let answer = try await PeerTransport.ask(
                     asked.node, at: asked.endpoint, request, credentials: credentials?.current,
-                    linkTimeoutMilliseconds: configuration.linkTimeoutMilliseconds, on: loop)
+                    linkTimeoutMilliseconds: configuration.linkTimeoutMilliseconds,
+                    silences: silences, on: loop)
                 switch answer {
                 case .admitted(let id, let founders, let text):
                     logger.notice(
@@ -96,11 +100,13 @@ struct Joiner {
                     }
                     reason = text
                 }
+                if ContinuousClock.now < slow { silences = 0 }
             } catch let failure as StartFailure {
                 throw failure
             } catch let error as CancellationError {
                 throw error
             } catch let failure as ConnectFailure {
+                if ContinuousClock.now >= slow { silences += 1 }
                 reason = "\(failure)"
             } catch {
                 reason = "\(PeerTransport.silentPort) (\(error))"

@@ -109,6 +109,8 @@ private final class PeerHarness {
             peers: [.init(id: ServerID(2), endpoint: .loopback(port: 1))],
             endpoint: .loopback(port: 0), memberDigest: 0xD1, linkTimeoutMilliseconds: 2_000)
         configuration.maximumFrameBytes = 1 << 16
+        // One step of a script can wait longer than this.
+        configuration.handshakeTimeoutMilliseconds = 2_000
         transport = PeerTransport(configuration: configuration, loop: loop) {
             Self.note($0, in: events)
         }
