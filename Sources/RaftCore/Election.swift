@@ -59,9 +59,15 @@ extension Raft {
 
     /// The time by which a silence from `moment` on may outlast the election timeout: as long as a
     /// commit was overdue then, up to 5 s. No election could finish while the disks stand still.
+    ///
+    /// A leader that was elected over slow links adds two round trips while its commits stay slow.
+    /// TCP then delivers in bursts, which can be a round trip apart.
     func stallAllowance(at moment: Instant) -> UInt64 {
         let overdue: UInt64 = commitIndex < log.lastIndex ? pace.overdue(at: moment) : 0
-        return min(overdue - min(overdue, settings.electionTimeoutMilliseconds.upperBound), 5_000)
+        let timeouts: ClosedRange<UInt64> = settings.electionTimeoutMilliseconds
+        let roundTrip: UInt64 = min(election.canvass.milliseconds, pace.milliseconds)
+        let bursts: UInt64 = role == .leader && roundTrip > timeouts.lowerBound ? 2 &* roundTrip : 0
+        return min(overdue - min(overdue, timeouts.upperBound), 5_000) &+ bursts
     }
 
     /// Notes that a server that cannot campaign hears no leader. It waits for one.

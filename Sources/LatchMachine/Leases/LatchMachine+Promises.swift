@@ -34,7 +34,7 @@ extension LatchMachine {
     ///
     /// - Complexity: O(sessions).
     package var graceForPromisesMilliseconds: UInt64 {
-        state.sessions.values.lazy.filter(\.isLease).map(\.timeoutMilliseconds)
-            .filter { $0 <= Self.longestPromiseMilliseconds }.max() ?? 0
+        deadlines.lazy.compactMap { state.sessions[$0.session] }.filter(\.isLease)
+            .map(\.timeoutMilliseconds).filter { $0 <= Self.longestPromiseMilliseconds }.max() ?? 0
     }
 }

@@ -2,8 +2,8 @@ import RaftCore
 
 /// Whether a node can bring a call to a decision.
 package enum Readiness: Sendable, Equatable {
-    /// It has applied what is committed, and it leads or has a link to the leader. The others do not
-    /// go on without its disk.
+    /// It has applied what is committed, and it leads or has a link to the leader. The others do
+    /// not go on without its disk.
     case ready
     case notReady
     /// It still brings calls to a decision, but will soon be gone. Use another node.
