@@ -86,7 +86,10 @@ struct CodecTests {
     func truncated(_ frame: PeerFrame) throws {
         let bytes = encoded([frame])
         let body = bytes.getBytes(at: 5, length: bytes.readableBytes - 9) ?? []
-        for count in body.indices {
+        // A message is whole without its position. Only the checksum shows that cut.
+        var whole: Int?
+        if case .raft(let message) = frame, message.promised != .zero { whole = body.count - 16 }
+        for count in body.indices where count != whole {
             #expect(throws: DecodingFailure.self) {
                 _ = try decodeAll(
                     rawFrame(type: frame.type.rawValue, body: Array(body.prefix(count))))
@@ -119,12 +122,25 @@ struct AbsurdValueTests {
             .readIndexReply(ReadIndexReply(number: 0, index: LogIndex(.max))),
             .proposals(ForwardedProposals(term: Term(.max), proposals: [])),
             heartbeat(commit: huge),
+            vote(promising: huge, in: 1),
+            .renewalsPromised(PromisedRenewals(number: 0, index: LogIndex(huge), isPromised: [])),
             message(.appendEntriesReply(.init(result: .matched(LogIndex(huge)), readRound: 0))),
             entries(after: WireLimits.largestNumber, payload: []),
         ]
         for frame in frames {
             #expect(throws: DecodingFailure.self) { _ = try decodeAll(encoded([frame])) }
         }
+    }
+
+    @Test("a promised position has a term from 1 to that of its message")
+    func promisedTerm() throws {
+        for term: UInt64 in [0, 0x64] {
+            #expect(throws: DecodingFailure.self) {
+                _ = try decodeAll(encoded([vote(promising: 1, in: term)]))
+            }
+        }
+        let endOfTerm: PeerFrame = vote(promising: WireLimits.largestNumber, in: 0x63)
+        #expect(try decodeAll(encoded([endOfTerm])) == [endOfTerm])
     }
 
     @Test("server id 0 is refused")

@@ -31,7 +31,7 @@ struct FuzzTests {
             damage(&body, using: &random)
             let type =
                 Bool.random(using: &random)
-                ? UInt8.random(in: 0...0x25, using: &random) : .random(in: 0...255, using: &random)
+                ? UInt8.random(in: 0...0x26, using: &random) : .random(in: 0...255, using: &random)
             if let frames = try? decodeAll(rawFrame(type: type, body: body)) {
                 // An accepted frame must encode to the same frame again.
                 for frame in frames {

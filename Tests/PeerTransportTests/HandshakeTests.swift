@@ -109,10 +109,10 @@ struct HandshakeTests {
     func outdated() async throws {
         try await withPair { one, two in
             let known = try await one.onLoop { $0.level(of: ServerID(2)) }
-            #expect(known == 4)
-            try await one.onLoop { $0.connect(to: $0.peers, level: 5) }
+            #expect(known == 5)
+            try await one.onLoop { $0.connect(to: $0.peers, level: 6) }
             let objection =
-                "node 2 knows only cluster version 4, and cluster test is at version 5. Install the newer latchd there"
+                "node 2 knows only cluster version 5, and cluster test is at version 6. Install the newer latchd there"
             #expect(await comesTrue { one.refusals.contains { $0.hasSuffix(": \(objection)") } })
             #expect(
                 await comesTrue {
@@ -124,9 +124,9 @@ struct HandshakeTests {
                 clusterID: 0xC1, clusterName: "test", member: Member(id: ServerID(3), disk: 1))
             let rules = try await one.onLoop { $0.rules }
             #expect(
-                rules.objection(to: request, by: .unchecked, from: nil)?.contains("version 4")
+                rules.objection(to: request, by: .unchecked, from: nil)?.contains("version 5")
                     == true)
-            request.level = 5
+            request.level = 6
             #expect(rules.objection(to: request, by: .unchecked, from: nil) == nil)
         }
     }
@@ -136,12 +136,12 @@ struct HandshakeTests {
         try await withOne { one, port in
             let raw = try await RawPeer.connect(toPort: port)
             _ = try await raw.shakeHands(hello()) {
-                try await one.onLoop { $0.connect(to: $0.peers, level: 5) }
+                try await one.onLoop { $0.connect(to: $0.peers, level: 6) }
             }
             #expect(await raw.waitForClose())
             let again = try await RawPeer.connect(toPort: port)
             #expect(try await again.shakeHands(hello()) == nil)
-            #expect(one.refusals.contains { $0.contains("node 2 knows only cluster version 4") })
+            #expect(one.refusals.contains { $0.contains("node 2 knows only cluster version 5") })
         }
     }
 

@@ -85,7 +85,22 @@ let sampleFrames: [(name: String, frame: PeerFrame)] = [
     ),
     ("readIndexReply.refused", .readIndexReply(ReadIndexReply(number: 0x70, index: nil))),
     ("stateDigest", .stateDigest(index: LogIndex(0x80), digest: 0x81)),
+    (
+        "renewalsPromised",
+        .renewalsPromised(
+            PromisedRenewals(number: 0x90, index: LogIndex(0x91), isPromised: [true, false, true]))
+    ),
+    ("requestVoteReply.promised", vote(promising: 0x92, in: 0x62)),
 ]
+
+func vote(promising index: UInt64, in term: UInt64) -> PeerFrame {
+    .raft(
+        Message(
+            from: ServerID(2), term: Term(0x63),
+            body: .requestVoteReply(
+                RequestVoteReply(voteGranted: true, isPreVote: false, round: 0x13)),
+            promised: LogPosition(index: LogIndex(index), term: Term(term))))
+}
 
 func message(_ body: Message.Body, from: UInt16 = 2) -> PeerFrame {
     .raft(Message(from: ServerID(from), term: Term(0x63), body: body))
@@ -121,13 +136,18 @@ func snapshotChunk(
 
 /// Returns a random frame that a correct server may send, even with the largest numbers.
 func randomFrame(using random: inout SplitMix) -> PeerFrame {
-    switch Int.random(in: 0..<14, using: &random) {
+    switch Int.random(in: 0..<15, using: &random) {
     case 0..<9:
         let term = random.number()
+        let promised: LogPosition =
+            term > 0 && Bool.random(using: &random)
+            ? LogPosition(
+                index: LogIndex(random.number()), term: Term(.random(in: 1...term, using: &random)))
+            : .zero
         return .raft(
             Message(
                 from: ServerID(.random(in: 1 ... .max, using: &random)), term: Term(term),
-                body: randomBody(term: term, using: &random)))
+                body: randomBody(term: term, using: &random), promised: promised))
     case 9:
         let proposals = (0..<Int.random(in: 0...5, using: &random)).map { _ in
             ForwardedProposals.Proposal(number: random.next(), command: random.bytes())
@@ -143,6 +163,11 @@ func randomFrame(using random: inout SplitMix) -> PeerFrame {
     case 12:
         let index = Bool.random(using: &random) ? LogIndex(random.number()) : nil
         return .readIndexReply(ReadIndexReply(number: random.next(), index: index))
+    case 13:
+        return .renewalsPromised(
+            PromisedRenewals(
+                number: random.next(), index: LogIndex(random.number()),
+                isPromised: random.bytes().map { $0 < 128 }))
     // default: open set
     default:
         return .stateDigest(index: LogIndex(random.number()), digest: random.next())

@@ -168,5 +168,11 @@ let sampleFrames: [PeerFrame] = {
         .readIndexReply(ReadIndexReply(number: 112, index: LogIndex(113))),
         .readIndexReply(ReadIndexReply(number: 112, index: nil)),
         .stateDigest(index: LogIndex(128), digest: 129),
+        .renewalsPromised(
+            PromisedRenewals(number: 144, index: LogIndex(145), isPromised: [true, false])),
+        .raft(
+            Message(
+                from: ServerID(2), term: Term(99), body: bodies[2],
+                promised: LogPosition(index: LogIndex(7), term: Term(3)))),
     ]
 }()

@@ -181,9 +181,12 @@ extension ServiceCall {
         var replies: [Latchd_V1_KeepAliveResponse] = []
         func answer() throws(FuzzFinding) {
             while true {
-                if isSilent { stage.passTime() }
                 let requests = stage.takeRequests()
-                for case .renew(let renewal, _) in requests { asked.append(renewal) }
+                for case .renew(let renewal, let sink) in requests {
+                    asked.append(renewal)
+                    // The node of a silent cluster gives these renewals up.
+                    if isSilent, sink.renewsElsewhere { sink.complete(.failed(.outcomeUnknown)) }
+                }
                 if !isSilent { for request in requests { ClusterAnswer.decided.answer(request) } }
                 replies += try messages(Latchd_V1_KeepAliveResponse.self, stage)
                 if requests.isEmpty { return }
