@@ -51,6 +51,7 @@ extension OpenRequests {
                 batch.sinks[position].removeAll { givesUp(renewal, $0, call.deadline) }
             }
             call.waiter = .renewals(batch)
+            if batch.sinks.allSatisfy(\.isEmpty) { _ = calls.remove(call.number) }
         }
     }
 }
