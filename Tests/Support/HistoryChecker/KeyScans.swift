@@ -97,7 +97,9 @@ struct KeyScans {
     /// A read shows all that was answered before it was sent. A write comes after that.
     private func revisionsFollowTime() -> Report? {
         func isWrite(_ position: Int) -> Bool {
-            if case .keyed(.look) = history[position].call { false } else { true }
+            // A promised keep-alive shows the applied revision, as a read does.
+            if case .keyed(.renew) = history[position].call { return false }
+            return if case .keyed(.look) = history[position].call { false } else { true }
         }
         return HistoryChecker.regression(
             calls.map(\.position).filter { history[$0].index ?? 0 > 0 }, history,

@@ -92,9 +92,10 @@ extension MachineModel {
     }
 
     /// The answer to a keep-alive that this entry has decided. `done` is the answer to none.
-    package func renewal(of id: KeyLeaseID) -> KeyAnswer {
+    /// A promised one has a later entry.
+    package func renewal(of id: KeyLeaseID, isPromised: Bool = false) -> KeyAnswer {
         guard let session = self.session(withID: id) else { return .refused(.leaseNotFound) }
-        let isRenewed = session.deadline == logTime + session.timeout
+        let isRenewed = isPromised || session.deadline == logTime + session.timeout
         return isRenewed ? .alive(id, seconds: session.timeout / 1_000 - 1) : .done
     }
 

@@ -75,7 +75,8 @@ extension Simulation {
                 answer, at: index, to: call, since: isOutcome ? nil : appendedAt)
             try require(
                 revision == index && (index > commit || index == commit && appendedAt != nil)
-                    && whole == truth.models[index].seen(by: call.caller).renewal(of: id),
+                    && whole == truth.models[index].seen(by: call.caller)
+                        .renewal(of: id, isPromised: appendedAt != nil),
                 "I27 answers",
                 "a keep-alive of \(id) gets \(result), \(commit) was committed before it")
         case (.watchKeys(let interest, _), .answer(.keyed(.done, let revision), let index)):
@@ -118,7 +119,8 @@ extension Simulation {
     ) throws(Violation) -> KeyAnswer {
         guard case .alive(let id, let told) = answer,
             let committedAt = since ?? truth.commitTime(of: index),
-            case .alive(_, let seconds) = truth.models[index].seen(by: nil).renewal(of: id)
+            case .alive(_, let seconds) = truth.models[index].seen(by: nil)
+                .renewal(of: id, isPromised: since != nil)
         else { return answer }
         // The node's clock may be 5 % slow.
         let least = ((now - committedAt) * 94 / 100 + 490) / 1_000

@@ -3,8 +3,9 @@ import RaftCore
 // The disks of a majority stand still, so the leader commits nothing.
 extension Simulation {
     func scheduleStall() {
-        time.after(generator.draw(from: 300...1_200)) { [self] in
+        time.after(generator.draw(from: 200...700)) { [self] in
             guard !areFaultsOver else { return }
+            guard leaseClients.contains(where: { $0.lease != nil }) else { return scheduleStall() }
             stallDisks(all: generator.happens(permille: 600))
             time.after(generator.draw(from: 50...700)) { [self] in
                 guard !areFaultsOver else { return }

@@ -142,7 +142,7 @@ extension Simulation {
                 }
             }
             let silent: SteadyClient = generator.pick(clients)
-            time.after(generator.draw(upTo: timeout / 2)) { silent.stop() }
+            time.after(generator.pick([0, 0, timeout / 2])) { silent.stop() }
             if generator.happens(permille: 500) {
                 time.after(2 * timeout) { silent.isRenewing = true }
             }

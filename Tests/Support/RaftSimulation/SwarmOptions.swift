@@ -286,7 +286,12 @@ package struct SwarmOptions: Sendable {
         guard clients.leases > 0 else { return }
         thresholds.lateCommitMilliseconds = generator.pick([1, 5, 20, 100, 100])
         nemesis.hasStalls = generator.happens(permille: 200)
-        if nemesis.hasStalls { faultMilliseconds += 600 }
+        if nemesis.hasStalls {
+            // Only a cluster that works has renewals to promise.
+            faultMilliseconds += 600
+            nemesis.pauseBetweenMilliseconds = 400...1_500
+            network.lossPermille = min(network.lossPermille, 10)
+        }
         if members.upgrade > 0, generator.happens(permille: 120) { members.olderLevel = 4 }
     }
 
