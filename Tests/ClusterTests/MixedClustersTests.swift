@@ -43,7 +43,8 @@ struct MixedClustersTests {
             let process = try tool.start(command.split(separator: " ").map { String($0) })
             let code = try? await process.exit(within: 10)
             process.kill()
-            if process.output.contains("different clusters")
+            // A late answer ends a hold with the same words, but without this table.
+            if process.output.contains("  belongs to cluster")
                 || ContinuousClock.now - began < .seconds(1)
             {
                 return (code, process.output)
