@@ -75,7 +75,8 @@ extension Simulation {
                 answer, at: index, to: call, since: isOutcome ? nil : appendedAt)
             try require(
                 revision == index && (index > commit || index == commit && appendedAt != nil)
-                    && whole == truth.models[index].seen(by: call.caller)
+                    && whole
+                        == truth.models[index].seen(by: call.caller)
                         .renewal(of: id, isPromised: appendedAt != nil),
                 "I27 answers",
                 "a keep-alive of \(id) gets \(result), \(commit) was committed before it")
