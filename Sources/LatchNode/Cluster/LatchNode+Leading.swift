@@ -37,7 +37,9 @@ extension LatchNode {
     func proposeDuties(at now: Instant) {
         guard leadership.isServing, isReadyToServe, !isTransferring else { return }
         let logTime = duties.clock.advance(to: now)
-        committed.freshness.leaderReported(committed: raft.commitIndex.rawValue, at: now)
+        if !askRaft({ $0.isLeadingUnheard(at: now) }) {
+            committed.freshness.leaderReported(committed: raft.commitIndex.rawValue, at: now)
+        }
         // The first command depends on the level, which a new cluster writes with its members.
         // A command that a full backlog holds back would enter the log out of date.
         guard acceptsCommands, !isBacklogFull else { return }
