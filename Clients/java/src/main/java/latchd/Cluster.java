@@ -62,11 +62,11 @@ final class Cluster {
     /** Starts a comparison, unless one is under way. */
     synchronized Future<Void> survey() {
         if (survey == null) {
-            client.threads.start(() -> {
+            client.threads.start(() -> Threads.outlastFullHeap(() -> {
                 while (client.threads.sleep(PERIOD)) {
                     survey();
                 }
-            });
+            }));
         }
         if (survey == null || survey.isDone()) {
             FutureTask<Void> next = new FutureTask<>(() -> {

@@ -53,8 +53,8 @@ class HostTest extends Fixture {
 
     private void runToItsEnd(Class<?> main) throws Exception {
         Process program = new ProcessBuilder(System.getProperty("java.home") + "/bin/java", "-XX:TieredStopAtLevel=1",
-            "-Xmx16m", "-XX:+UseSerialGC", "-cp", System.getProperty("java.class.path"), main.getName(), NODE.endpoint(),
-            name).redirectErrorStream(true).start();
+            "-Xmx16m", "-XX:+UseSerialGC", "-cp", System.getProperty("java.class.path"), main.getName(),
+            NODE.endpoint(), name).redirectErrorStream(true).start();
         try {
             String output = spawn(() -> program.inputReader().lines().collect(Collectors.joining("\n"))).get();
             assertEquals(0, program.waitFor(), output);
