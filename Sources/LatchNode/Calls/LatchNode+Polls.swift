@@ -4,7 +4,8 @@ import RaftCore
 // A poll repeats its acquisition every few seconds. A linearizable read answers it, unless it
 // would change the state.
 extension LatchNode {
-    /// Returns false if the request needs an entry. The gate must have found the caller's own lease.
+    /// Returns false if the request needs an entry. The gate must have found the caller's own
+    /// lease.
     func beginRead(for poll: Submission, _ deadline: Instant) -> Bool {
         guard case .join(.acquire(let request), let sink) = poll.request, sink.follower.isPoll,
             requests.reads.count < tuning.maximumPendingCalls,

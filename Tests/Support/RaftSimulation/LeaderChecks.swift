@@ -67,14 +67,17 @@ extension Simulation {
 
     /// C3: a leader must step down if it hears no majority for the longest election timeout. The
     /// bound allows for a clock that is 5 % slow and for late turns. A first answer has two
-    /// rounds of pre-votes more, and an overdue commit adds its time.
+    /// rounds of pre-votes more, and so have all on slow links. An overdue commit adds its time.
     private func checkQuorum(of process: SimulatedProcess, _ raft: Raft) throws(Violation) {
         let bound = options.settings.electionTimeoutMilliseconds.upperBound * 106 / 100 + 50
         let hasMajority = configurations(of: process, raft).contains { configuration in
             let recent = servers(configuration.voters).count { voter in
                 let timers: RaftTimers = process.record.timers
+                let roundTrip: UInt64 = min(timers.canvass, process.record.slowestCommit)
+                let isSlow: Bool =
+                    roundTrip > options.settings.electionTimeoutMilliseconds.lowerBound
                 let slack: UInt64 =
-                    process.record.allowance.milliseconds
+                    process.record.allowance.milliseconds + (isSlow ? 2 * roundTrip : 0)
                     + (timers.answered.contains(voter.id) ? 0 : 2 * timers.canvass)
                 let heardAt: UInt64 = max(process.heard[voter.position], process.ledSince)
                 return voter === process || now <= heardAt + bound + slack * 106 / 100

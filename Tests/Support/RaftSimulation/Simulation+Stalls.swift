@@ -21,7 +21,8 @@ extension Simulation {
         trace.note("the disks of \(present.filter(\.isStalled).map(\.id)) stand still")
     }
 
-    /// Lets the disks go on. Returns true if the leader, a majority or all servers lose power first.
+    /// Lets the disks go on. Returns true if the leader, a majority or all servers lose power
+    /// first.
     @discardableResult
     func endStall() -> Bool {
         let spared: SimulatedProcess = server()

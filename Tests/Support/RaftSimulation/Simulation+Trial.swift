@@ -129,7 +129,8 @@ extension Simulation {
     // MARK: Disks that stand still
 
     /// One client falls silent during the stall. It may come back when its lease is over. Another
-    /// lease is too long for a promise. The leader may be cut off for just over an election timeout.
+    /// lease is too long for a promise. The leader may be cut off for just over an election
+    /// timeout.
     private func stall(_ trial: Trial, _ clients: [SteadyClient]) {
         grantLease(for: Self.longestPromise + 1) { [self] long in
             let timeout: UInt64 = Trial.leaseMilliseconds

@@ -280,21 +280,6 @@ package struct SwarmOptions: Sendable {
         if generator.happens(permille: 250) { maximumKeyWatches = 6 }
     }
 
-    /// Makes promises frequent in some seeds with leases, and lets some upgrades bring them.
-    private mutating func drawPromises(for seed: UInt64) {
-        var generator: SeededGenerator = SeededGenerator(seed: ~seed &* 11)
-        guard clients.leases > 0 else { return }
-        thresholds.lateCommitMilliseconds = generator.pick([1, 5, 20, 100, 100])
-        nemesis.hasStalls = generator.happens(permille: 200)
-        if nemesis.hasStalls {
-            // Only a cluster that works has renewals to promise.
-            faultMilliseconds += 600
-            nemesis.pauseBetweenMilliseconds = 400...1_500
-            network.lossPermille = min(network.lossPermille, 10)
-        }
-        if members.upgrade > 0, generator.happens(permille: 120) { members.olderLevel = 4 }
-    }
-
     /// Lets clients with leases use the modes in some seeds, in place of clients with sessions.
     private mutating func drawModes(for seed: UInt64) {
         var generator = SeededGenerator(seed: ~seed &* 5)

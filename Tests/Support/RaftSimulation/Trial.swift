@@ -20,6 +20,21 @@ package struct Trial: Sendable {
 }
 
 extension SwarmOptions {
+    /// Makes promises frequent in some seeds with leases, and lets some upgrades bring them.
+    mutating func drawPromises(for seed: UInt64) {
+        var generator: SeededGenerator = SeededGenerator(seed: ~seed &* 11)
+        guard clients.leases > 0 else { return }
+        thresholds.lateCommitMilliseconds = generator.pick([1, 5, 20, 100, 100])
+        nemesis.hasStalls = generator.happens(permille: 200)
+        if nemesis.hasStalls {
+            // Only a cluster that works has renewals to promise.
+            faultMilliseconds += 600
+            nemesis.pauseBetweenMilliseconds = 400...1_500
+            network.lossPermille = min(network.lossPermille, 10)
+        }
+        if members.upgrade > 0, generator.happens(permille: 120) { members.olderLevel = 4 }
+    }
+
     init(trialFrom generator: inout SeededGenerator) {
         self.init()
         let fault: Trial.Fault = generator.pick(Trial.Fault.allCases + [.slowDisks, .stalledDisks])
