@@ -155,6 +155,7 @@ public final class LeaderLatch implements Closeable {
             }
             if (!workers.enclosesCaller()) {
                 workers.told.add(Thread.currentThread());
+                hasFailed = true; // Nobody sees how this work ends.
                 if (hasWaited) {
                     workers.awaited.add(Thread.currentThread());
                 }

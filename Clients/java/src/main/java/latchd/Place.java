@@ -61,7 +61,7 @@ final class Place {
 
     /** Whether the library itself will release this place, while the caller waits. */
     boolean isLeaving() {
-        return released || workers != null && workers.canCallerWait();
+        return released || isAtWork() && workers.canCallerWait();
     }
 
     boolean isReleased() {
@@ -254,7 +254,7 @@ final class Place {
         if (loss() == null) {
             return now < jeopardyAt() ? jeopardyAt() : endsAt();
         }
-        if (now >= releaseAt || threads.isClosed() && workers != null && !elected && !workers.hasBlock()) {
+        if (now >= releaseAt) {
             giveUp();
         }
         return Clock.NEVER;

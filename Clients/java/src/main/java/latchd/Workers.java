@@ -27,14 +27,24 @@ final class Workers {
         return told.remove(thread);
     }
 
-    /** A thread in {@link System#exit} never returns to its block. */
     boolean hasBlock() {
-        return blocks.stream().anyMatch(thread -> !isIn(EXITS, thread));
+        return !blocks.isEmpty();
     }
 
-    /** A listener that exits waits for the shutdown hooks, and its work runs until the JVM halts. */
+    /**
+     * A thread that exits waits for the shutdown hooks, and a block may wait for that thread. Their work runs until the
+     * JVM halts.
+     */
     boolean canCallerWait() {
-        return !enclosesCaller() && listeners.stream().noneMatch(thread -> isIn(EXITS, thread));
+        return !enclosesCaller()
+            && Stream.concat(listeners.stream(), blocks.stream()).noneMatch(thread -> isIn(EXITS, thread))
+            && !(hasBlock() && isExitCalled());
+    }
+
+    /** A signal runs the hooks without this call. */
+    private static boolean isExitCalled() {
+        return Thread.getAllStackTraces().values().stream().flatMap(Stream::of).anyMatch(
+            frame -> "java.lang.Runtime".equals(frame.getClassName()) && "exit".equals(frame.getMethodName()));
     }
 
     /** A thread that waits in its pool has ended the task that asked. It may never ask again. */

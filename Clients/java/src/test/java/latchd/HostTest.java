@@ -67,9 +67,33 @@ class HostTest extends Fixture {
     void aShutdownHookWaitsForNoThreadThatCallsExit() throws Exception {
         runToItsEnd(ExitingLeader.class);
         assertEquals(List.of(), rival.get(name).participants());
-        assertEquals(List.of(), rival.get(name + "-block").participants());
-        // The listener has not stopped its work, which may have run until the halt.
+        // Neither has stopped its work, which may have run until the halt.
+        assertEquals(List.of("me"), rival.get(name + "-block").participants());
         assertEquals(List.of("me"), rival.get(name + "-listener").participants());
+    }
+
+    @Test
+    void aShutdownHookWaitsForNoBlockWhoseHelperCallsExit() throws Exception {
+        runToItsEnd(ExitingHelper.class);
+        assertEquals(List.of("me"), rival.get(name).participants());
+    }
+
+    static final class ExitingHelper {
+        public static void main(String[] arguments) throws InterruptedException {
+            LatchClient client = at(arguments[0]).timeout(HOUR).build();
+            Runtime.getRuntime().addShutdownHook(new Thread(client::closeAndWait));
+            client.runWithLatch(arguments[1], LONG, grant -> CompletableFuture.runAsync(() -> System.exit(0)).join());
+        }
+    }
+
+    @Test
+    void workBesideAnElectionsBlocksIsNoSuccess() throws Exception {
+        try (LeaderLatch election = new LeaderLatch(client, name, LONG)) {
+            election.start();
+            assertTrue(election.runAsLeader(grant -> { }));
+            election.await();
+        }
+        assertTrue(wasAbandoned());
     }
 
     static final class ExitingLeader {
