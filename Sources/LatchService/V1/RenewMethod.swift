@@ -43,6 +43,10 @@ private final class RenewalSink: ReplySink, @unchecked Sendable {
 
     func complete(_ result: NodeResult) {
         guard call.isOpen else { return }
+        if case .failed(.outcomeUnknown) = result, service.node.status.readiness != .ready {
+            let advice: String = "this node is not ready; renew at another one"
+            return call.fail(Failure(.outcomeUnknown, advice))
+        }
         guard case .lease(let report) = result else { return call.fail(subject.failure(result)) }
         guard report.losses != nil else { return call.fail(subject.unknownSession) }
         var response: Latchd_V1_RenewResponse = Latchd_V1_RenewResponse()
