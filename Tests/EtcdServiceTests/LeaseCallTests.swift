@@ -77,6 +77,19 @@ struct LeaseCallTests {
         }
     }
 
+    @Test("a keep-alive gets its whole TTL while the disk stands still")
+    func promisedRenewal() throws {
+        let stage = try EtcdStage()
+        try stage.grant(1, ttl: 300)
+        stage.disk.isBusy = true
+        let stream = stage.open("Lease/LeaseKeepAlive").send(renewal(of: 1))
+        stage.pass(milliseconds: 4_000)
+        #expect(try stream.read(Etcd_LeaseKeepAliveResponse.self).map(\.ttl) == [300])
+    }
+
+    /// A node whose renewals wait for the disk.
+    private func olderStage() throws -> EtcdStage { try EtcdStage { $0.level = 4 } }
+
     /// Lets the disk complete its writes after a delay. It hangs again afterwards.
     private func stall(_ stage: EtcdStage, milliseconds: Int64) {
         stage.pass(milliseconds: milliseconds)
@@ -88,7 +101,7 @@ struct LeaseCallTests {
         "a late answer to a keep-alive promises only what is left",
         arguments: [(400, 10), (600, 9), (4_000, 6)] as [(Int64, Int64)])
     func lateRenewal(delay: Int64, ttl: Int64) throws {
-        let stage = try EtcdStage()
+        let stage = try olderStage()
         try stage.grant(1, ttl: 10)
         stage.disk.isBusy = true
         let stream = stage.open("Lease/LeaseKeepAlive").send(renewal(of: 1))
@@ -100,7 +113,7 @@ struct LeaseCallTests {
         "if nothing is left, the node renews once more and then fails, but never says TTL 0",
         arguments: [0, 1_600] as [Int64])
     func spentRenewal(secondDelay: Int64) throws {
-        let stage = try EtcdStage()
+        let stage = try olderStage()
         try stage.grant(1, ttl: 2)
         stage.disk.isBusy = true
         let stream = stage.open("Lease/LeaseKeepAlive").send(renewal(of: 1))
@@ -116,7 +129,7 @@ struct LeaseCallTests {
         "a late grant is renewed before its answer, which promises what is left of that",
         arguments: [(0, 10), (3_000, 7)] as [(Int64, Int64)])
     func lateGrant(secondDelay: Int64, ttl: Int64) throws {
-        let stage = try EtcdStage()
+        let stage = try olderStage()
         stage.disk.isBusy = true
         let call = stage.open("Lease/LeaseGrant").send(grantRequest(ttl: 10))
         stall(stage, milliseconds: 2_000)
@@ -127,7 +140,7 @@ struct LeaseCallTests {
 
     @Test("many keep-alives of which nothing is left are renewed together")
     func spentCrowd() throws {
-        let stage = try EtcdStage()
+        let stage = try olderStage()
         for id: Int64 in 1...50 { try stage.grant(id, ttl: 2) }
         stage.disk.isBusy = true
         let stream = stage.open("Lease/LeaseKeepAlive")
@@ -141,7 +154,7 @@ struct LeaseCallTests {
 
     @Test("a late grant is answered even if its renewal fails")
     func lateGrantWithoutRenewal() throws {
-        let stage = try EtcdStage()
+        let stage = try olderStage()
         stage.disk.isBusy = true
         let call = stage.open("Lease/LeaseGrant").send(grantRequest(ttl: 60))
         stall(stage, milliseconds: 2_000)
