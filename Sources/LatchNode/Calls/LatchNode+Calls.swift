@@ -87,7 +87,7 @@ extension LatchNode {
         case .command(let command, let slot, let sink):
             admit(signed(command, slot: slot), .reply(sink), at: now, deadline)
         case .join(let command, let sink):
-            if signer == nil, beginRead(for: submission, deadline) { return }
+            if sink.isPoll, signer == nil, beginRead(for: submission, deadline) { return }
             admit(signed(command), .participant(sink), at: now, deadline)
         case .cancel(let watcher):
             requests.cancel(watcher)

@@ -7,7 +7,7 @@ extension LatchNode {
     /// Returns false if the request needs an entry. The gate must have found the caller's own
     /// lease.
     func beginRead(for poll: Submission, _ deadline: Instant) -> Bool {
-        guard case .join(.acquire(let request), let sink) = poll.request, sink.follower.isPoll,
+        guard case .join(.acquire(let request), let sink) = poll.request,
             requests.reads.count < tuning.maximumPendingCalls,
             ask({ $0.place(unchangedBy: request) }) != nil
         else { return false }

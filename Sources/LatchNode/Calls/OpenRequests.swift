@@ -19,8 +19,10 @@ final class OpenRequests {
     var lateAnswers: LateAnswers = LateAnswers()
     /// The leader's promises that wait until their index is applied.
     var promised: [PromisedRenewals] = []
-    /// The next moment at which a node without a leader looks for renewals to give up.
-    var nextLookAtRenewals: Instant = Instant(milliseconds: 0)
+    /// The time that slow commits add to each deadline.
+    var extraMilliseconds: UInt64 = 0
+    /// The next moment to set that time, and to look for renewals to give up.
+    var nextLook: Instant = Instant(milliseconds: 0)
     let listBacklog: Backlog
 
     init(_ settings: NodeSettings, numbers: inout SeededGenerator) {

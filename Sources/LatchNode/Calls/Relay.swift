@@ -37,6 +37,7 @@ final class PlaceRelay: Relay, PlaceSink, @unchecked Sendable {
     }
 
     var interest: Interest { follower.interest }
+    var isPoll: Bool { follower.isPoll }
 
     func show(_ place: Place, index: UInt64) { follower.show(place, index: index) }
     func end(_ failure: NodeFailure) { follower.end(failure) }

@@ -3,13 +3,15 @@ import NIOCore
 import PeerTransport
 import RaftCore
 
-/// The state that the uncommitted entries of a leader would give.
-private struct Forecast: Sendable {
+/// The state that the uncommitted entries of a leader would give. One thread has it at a time.
+private final class Forecast: @unchecked Sendable {
     var machine: LatchMachine
     /// The commands among the newest entries that have a renewal to promise.
     var commands: [(origin: UInt16, number: UInt64, index: LogIndex, isPromised: [Bool])] = []
 
-    mutating func apply(_ entries: [Entry], after applied: LatchMachine) {
+    init(machine: LatchMachine) { self.machine = machine }
+
+    func apply(_ entries: [Entry], after applied: LatchMachine) {
         var outcomes: [Outcome] = []
         for entry in entries {
             let record: LogRecord?
@@ -84,9 +86,9 @@ final class Forecaster: @unchecked Sendable {
         let start: LatchMachine = forecast.take()?.machine ?? applied
         (phase, term) = (.applying, node.raft.currentTerm)
         node.runInBackground { [weak node] in
-            var next: Forecast = Forecast(machine: start)
+            let next: Forecast = Forecast(machine: start)
             next.apply(entries, after: applied)
-            node?.loop.execute { [weak node, next] in
+            node?.loop.execute { [weak node] in
                 (self.forecast, self.phase) = (next, .applied)
                 node?.queueTurn()
             }

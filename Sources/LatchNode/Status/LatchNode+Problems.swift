@@ -63,8 +63,8 @@ extension LatchNode {
 
     /// How long entries have waited without any commit, in milliseconds.
     func commitWait(at now: Instant) -> UInt64 {
-        guard let progress = watch.progress, progress.index == raft.commitIndex,
-            hasUncommitted
+        guard let progress = watch.progress, now > progress.moment,
+            progress.index == raft.commitIndex, hasUncommitted
         else { return 0 }
         return now.milliseconds(since: progress.moment)
     }
@@ -84,7 +84,8 @@ extension LatchNode {
     var longestCommitWait: UInt64 { longestWait + askRaft { $0.commitMilliseconds } }
 
     private func isCommitStuck(at now: Instant) -> Bool {
-        raft.role == .leader && commitWait(at: now) > longestCommitWait
+        let wait: UInt64 = commitWait(at: now)
+        return wait > 0 && raft.role == .leader && wait > longestCommitWait
     }
 
     /// Whether the others have gone on without this node's disk. A majority has stored each
@@ -95,10 +96,9 @@ extension LatchNode {
 
     /// Why this node can decide no call, although the others have a leader. Nil if it may.
     func reasonToAskElsewhere(at now: Instant) -> NodeFailure? {
-        if askRaft({ $0.isLeftOut }) { return .leftOut }
+        guard raft.leader != nil else { return askRaft { $0.isLeftOut } ? .leftOut : nil }
         // The leader sends only a few entries to a follower that stores none.
-        guard diskWait(at: now) > longestWait, raft.role == .follower, raft.leader != nil,
-            !isCurrent(at: now)
+        guard diskWait(at: now) > longestWait, raft.role == .follower, !isCurrent(at: now)
         else { return nil }
         return .stuckDisk
     }

@@ -10,27 +10,32 @@ extension LatchNode {
             // link or disk.
             requests.sendElsewhere(with: failure, into: &outbox)
         }
-        if !leadership.isInTouch, now >= requests.nextLookAtRenewals {
-            requests.nextLookAtRenewals = now.advanced(byMilliseconds: 50)
-            // A process that stood still has had no chance to hear its leader meanwhile.
-            let awake: UInt64 = now.milliseconds(since: committed.freshness.deafUntil)
-            let newest: Instant = now.advanced(byMilliseconds: settings.requestTimeoutMilliseconds)
-            requests.giveUpRenewals(
-                of: machine, waited: { min(awake, newest.milliseconds(since: $0)) }, into: &outbox)
-        }
+        if now >= requests.nextLook { adaptPatience(at: now) }
         requests.expire(at: timeOfCalls(at: now), into: &outbox)
         closeOverdueGaps(at: now)
     }
 
-    /// The moment to compare with the deadlines of calls. It lags while a cluster is slow, so that
-    /// each call has the time of four commits. A shorter timeout than the usual one is strict.
-    func timeOfCalls(at now: Instant) -> Instant {
+    /// Gives each call the time of four commits, unless its timeout is shorter than the usual one.
+    /// A node that is out of touch gives renewals up early.
+    private func adaptPatience(at now: Instant) {
+        requests.nextLook = now.advanced(byMilliseconds: 20)
         let needed: UInt64 = 4 * askRaft { $0.commitMilliseconds }
         let timeout: UInt64 = settings.requestTimeoutMilliseconds
-        guard needed > timeout, timeout >= NodeSettings.usualRequestTimeoutMilliseconds,
-            raft.leader != nil
-        else { return now }
-        return Instant(milliseconds: now.milliseconds - min(now.milliseconds, needed - timeout))
+        let isStrict: Bool = timeout < NodeSettings.usualRequestTimeoutMilliseconds
+        requests.extraMilliseconds = isStrict ? 0 : needed - min(needed, timeout)
+        guard !leadership.isInTouch else { return }
+        // A process that stood still has had no chance to hear its leader meanwhile.
+        let awake: UInt64 = now.milliseconds(since: committed.freshness.deafUntil)
+        let newest: Instant = now.advanced(byMilliseconds: timeout)
+        requests.giveUpRenewals(
+            of: machine, waited: { min(awake, newest.milliseconds(since: $0)) }, into: &outbox)
+    }
+
+    /// The moment to compare with the deadlines of calls. It lags while a leader commits slowly.
+    func timeOfCalls(at now: Instant) -> Instant {
+        let extra: UInt64 = requests.extraMilliseconds
+        guard extra > 0, raft.leader != nil else { return now }
+        return Instant(milliseconds: now.milliseconds - min(now.milliseconds, extra))
     }
 
     /// The moment at which a call that begins to wait for missing request ids gives them up. That
@@ -68,6 +73,7 @@ extension LatchNode {
         // A node that is behind still checks its deadlines.
         var next = timerDeadline ?? soon
         next = min(next, requests.nextDeadline(soon: soon))
+        let leadership: Leadership = leadership
         if !leadership.isInTouch, requests.calls.urgentBytes > 0 { next = min(next, soon) }
         next = min(next, proposals.deadline(after: now))
         if !watchers.isCutShort, let pass = watchers.contenders.nextPass { next = min(next, pass) }
@@ -76,8 +82,8 @@ extension LatchNode {
             // a pause of the process.
             let step = settings.raft.electionTimeoutMilliseconds.lowerBound / 2
             next = min(next, now.advanced(byMilliseconds: step))
+            if let work = nextDuty(at: now) { next = min(next, work) }
         }
-        if let work = nextDuty(at: now) { next = min(next, work) }
         return next
     }
 }
