@@ -109,8 +109,8 @@ def stranger(t):
 
 @check(short=True, latchd=True, secure=False)
 def readme(t):
-    """the lines of the README work, with the ports of this cluster"""
-    [lines] = re.findall(r"(?s)```sh\n(etcdctl --endpoints .*?)```", (HERE.parents[2] / "README.md").read_text())
+    """the lines of Docs/Languages.md work, with the ports of this cluster"""
+    [lines] = re.findall(r"(?s)```sh\n(etcdctl --endpoints .*?)```", (HERE.parents[2] / "Docs/Languages.md").read_text())
     for node in NODES:
         lines = lines.replace(f"127.0.0.1:740{node}", t.server.address(node))
     limits = (f"ETCDCTL_{kind}_TIMEOUT={PATIENCE}s" for kind in ("DIAL", "COMMAND"))

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the `sh` blocks of README.md line by line, and compares the output that the manual shows with that of its nodes.
+"""Runs the `sh` blocks of README.md and Docs/Languages.md line by line, and compares the manual's output with real output.
 
     commands.py FOLDER      FOLDER has latchd and latchctl
 
@@ -18,8 +18,10 @@ from harness import NODES, ROOT, Latchd, expect, get, until
 
 # Debug builds on a busy machine are slow. No step depends on this time.
 PATIENCE = 90
+# The second page uses the nodes that the first one starts.
+PAGES = ("README.md", "Docs/Languages.md")
 RUN_HERE = r"(latchd|latchctl|export) .*|make (demo|release)"
-# Other tests take the blocks that begin like this from the same page: make clients, make etcd.
+# Other tests take the blocks that begin like this from the same pages: make clients, make etcd.
 BLOCKS_ELSEWHERE = ("python3 -m venv ", "go mod init ", "etcdctl --endpoints ")
 LINES_ELSEWHERE = {
     # These have led to this run.
@@ -136,7 +138,7 @@ def follow_readme(programs):
         expect(f"latchctl finds {defaults} by itself", f" {defaults}." in reader.run("latchctl", "status", "--help"))
 
         reader.variables["PATH"] = f"{reader.programs}:{reader.variables['PATH']}"
-        for block in blocks((ROOT / "README.md").read_text()):
+        for block in blocks("".join((ROOT / page).read_text() for page in PAGES)):
             for line in block:
                 if line == "latchd --dev":
                     reader.background("dev", *line.split(), "--listen", reader.addresses[1], "--page", reader.site[1])

@@ -11,7 +11,7 @@ from harness import ROOT, expect
 
 WORK = Path(__file__).resolve().with_name("work")
 GO = ROOT / "Clients" / "go" / "debian-go"
-PAGES = ("README.md", "Clients/*/README.md", "Sources/LatchClient/Documentation.docc/*.md")
+PAGES = ("README.md", "Docs/Languages.md", "Clients/*/README.md", "Sources/LatchClient/Documentation.docc/*.md")
 GO_TEST = 'package report\nimport ("context"; "testing"; "example.com/latchd/latchdtest")\n'
 JARS = ":".join([f"{ROOT}/.build-java/classes", *(f"/usr/share/java/{name}.jar" for name in (
     "gson", "junit-jupiter-api", "junit-jupiter-engine", "junit-platform-commons", "junit-platform-console",
