@@ -17,6 +17,8 @@ from world import VALID, Violation, World
 MARKS = {*VALID, "waiting", "pending", "deadline", "evicted", "deleted", "handed-over", "denied", "unconfirmed",
          "ended", "released", "busy", "unavailable", "limit", "used-up", "preempted", "draining", "draining group",
          "lost group", "healthy renewal", "try before the end", "try after the end"}
+# The players whose library has no streams.
+POLLING = {"java"}
 
 
 def number_or_word(text):
@@ -33,13 +35,15 @@ def member_of(text):
     return member | ({"draining": "draining" in flags} if grant else {})
 
 
-def read_script(lines):
+def read_script(lines, polls):
     """Yields each event with what it expects. The head of scripted.txt has the notation."""
     if lines[0].split()[1] != "lease":
         lines = ["0 lease ttl=3000 sent=0 valid=3000", *lines]
     members, calls, ttl, count = {}, collections.Counter(), 0, 0
     for line in lines:
-        (at, do, *words), expected = line.partition("->")[0].split(), line.partition("->")[2].split()
+        shared, _, own = line.partition("|")
+        (at, do, *words), expected = shared.partition("->")[0].split(), shared.partition("->")[2].split()
+        expected += own.split() if polls else []
         event, losses = {"at": float(at), "do": do}, []
         for key, _, value in (word.rpartition("=") for word in words):
             if key == "loss":
@@ -75,28 +79,34 @@ def read_script(lines):
             key: number_or_word(value) for key, value in told.items() if not key.isdigit()}
 
 
-def scripted():
+def renewals_of(history):
+    """The part of a history that is the same with polls and with streams."""
+    return [(event, {key: expected[key] for key in ("lease", "renew") if key in expected})
+            for event, expected in history if event["do"] in ("lease", "beat", "renewed")]
+
+
+def scripted(polls=False):
     text = pathlib.Path(__file__).with_name("scripted.txt").read_text()
     for part in text.split("\n== ")[1:]:
         title, *lines = filter(None, part.splitlines())
-        yield title, list(read_script(lines))
+        if not (polls and lines[0].startswith("# Only with streams:")):
+            yield title, list(read_script([line for line in lines if not line.startswith("#")], polls))
 
 
-def differences(event, expected, state, before):
+def differences(event, expected, state, before, polls):
     """Yields what is wrong with the state after an event."""
     at, is_over = event["at"], state.get("lease", expected.get("lease")) == "over"
     if "renew" in expected and not is_over and abs(max(state["renew"], at) - max(expected["renew"], at)) > 1:
         yield f"renew is {state['renew']}, not {expected['renew']}"
-    if list(state) == ["renew"]:
-        return
-    for key in ("lease", "known")[:1 if is_over else 2]:
+    for key in () if polls else ("lease", "known")[:1 if is_over else 2]:
         if key in expected and state[key] != expected[key]:
             yield f"{key} is {state[key]}, not {expected[key]}"
     if len(expected.get("members", state["members"])) != len(state["members"]):
         yield "the number of members is wrong"
     for who, (wanted, member) in enumerate(zip(expected.get("members", ()), state["members"]), 1):
-        if any(abs(member.get(key, -1) - value) > 0.01 if key == "deadline" else member.get(key) != value
-               for key, value in wanted.items()):
+        # Java's clock counts whole milliseconds.
+        if any(abs(member.get(key, -1) - (value // 1 if polls else value)) > 0.01 if key == "deadline"
+               else member.get(key) != value for key, value in wanted.items()):
             yield f"member {who} is {member}, not {wanted}"
     if event["do"] == "tick":
         old, new = ([(one["state"] in VALID or one["state"], one["release"]) for one in each["members"]]
@@ -107,11 +117,11 @@ def differences(event, expected, state, before):
             yield f"the timer fired, and the core wants it again in the past, at {state['wake']}"
 
 
-def judge(history, states):
+def judge(history, states, polls):
     """Returns the events up to the first wrong state, as text."""
     before = None
     for step, ((event, expected), state) in enumerate(zip(history, states)):
-        if wrong := list(differences(event, expected, state, before)):
+        if wrong := list(differences(event, expected, state, before, polls)):
             return "\n".join([*(f"    {json.dumps(one)}" for one, _ in history[:step + 1]), *wrong])
         before = state
     return None
@@ -125,7 +135,7 @@ def play(command, events):
     states = [json.loads(line) for line in done.stdout.splitlines()]
     if len(states) != len(events):
         sys.exit(f"FAILED: {command} answered {len(states)} of {len(events)} events")
-    return [state | {"members": state["members"] or []} if "members" in state else state for state in states]
+    return [state | {"members": state["members"] or []} for state in states]
 
 
 def main():
@@ -134,22 +144,25 @@ def main():
     parser.add_argument("--seeds", type=int, default=300)
     parser.add_argument("--seed", type=int)
     options = parser.parse_args()
-    histories, reached = dict(scripted()), set()
+    seeded, reached = {}, set()
     for seed in range(1, options.seeds + 1) if options.seed is None else [options.seed]:
         world = World(seed)
         try:
-            histories[f"seed {seed}"] = world.run()
+            seeded[f"seed {seed}"] = world.run()
             reached |= world.marks
         except Violation as violation:
             print(*(json.dumps(event) for event, _ in world.history), sep="\n")
             sys.exit(f"FAILED: seed {seed}: {violation}")
     if options.seed is None and options.seeds >= 300 and MARKS - reached:
         sys.exit(f"FAILED: no seed reaches {MARKS - reached}")
-    events, status = [event for history in histories.values() for event, _ in history], 0
+    status = 0
     for name, _, command in (one.partition("=") for one in ["python", *options.player]):
+        polls = name in POLLING
+        histories = dict(scripted(polls)) | {title: renewals_of(one) if polls else one for title, one in seeded.items()}
+        events = [event for history in histories.values() for event, _ in history]
         states, failures = iter(play(command, events)), {}
         for title, history in histories.items():
-            if story := judge(history, [next(states) for _ in history]):
+            if story := judge(history, [next(states) for _ in history], polls):
                 failures[title] = story
         for title in sorted(failures, key=lambda title: len(failures[title]))[:3]:
             print(f"{name}: {title}:\n{failures[title]}\n")

@@ -9,6 +9,8 @@ import latchd.LatchException.Kind;
 final class Acquisition implements AutoCloseable {
     private static final long LONG_WAIT = 10_000;
 
+    Place place;
+    boolean holds;
     private final LatchClient client;
     private final Request request;
     private final long began = Clock.now();
@@ -19,10 +21,8 @@ final class Acquisition implements AutoCloseable {
     private int advances;
     private long longestSilence = Clock.NEVER;
     private boolean isElection;
-    private Place place;
     private Json message;
     private Waiters.Waiter waiter;
-    private boolean holds;
     private int rounds;
     /** When the cluster last said that this call waits. */
     private long queuedAt;
@@ -70,7 +70,9 @@ final class Acquisition implements AutoCloseable {
                 long until = Math.min(end(), Clock.now() + Calls.POLL + client.timeout);
                 client.cluster.identity(until);
                 if (place == null) {
-                    enter(until);
+                    Lease lease = client.lease(request.options().ttl);
+                    Threads.join(lease.granted, until + 500);
+                    enter(lease);
                     continue;
                 }
                 place.lease.checkAlive();
@@ -92,7 +94,7 @@ final class Acquisition implements AutoCloseable {
     }
 
     /** The first answer may take the client's timeout. After it the cluster ends the wait, unless it is silent. */
-    private long end() {
+    long end() {
         return queued == null
             ? advancedAt + Math.min(client.timeout, longestSilence)
             : limit + (interval > 0 ? 2000 : 100) + client.routes.roundTrip();
@@ -106,9 +108,7 @@ final class Acquisition implements AutoCloseable {
         }
     }
 
-    private void enter(long until) throws InterruptedException {
-        Lease lease = client.lease(request.options().ttl);
-        Threads.join(lease.granted, until + 500);
+    void enter(Lease lease) {
         advance(1);
         place = lease.enter(request);
         message = request.message().put("leaseId", lease.id()).put("requestId", place.id);
@@ -135,7 +135,7 @@ final class Acquisition implements AutoCloseable {
         return Math.min(most, left > 1000 ? left - 500 : Math.max(left, 0) + 50);
     }
 
-    private void take(Json answer, long promised) throws InterruptedException {
+    void take(Json answer, long promised) throws InterruptedException {
         setback = null;
         switch (answer.text("state")) {
             case "ACQUIRE_STATE_HOLDING" -> {
@@ -160,7 +160,12 @@ final class Acquisition implements AutoCloseable {
             }
             case "ACQUIRE_STATE_OUT" -> {
                 inDoubt = true;
-                forget();
+                // A group that has lost one latch keeps the others until its release.
+                if (request.names().size() > 1) {
+                    close();
+                } else {
+                    forget();
+                }
                 pause("CAUSE_EVICTED".equals(answer.text("cause")) ? 2500 : 0);
                 if (queued != null && Clock.now() >= limit && interval == 0) {
                     throw busy(queued);
@@ -185,7 +190,7 @@ final class Acquisition implements AutoCloseable {
     }
 
     /** Returns if the call goes on after this failure. A waiter keeps its place while its lease lives. */
-    private void outlast(LatchException failure) throws InterruptedException {
+    void outlast(LatchException failure) throws InterruptedException {
         client.threads.checkOpen();
         setback = failure;
         if (place != null) {
@@ -193,7 +198,8 @@ final class Acquisition implements AutoCloseable {
         }
         boolean isOut = failure.kind() == Kind.LOST || failure.is("unknown-session");
         boolean mayPass = failure.kind() == Kind.UNAVAILABLE && failure.retryAfter >= 0;
-        boolean keepsPlace = waiter != null && !holds && (failure.kind() == Kind.REFUSED || failure.is("limit"));
+        boolean keepsPlace = waiter != null && !holds
+            && (failure.kind() == Kind.REFUSED || failure.kind() == Kind.INVALID || failure.is("limit"));
         if (!isOut && !mayPass && !keepsPlace) {
             throw failure;
         }

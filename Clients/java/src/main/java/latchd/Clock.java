@@ -14,7 +14,8 @@ final class Clock {
     /** The system's uptime comes in steps of 10 ms. */
     private static final long NOISE = 20;
     private static final long START = System.nanoTime();
-    private static final Clock SYSTEM =
+    /** The player of the shared histories replaces it. */
+    static Clock system =
         new Clock(() -> (System.nanoTime() - START) / 1_000_000, System::currentTimeMillis, Clock::uptime);
 
     private final LongSupplier awake;
@@ -37,7 +38,7 @@ final class Clock {
     }
 
     static long now() {
-        return SYSTEM.read();
+        return system.read();
     }
 
     /** Stays below NEVER, which stands for a limit that nobody has set. */

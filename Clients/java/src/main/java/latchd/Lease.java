@@ -20,13 +20,13 @@ final class Lease {
     final CompletableFuture<Void> granted = new CompletableFuture<>();
     final Changes progress = new Changes();
     /** The requests that may be in the cluster. */
-    private final Set<Place> places = new HashSet<>();
+    final Set<Place> places = new HashSet<>();
     private final Semaphore renewNow = new Semaphore(0);
     private volatile long id;
     private volatile String identity;
     private volatile long deadline;
     /** How often the cluster has reported a loss or a drain. */
-    private volatile long changes;
+    volatile long changes;
     private volatile LatchException end;
     /** Belongs to the thread that renews. It is null until the lease is granted. */
     private Race race;
@@ -55,12 +55,13 @@ final class Lease {
         return deadline;
     }
 
-    long changes() {
-        return changes;
-    }
-
     boolean isOver() {
         return end != null;
+    }
+
+    /** Whether the cluster may still keep something under this lease. */
+    boolean needsReleases() {
+        return !isOver() || Clock.now() < deadline;
     }
 
     void checkAlive() {
@@ -118,9 +119,7 @@ final class Lease {
             identity = client.cluster.identity(until);
             Route.Reply reply =
                 new Renewal(new Route.Call("GrantLease", new Json().put("ttlMs", ttl), identity), 0).run(until);
-            id = client.calls.noteWrite(reply).body().number("leaseId");
-            deadline = promise(reply);
-            race = new Race(ttl, reply.sentAt());
+            open(client.calls.noteWrite(reply));
         } catch (RuntimeException failure) {
             end("ended", "no lease was granted");
             granted.completeExceptionally(failure);
@@ -135,6 +134,12 @@ final class Lease {
         } finally {
             client.routes.setUser(this, false);
         }
+    }
+
+    void open(Route.Reply reply) {
+        id = reply.body().number("leaseId");
+        deadline = promise(reply);
+        race = new Race(ttl, reply.sentAt());
     }
 
     private void keepAlive() throws InterruptedException {
@@ -159,7 +164,7 @@ final class Lease {
         return reply.sentAt() + reply.body().number("validForMs");
     }
 
-    private synchronized List<Place> claims() {
+    synchronized List<Place> claims() {
         return places.stream().filter(Place::isClaimed).toList();
     }
 
@@ -182,7 +187,7 @@ final class Lease {
         }
     }
 
-    private synchronized void confirm(List<Place> named, Route.Reply reply) {
+    synchronized void confirm(List<Place> named, Route.Reply reply) {
         List<Json> verdicts = reply.body().children("grants");
         if (verdicts.size() != named.size() || !reply.body().has("validForMs")) {
             throw new LatchException(Kind.UNAVAILABLE, "malformed", "the answer to a renewal is incomplete");

@@ -40,7 +40,7 @@ final class Place {
         this.id = id;
         this.request = request;
         threads = lease.client.threads;
-        changesAtEntry = lease.changes();
+        changesAtEntry = lease.changes;
         lost = new Signal(threads, this::loss);
         draining = new Signal(threads, this::loss);
         jeopardy = new Signal(threads, this::loss);
@@ -112,7 +112,7 @@ final class Place {
 
     /** Gives the grant to the program. A renewal comes first if its time is short, or if news may concern it. */
     Grant begin(long until) throws InterruptedException {
-        if (changesAtEntry != lease.changes() || deadline() - Clock.now() <= lease.ttl * 3 / 5) {
+        if (changesAtEntry != lease.changes || deadline() - Clock.now() <= lease.ttl * 3 / 5) {
             lease.renewSoon();
             if (!lease.progress.await(this::isJudged, 100, until)) {
                 throw LatchException.silence("the cluster");
@@ -254,9 +254,10 @@ final class Place {
         if (loss() == null) {
             return now < jeopardyAt() ? jeopardyAt() : endsAt();
         }
-        if (now >= releaseAt) {
-            giveUp();
+        if (now < releaseAt) {
+            return releaseAt;
         }
+        giveUp();
         return Clock.NEVER;
     }
 
@@ -301,7 +302,7 @@ final class Place {
     private void sendRelease() {
         boolean isDone = false;
         try {
-            if (!lease.isOver() || Clock.now() < lease.deadline()) {
+            if (lease.needsReleases()) {
                 Route.Call call = lease.call("Release", new Json().put("requestId", id).put("abandoned", !succeeded));
                 long until = Clock.now() + lease.client.timeout;
                 Threads.uninterruptibly(() -> lease.client.calls.release(call, until));

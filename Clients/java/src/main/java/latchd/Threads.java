@@ -23,7 +23,7 @@ final class Threads {
     }
 
     final ThreadPoolExecutor tasks = pool(0, Integer.MAX_VALUE, new SynchronousQueue<>());
-    private final ThreadPoolExecutor chores = pool(8, 8, new LinkedBlockingQueue<>());
+    final ThreadPoolExecutor chores = pool(8, 8, new LinkedBlockingQueue<>());
     /** A log handler that blocks costs only lines. */
     private final ThreadPoolExecutor log = pool(1, 1, new LinkedBlockingQueue<>(1000));
     private final CountDownLatch closed = new CountDownLatch(1);
