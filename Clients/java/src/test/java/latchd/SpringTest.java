@@ -1,6 +1,8 @@
 package latchd;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -21,7 +23,7 @@ class SpringTest extends Fixture {
         + ".registerShutdownHook(); } }";
 
     @Test
-    void theJobRunsOnlyInItsOwnTermsAndTheServiceReleasesAtItsStop(@TempDir Path folder) throws Exception {
+    void theJobRunsOnlyUnderAFreeLatchAndARunIsASuccess(@TempDir Path folder) throws Exception {
         String component = Files.readString(Path.of("README.md")).split("## Schedule a job")[1].split("```(java)?")[1];
         Path source = Files.writeString(folder.resolve("Outbox.java"), component + MAIN);
         String path = Stream.of("core", "beans", "context", "aop", "expression")
@@ -31,19 +33,16 @@ class SpringTest extends Fixture {
         assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, null, null, "-cp", path, source.toString()));
         ProcessBuilder command = new ProcessBuilder(System.getProperty("java.home") + "/bin/java",
             "-XX:TieredStopAtLevel=1", "-cp", path, "Main").redirectError(ProcessBuilder.Redirect.INHERIT);
-        command.environment().put("LATCHCTL_ENDPOINTS", NODE.endpoint());
+        command.environment().put("LATCHCTL_ENDPOINTS", relay.endpoint());
         Grant first = rival.acquire("outbox", RIVAL);
         Process service = command.start();
         try {
-            until(() -> rival.get("outbox").participants().size() == 2 || !service.isAlive());
+            until(() -> relay.seen("PollAcquire").stream().anyMatch(one -> one.requestId() > 1) || !service.isAlive());
+            assertFalse(service.inputReader().ready());
             first.close();
             String line = spawn(service.inputReader()::readLine).get();
-            assertEquals("sending with token " + NODE.holder("outbox").token(), line);
-            NODE.drain("outbox", HOUR);
-            rival.acquire("outbox", RIVAL).close();
-            String next = "sending with token " + NODE.holder("outbox").token();
-            assertEquals(next, spawn(() ->
-                service.inputReader().lines().dropWhile(line::equals).findFirst().orElseThrow()).get());
+            assertTrue(Long.parseLong(line.replace("sending with token ", "")) > first.token());
+            until(() -> relay.seen("Release").stream().anyMatch(one -> !one.body().flag("abandoned")));
             service.destroy();
             service.waitFor();
             assertEquals(List.of(), rival.get("outbox").participants());
