@@ -25,20 +25,7 @@ func (j *job) program(latch, ttl, form, ending, folder string) {
 			time.Sleep(2 * step)
 		}
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	own := client.Load()
-	defer own.Close()
-	go func() {
-		awaitFile("close", func() {})
-		j.record("closing")
-		own.Close()
-	}()
-	block := own.WithLatch
-	if form == "elect" {
-		block = own.Elect
-	}
-	err := block(ctx, latch, func(ctx context.Context, grant *latchd.Grant) error {
+	work := func(ctx context.Context, grant *latchd.Grant, stop func()) error {
 		j.record("begin", latch, grant.Slot, grant.Token)
 		defer j.record("end")
 		limited, cancel := context.WithTimeout(ctx, step)
@@ -51,6 +38,23 @@ func (j *job) program(latch, ttl, form, ending, folder string) {
 			panic(errFailure)
 		}
 		return map[string]error{"error": errFailure, "timeout": limited.Err()}[ending]
+	}
+	client := client.Load()
+	go func() {
+		awaitFile("close", func() {})
+		j.record("closing")
+		client.Close()
+	}()
+	block := client.WithLatch
+	if form == "elect" {
+		block = client.Elect
+	}
+	defer client.Close()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	err := block(ctx, latch, func(ctx context.Context, grant *latchd.Grant) error {
+		err := work(ctx, grant, stop)
+		return err
 	}, latchd.TTL(ms(ttl)), latchd.Participant(j.name))
 	if err != nil {
 		log.Fatal(err)

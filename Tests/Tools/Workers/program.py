@@ -56,8 +56,9 @@ class Program:
         if self.form == "lock":
             with self.client as client, client.lock(self.latch, **self.options) as grant:
                 return self.block(grant)
-        with self.client as client, client.elect(self.latch, **self.options) as self.election:
-            for grant in self.election:
+        with self.client as client, client.elect(self.latch, **self.options) as election:
+            for grant in election:
+                self.election = election
                 return self.block(grant)
 
     async def block_async(self, grant):
@@ -76,8 +77,9 @@ class Program:
             await asyncio.gather(asyncio.to_thread(self.step, grant, lambda: loop.call_soon_threadsafe(has_begun.set)), beside())
 
     async def run_async(self):
-        async with self.client as client:
-            if self.form == "elect":
-                return await client.elect(self.latch, self.block_async, **self.options)
-            async with client.lock(self.latch, **self.options) as grant:
+        if self.form == "lock":
+            async with self.client as client, client.lock(self.latch, **self.options) as grant:
                 await self.block_async(grant)
+        else:
+            async with self.client as client:
+                await client.elect(self.latch, self.block_async, **self.options)
