@@ -109,16 +109,23 @@ extension LatchMachine {
         // The node lets a repetition in only with the right to the latch, so that right is back.
         if lease.timeLimits[key.requestID]?.isWithdrawn == true { setTimeLimit(nil, of: key) }
         let place: Place = latch.place(ticket)
-        if state.isRevised, let time = request.mode.preemptMilliseconds,
-            Queue.slot(of: ticket) == nil, let waiter = latch.queue[ticket], !waiter.mode.preempts,
-            waiter.intervalMilliseconds == 0
-        {
+        if let time = preemption(restoredBy: request, at: ticket, in: latch.queue) {
             changeLatch(name, &step) { latch, turnover in
                 latch.preempt(by: ticket, within: time, &turnover)
                 return .unchanged
             }
         }
         return .placed(place)
+    }
+
+    /// The time limit of the preemption that a repeated request begins; nil if it begins none.
+    func preemption(
+        restoredBy request: Acquisition, at ticket: Queue.Ticket, in queue: Queue
+    ) -> UInt64? {
+        guard state.isRevised, Queue.slot(of: ticket) == nil, let waiter = queue[ticket],
+            !waiter.mode.preempts, waiter.intervalMilliseconds == 0
+        else { return nil }
+        return request.mode.preemptMilliseconds
     }
 
     /// The place of the acquisition that a request repeats; nil if its id belongs to another one.

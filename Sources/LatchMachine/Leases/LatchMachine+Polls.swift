@@ -17,11 +17,9 @@ extension LatchMachine {
         }
         guard let ticket = ticket(repeatedBy: request, groupSize: 0), !isWithdrawnForGood(key),
             state.leases[key.owner]?.timeLimits[key.requestID]?.isWithdrawn != true,
-            let latch = state.primitives[request.latch]?.value
+            let latch = state.primitives[request.latch]?.value,
+            preemption(restoredBy: request, at: ticket, in: latch.queue) == nil
         else { return nil }
-        let beginsPreemption: Bool =
-            request.mode.preempts && Queue.slot(of: ticket) == nil
-            && latch.queue[ticket]?.mode.preempts == false
-        return beginsPreemption ? nil : latch.place(ticket)
+        return latch.place(ticket)
     }
 }
