@@ -125,7 +125,7 @@ extension Raft {
     }
 
     /// One election timeout after the last contact with a majority. The first answers of a term
-    /// get two round trips more. Later ones come at the pace of the heartbeats, however late.
+    /// get two round trips more. See ``stallAllowance(at:)`` for the other addition.
     var quorumDeadline: Instant {
         let heard = majorityValue(own: now.milliseconds) {
             $0.lastHeard.milliseconds &+ ($0.isHeard ? 0 : 2 &* election.canvass.milliseconds)

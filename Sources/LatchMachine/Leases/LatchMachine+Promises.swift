@@ -5,7 +5,7 @@ import HashTreeCollections
 extension LatchMachine {
     /// The longest TTL of such a lease: 5 minutes, and the margin of a lease of etcd's API. It
     /// bounds the time that a crash adds to a dead one.
-    package static let longestPromiseMilliseconds: UInt64 = 301_000
+    package static let longestPromiseMilliseconds: UInt64 = 300_000 + KeyCommand.marginMilliseconds
 
     /// Whether the lease is one of them, is alive, and has lost no grant since `earlier`. Neither
     /// an end nor a loss is ever undone, so that holds for each state in between.

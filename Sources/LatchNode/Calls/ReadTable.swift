@@ -100,8 +100,7 @@ struct ReadTable {
     /// Begins a round for all waiting reads and observers. Returns its number, unique while the
     /// process lives.
     mutating func begin(at now: Instant) -> UInt64 {
-        let number = nextNumber
-        nextNumber &+= 1
+        let number: UInt64 = takeNumber()
         rounds.append(
             Round(
                 number: number, retry: now.advanced(byMilliseconds: patienceMilliseconds),
@@ -112,7 +111,7 @@ struct ReadTable {
         return number
     }
 
-    /// The number for a round that this table does not keep.
+    /// A number that no other round of this process has.
     mutating func takeNumber() -> UInt64 {
         defer { nextNumber &+= 1 }
         return nextNumber
@@ -120,9 +119,9 @@ struct ReadTable {
 
     /// Begins a round on behalf of another node, and returns its number here.
     mutating func begin(_ number: UInt64, of server: ServerID) -> UInt64 {
-        defer { nextNumber &+= 1 }
-        foreign[nextNumber] = (server, number)
-        return nextNumber
+        let own: UInt64 = takeNumber()
+        foreign[own] = (server, number)
+        return own
     }
 
     /// Removes and returns the other node's round with this number; nil if the round is not
