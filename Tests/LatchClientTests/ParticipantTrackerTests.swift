@@ -266,16 +266,33 @@ struct BeatBookTests {
         book.add(2, schedule: schedule(60_000), confirmedAt: at(0))
         let first = book.takeDue(on: 1, at: at(2_000))[0]
         #expect(book.nextTry == at(2_300))
-        let second = book.takeAll(on: 2, at: at(2_300))[0]
+        let second = book.takeAll(on: 2, at: at(2_300))
         book.add(3, schedule: schedule(6_000), confirmedAt: at(320))
         let third = book.takeDue(on: 1, at: at(2_320))[0]
-        #expect([first, second, third].map(\.sessions) == [[1], [1, 2], [3]])
-        let verdicts = [second, first].map {
+        #expect(([first] + second + [third]).map(\.sessions) == [[1], [1], [2], [3]])
+        let verdicts = (second + [first]).map {
             book.answer($0, decided: Set($0.sessions), at: at(2_340))
         }
-        #expect(verdicts == [.won, .late] && book.nextTry == nil)
+        #expect(verdicts == [.won, .won, .late] && book.nextTry == nil)
         let again = book.takeDue(on: 2, at: at(2_340))
         #expect(again.map(\.sessions) == [[3]] && book.nextDue == at(4_300))
+    }
+
+    @Test("a lease whose renewals wait for a disk holds up no shorter one")
+    func stalledLongLease() throws {
+        var book = BeatBook()
+        book.add(1, schedule: schedule(600_000), confirmedAt: at(0))
+        book.add(2, schedule: schedule(5_000), confirmedAt: at(198_000))
+        #expect(book.takeDue(on: 1, at: at(200_000)).map(\.sessions) == [[1, 2]])
+        var confirmedAt = at(198_000)
+        for stream in 2...100 as ClosedRange<UInt64> {
+            let now = try #require(book.nextTry)
+            let beats = book.takeAll(on: stream, at: now)
+            #expect(beats.map(\.sessions) == [[2], [1]] && now < confirmedAt + .seconds(4))
+            let verdict = book.answer(beats[0], decided: [2], at: now + .milliseconds(100))
+            #expect(verdict == .won)
+            confirmedAt = now
+        }
     }
 
     @Test("a beat behind a confirmed one can be late too, and an undecided session comes again")

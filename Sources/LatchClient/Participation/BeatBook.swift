@@ -83,9 +83,11 @@ package struct BeatBook: Sendable {
         return take(due.keys.sorted(), on: stream, at: now)
     }
 
-    /// Returns the beats for a further stream. They renew all sessions.
+    /// Returns the beats for a further stream. They renew all sessions, the shortest TTL first. A
+    /// stream answers in order, and the renewal of a long lease may have to wait for a disk.
     package mutating func takeAll(on stream: UInt64, at now: Instant) -> [Beat] {
-        take(entries.keys.sorted(), on: stream, at: now)
+        Dictionary(grouping: entries, by: \.value.schedule.ttl).sorted { $0.key < $1.key }
+            .flatMap { take($0.value.map(\.key).sorted(), on: stream, at: now) }
     }
 
     private mutating func take(_ keys: [UInt64], on stream: UInt64, at now: Instant) -> [Beat] {
