@@ -193,7 +193,7 @@ final class Calls: Sendable {
                     let result = try await withAttempt(
                         at: endpoint, timeout: timeout, isOfSession: plan.isOfSession,
                         in: plan.lane, overlap: overlap, body)
-                    recordOutcome(of: endpoint, failed: false)
+                    recordOutcome(of: overlap.responder.withLock { $0 } ?? endpoint, failed: false)
                     return result
                 } catch {
                     try Task.checkCancellation()

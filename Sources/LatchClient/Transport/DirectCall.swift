@@ -65,6 +65,7 @@ extension Calls {
             method, request, in: attempt,
             onResponse: { bytes in
                 overlap.reply.withLock { $0 = .init(bytes: bytes, sentAt: sentAt, era: era) }
+                overlap.responder.withLock { $0 = attempt.endpoint }
                 return false
             })
         guard let reply = overlap.reply.withLock({ $0.take() }), reply.era == era else {

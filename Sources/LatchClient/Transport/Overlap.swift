@@ -18,6 +18,8 @@ final class Overlap: Sendable {
     }
 
     let reply: Mutex<Reply?> = Mutex(nil)
+    /// The node whose response has won. It need not be that of the last attempt.
+    let responder: Mutex<Endpoint?> = Mutex(nil)
     private let state: Mutex<State> = Mutex(State())
 
     /// Runs one more attempt, unless an earlier one has won. Returns at the end of the winner.
