@@ -243,7 +243,7 @@ package final class RunSession {
             // A slow write or a change of the leader is no outage, so the usual limit applies.
             let hold = held.take()
             hold?.grant?.report(exitStatus: UInt8(RunExit.notInTime))
-            try await hold?.leave(within: plan.timeout)
+            try await hold?.leave(within: cluster.callTimeout)
             try await trial.value
             return hasPlace ? .notInTime : refusal ?? .notInTime
         } catch {

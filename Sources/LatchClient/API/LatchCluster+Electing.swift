@@ -9,8 +9,9 @@ extension LatchCluster {
     /// }
     /// ```
     ///
-    /// A loss or a drain cancels `body`, and the participant joins again as a ``Latch`` does. But
-    /// cancelled work keeps its latch however long it takes to end.
+    /// A loss or a drain cancels `body`, and the participant joins again as a ``Latch`` does.
+    /// After a cancellation or a shutdown, the work keeps its latch until it has ended. After a
+    /// loss, or at the deadline of a forced drain, another holder may already work.
     /// - Returns: The result of a `body` that returns under a valid grant, without a drain.
     /// - Throws: The error of such a `body`. ``LatchError`` if the cluster refuses for good.
     ///   `CancellationError` after a cancellation or a graceful shutdown.

@@ -87,12 +87,16 @@ public final class LatchCluster: Sendable {
     /// The endpoints, without duplicates.
     public var endpoints: [Endpoint] { calls.endpoints }
 
+    /// The time limit of a call that begins now. Slow writes may have stretched it.
+    package var callTimeout: Duration { calls.plan.timeout }
+
     /// Ends all grants and observations, and closes all connections. Waiters leave their queues, if
     /// a node answers within a quarter of a second.
     ///
     /// The work of `withLatch`, `elect` and ``Latch`` is cancelled, and keeps its latch and the
-    /// connections until it has ended. This call does not wait for that. Leave each `hold` first:
-    /// its work may still run, so its latch stays held until its TTL has passed.
+    /// connections until it has ended, or until ``Latch/Configuration/shutdownPatience`` is over.
+    /// This call does not wait for that. Leave each `hold` first: its work may still run, so its
+    /// latch stays held for a TTL. That TTL may count from the end of the last cancelled work.
     public func shutdown() async {
         calls.isClosed.store(true, ordering: .relaxed)
         let round: Task<Void, Never>? = closing.withLock { newest in
