@@ -131,6 +131,8 @@ final class NodeRecord: @unchecked Sendable {
     var appendTerm: Term?
     /// Whether its log may have lacked a promised renewal at its last election.
     var mayOweGrace: Bool = false
+    /// Whether it certainly knew that, and has appended no command since.
+    var owesGrace: Bool = false
     private var uncommitted: [(first: LogIndex, last: LogIndex, at: UInt64)] = []
     /// The longest time from the arrival of an entry to the commit of its index.
     private(set) var slowestCommit: UInt64 = 0

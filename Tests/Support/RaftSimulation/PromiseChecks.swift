@@ -197,15 +197,32 @@ extension Simulation {
             .last { !$0.payload.isEmpty && !$0.isConfiguration && $0.term < process.ledTerm }
         let command: LogPosition = last.map { LogPosition(index: $0.index, term: $0.term) } ?? .zero
         process.record.mayOweGrace = command < promises.doubt
+        process.record.owesGrace =
+            last != nil && command < process.record.position
+            && raft.configuration.level >= Self.promiseLevel
         process.record.forgottenTerm = nil
+    }
+
+    /// A leader that knows of a promise after its last command begins with the long grace.
+    func checkOwedGrace(in command: Command, of process: SimulatedProcess) throws(Violation) {
+        guard process.record.owesGrace else { return }
+        process.record.owesGrace = false
+        let grace: UInt64 = if case .leaderElected(let grace, _) = command { grace } else { 0 }
+        try expectRule(
+            grace >= longestShortTTL(at: process) ?? 0,
+            "\(process.id) may lack a promised renewal, and begins with \(command)")
+    }
+
+    private func longestShortTTL(at process: SimulatedProcess) -> UInt64? {
+        truth.models[process.record.applied].sessions.values
+            .filter { $0.isLease && $0.timeout <= Self.longestPromise }.map(\.timeout).max()
     }
 
     /// Only a lost promise or a restart makes the grace longer: as long as the longest short TTL.
     func checkGrace(_ grace: UInt64, of process: SimulatedProcess) throws(Violation) {
         guard grace != options.graceMilliseconds else { return }
         mark(.longGrace)
-        let longest: UInt64? = truth.models[process.record.applied].sessions.values
-            .filter { $0.isLease && $0.timeout <= Self.longestPromise }.map(\.timeout).max()
+        let longest: UInt64? = longestShortTTL(at: process)
         try require(
             process.record.mayOweGrace && grace == longest && grace > options.graceMilliseconds
                 && max(promises.level, members.newest.level) >= Self.promiseLevel, "I45 never late",

@@ -263,6 +263,7 @@ extension Simulation: TurnObserver {
                     guard let record = try? LogRecord(decoding: entry.payload) else { continue }
                     try truth.noteAppended(record, as: entry)
                     noteAppended(record, at: LogPosition(index: entry.index, term: entry.term))
+                    try checkOwedGrace(in: record.command, of: process)
                     try checkAppended(
                         record, at: entry.index.rawValue, by: process, in: entry.term)
                 }

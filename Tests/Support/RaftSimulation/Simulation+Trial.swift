@@ -104,8 +104,7 @@ extension Simulation {
             insist(on: .command(.closeSession(SimulatedClient.names[0], 1))) { _ in answers += 1 }
             insist(on: .read(.access)) { _ in answers += 1 }
             demand("a command and a read", withinDelays: 20, { answers == 2 }) { [self] in
-                leader.isGone && generator.happens(permille: 500)
-                    ? replace(leader, in: trial) : speedUp(trial)
+                leader.isGone ? replace(leader, in: trial) : speedUp(trial)
             }
         }
     }
@@ -115,10 +114,18 @@ extension Simulation {
         let isReplaced: () -> Bool = { [self] in
             members.newest[lost.id] == nil && members.newest.voters.count == options.serverCount
         }
+        if trial.isUniform { write(every: trial.delayMilliseconds / 2, until: isReplaced) }
         demand("a new voter", withinDelays: 40, isReplaced) { [self] in
             mark(.replacedWhileSlow)
             speedUp(trial)
         }
+    }
+
+    private func write(every period: UInt64, until isDone: @escaping () -> Bool) {
+        guard !isDone() else { return }
+        let command: Command = .closeSession(SimulatedClient.names[0], 1)
+        submit(to: server(at: servingLeader?.position), .command(command), as: operatorCaller)
+        time.after(period) { [self] in write(every: period, until: isDone) }
     }
 
     private func speedUp(_ trial: Trial) {
@@ -130,17 +137,20 @@ extension Simulation {
 
     /// One client falls silent during the stall. It may come back when its lease is over. Another
     /// lease is too long for a promise. The leader may be cut off for just over an election
-    /// timeout.
+    /// timeout. An operator may evict a holder, whose renewals then wait for that entry.
     private func stall(_ trial: Trial, _ clients: [SteadyClient]) {
         grantLease(for: Self.longestPromise + 1) { [self] long in
             let timeout: UInt64 = Trial.leaseMilliseconds
             stallDisks(all: trial.isUniform)
             submit(to: server(), .renew(Renewal(lease: long)), as: operatorCaller)
-            if generator.happens(permille: 300) {
+            if generator.happens(permille: 500) {
                 time.after(timeout - 700) { [self] in
                     network.cutOff(server(at: servingLeader?.position).position)
                     healNetwork(after: 650)
                 }
+            }
+            if generator.happens(permille: 500), let holder = clients.last(where: \.isHolder) {
+                time.after(generator.draw(upTo: timeout)) { holder.evict() }
             }
             let silent: SteadyClient = generator.pick(clients)
             time.after(generator.pick([0, 0, timeout / 2])) { silent.stop() }

@@ -112,6 +112,10 @@ package final class Simulation: @unchecked Sendable {
             process.level = max(members.newest.level, generator.pick([olderLevel, newerLevel]))
         }
         process.lag = processes.last?.lag ?? process.lag
+        if let trial = options.trial, trial.isUniform, process.lag != (0, 0) {
+            // A newcomer is farther away than the others, so it is always behind the commit.
+            process.lag.link += trial.delayMilliseconds
+        }
         positions[id] = process.position
         processes.append(process)
         network.present = processes.count

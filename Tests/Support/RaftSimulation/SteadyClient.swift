@@ -7,7 +7,7 @@ final class SteadyClient {
     private unowned let simulation: Simulation
     /// The only server that it asks. Nil for any.
     private let home: Int?
-    private var grant: (key: ParticipantKey, token: UInt64)?
+    private var grant: (request: Acquisition, token: UInt64)?
     private var deadline: UInt64 = 0
     let lease: LeaseID
     var isRenewing: Bool = true
@@ -26,8 +26,18 @@ final class SteadyClient {
             guard case .answer(.placed(let place), _) = result,
                 case .holding(let token, _) = place.standing
             else { return }
-            grant = (request.key, token)
+            grant = (request, token)
         }
+    }
+
+    var isHolder: Bool { grant != nil }
+
+    func evict() {
+        guard let (request, token) = grant else { return }
+        isProtected = false
+        let command: Command = .evict(
+            request.latch, participant: request.participant, session: 0, fencingToken: token)
+        simulation.submit(to: simulation.server(), .command(command), as: simulation.operatorCaller)
     }
 
     func stop() { (isRenewing, isProtected) = (false, false) }
@@ -47,6 +57,7 @@ final class SteadyClient {
             as: simulation.operatorCaller
         ) { [self] result in
             guard case .lease(let report) = result else { return renew() }
+            if report.losses?.count ?? 0 > 0 { grant = nil }
             if report.losses != nil { confirm(sentAt) }
         }
     }
@@ -56,11 +67,11 @@ final class SteadyClient {
         let timeout: UInt64 = Trial.leaseMilliseconds
         deadline = max(deadline, sentAt + simulation.certainLife(ofTimeout: timeout))
         simulation.check { () throws(Violation) in
-            guard let (key, token) = grant else {
+            guard let (request, token) = grant else {
                 return try simulation.truth.latches.noteConfirmed(lease, safeUntil: deadline)
             }
             try simulation.truth.leases.beliefs.noteBelief(
-                of: key, token: token, until: deadline, timeout: timeout)
+                of: request.key, token: token, until: deadline, timeout: timeout)
         }
         simulation.time.at(deadline) { [self] in
             guard isProtected, deadline <= simulation.now else { return }
