@@ -172,15 +172,20 @@ def main():
             shutil.rmtree(own["logs"])
         return result
 
+    def play_parts(title, parts, name, **changes):
+        played = [play_ways(title, ways, name + letter * (len(parts) > 1), **changes) for letter, ways in zip("ab", parts)]
+        return title, {"verdicts": [verdict for one in played for verdict in one["verdicts"]],
+                       "failure": next(filter(None, (one.get("failure") for one in played)), None)}
+
     def play(title):
         if not title.startswith("restart") or len(options.ways) <= len(WAYS) / 2:
             return title, play_ways(title, options.ways, title)
         # Clients connect again all the time here. The handshakes of all ways at once would fill two cores.
-        first, second = (play_ways(title, options.ways[half::2], f"{title}{'ab'[half]}") for half in (0, 1))
-        return title, {"verdicts": first["verdicts"] + second["verdicts"], "failure": first.get("failure") or second.get("failure")}
+        return play_parts(title, [options.ways[::2], options.ways[1::2]], title)
 
     def play_short(title):
-        return title, play_ways(title, plain_ways, f"{title}-ttl{SHORT_TTL}", is_judged=True, ttl=SHORT_TTL)
+        # The handshakes and the new processes of both ways would fill two cores for a whole TTL.
+        return play_parts(title, [[way] for way in plain_ways], f"{title}-ttl{SHORT_TTL}", is_judged=True, ttl=SHORT_TTL)
 
     def play_slow(title):
         """etcd plays at the same time, on a network of its own. Both mostly wait."""
