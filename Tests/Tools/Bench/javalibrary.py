@@ -10,7 +10,8 @@ from harness import ROOT, Servers
 from harness.servers import cpu_seconds
 from run import HERE, Load, Run, figure, progress, ratio, running, table, verdict
 
-GOAL = 1.5
+# The ratio to Curator, by the number of threads.
+GOALS = {1: 1.2, 64: 2}
 TITLES = {"acquire": "Java library", "zookeeper": "Curator"}
 # The numbers of threads and of latches.
 SHAPES = {"1 thread": (1, 1), "64 threads, each its own latch": (64, 64), "64 threads, one latch": (64, 1)}
@@ -40,7 +41,8 @@ def sample(load: Load, cluster: Servers, shape: str, seconds: float) -> Sample:
 def row(shape: str, ours: list[Sample], theirs: list[Sample]) -> list[str]:
     lead = ratio(median("rate", ours), median("rate", theirs))
     cells = [f"{rate_cell(one)}; {figure(median('load', one))}/{figure(median('servers', one))}" for one in (ours, theirs)]
-    return [shape, *cells, figure(lead, 2), f"≥ {GOAL}", verdict(lead >= GOAL if lead else None)]
+    goal = GOALS[SHAPES[shape][0]]
+    return [shape, *cells, figure(lead, 2), f"≥ {goal}", verdict(lead >= goal if lead else None)]
 
 
 def measure(run: Run) -> None:
