@@ -139,9 +139,16 @@ extension Raft {
     /// Whether this leader hears no majority, and an overdue commit may keep it in office. Another
     /// leader may commit meanwhile.
     package func isLeadingUnheard(at moment: Instant) -> Bool {
-        guard stallAllowance(at: moment) > 0 else { return false }
+        let timeouts: ClosedRange<UInt64> = settings.electionTimeoutMilliseconds
+        let isAnySilent: Bool = followers.indices.contains {
+            followers[$0].lastHeard.milliseconds &+ timeouts.lowerBound <= moment.milliseconds
+        }
+        guard isAnySilent else { return false }
         let heard: UInt64 = majorityValue(own: moment.milliseconds) { $0.lastHeard.milliseconds }
-        return heard &+ settings.electionTimeoutMilliseconds.lowerBound <= moment.milliseconds
+        // A deadline keeps its allowance, although the commit may have come since.
+        let isExtended: Bool = leadership.quorumDeadline.milliseconds > heard &+ timeouts.upperBound
+        return heard &+ timeouts.lowerBound <= moment.milliseconds
+            && (isExtended || stallAllowance(at: moment) > 0)
     }
 
     mutating func noteHeard(from server: ServerID) {
