@@ -12,8 +12,10 @@ struct Election: Sendable {
     var earlierBallots: [Ballot] = []
     /// The round of pre-votes that began this server's last election, and how long it took.
     var canvass: (began: Instant, milliseconds: UInt64) = (Instant(milliseconds: 0), 0)
-    /// After a split vote in this term: the moment until which a better candidate goes first.
+    /// After a split vote in this term: the moment until which another candidate goes first.
     var givesWayUntil: Instant?
+    /// Whether another candidate may have won this term, and its first message is not due yet.
+    var rivalMayLead: Bool = false
     /// The moment by which voters with a disk like this candidate's have stored their votes.
     var votesDue: Instant = Instant(milliseconds: 0)
     /// The number of rounds in a row, before the open one, in which another server heard a leader.
@@ -39,10 +41,17 @@ extension Raft {
         now.advanced(byMilliseconds: generator.draw(from: settings.electionTimeoutMilliseconds))
     }
 
-    /// Lets a better candidate of this term begin the next one, for twice as long as this election
-    /// has taken. Random timeouts separate two candidates only on a fast network.
-    mutating func giveWay() {
+    /// Notes another candidate of this term. Random timeouts separate two candidates only on a fast
+    /// network.
+    mutating func noteRival(isBetter: Bool) {
         guard election.canvass.milliseconds > settings.heartbeatIntervalMilliseconds else { return }
+        election.rivalMayLead = true
+        if isBetter { giveWay() }
+    }
+
+    /// Lets a better candidate of this term begin the next one, for twice as long as this election
+    /// has taken.
+    mutating func giveWay() {
         election.givesWayUntil = now.advanced(
             byMilliseconds: 2 &* now.milliseconds(since: election.canvass.began))
     }

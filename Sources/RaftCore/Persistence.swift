@@ -145,7 +145,7 @@ extension Raft {
         }
         effects.persist?.vote = vote
         persistence.updateNewest { $0.vote = vote }
-        election.givesWayUntil = nil
+        (election.givesWayUntil, election.rivalMayLead) = (nil, false)
         pace.interrupt()
     }
 

@@ -146,8 +146,8 @@ extension Raft {
         }
         if let refusal = refusalOfVote(request, of: message) {
             let theirs = LogPosition(index: request.lastLogIndex, term: request.lastLogTerm)
-            if refusal == .alreadyVoted(for: id), (theirs, id) > (lastPosition, message.from) {
-                giveWay()
+            if refusal == .alreadyVoted(for: id) {
+                noteRival(isBetter: (theirs, id) > (lastPosition, message.from))
             }
             return refuse(request, of: message, because: refusal, into: &effects)
         }
@@ -342,7 +342,15 @@ extension Raft {
             role = .candidate
             becomeLeader(into: &effects)
         } else if now >= election.givesWayUntil ?? now, !awaitsVotes(despite: ballot) {
-            election.canvass = (ballot.openedAt, now.milliseconds(since: ballot.openedAt))
+            let roundTrip: UInt64 = now.milliseconds(since: ballot.openedAt)
+            if election.rivalMayLead {
+                // These pre-votes can overtake the rival's votes and its first heartbeat.
+                election.rivalMayLead = false
+                election.givesWayUntil = now.advanced(
+                    byMilliseconds: min(roundTrip, election.canvass.milliseconds))
+                return
+            }
+            election.canvass = (ballot.openedAt, roundTrip)
             startElection(isLeadershipTransfer: false, into: &effects)
         }
     }
