@@ -172,7 +172,11 @@ final class JoinSink: PlaceSink, @unchecked Sendable {
             guard interest.reportsPosition else { return }
             if position > 1 || interest.groupSize > 1 { delay = Self.positionDelay }
         }
-        simulation.after(delay, ifUndisturbed: process) { [self] in
+        // A turn tells only so many participants.
+        let room: Int = GivenCall.Room.participant.rawValue
+        let waiting: Int = process.record.begun[room] - process.record.ended[room]
+        let turns: UInt64 = UInt64(waiting / simulation.options.thresholds.newsPerTurn)
+        simulation.after(delay + 4 * turns, ifUndisturbed: process) { [self] in
             guard !isEnded, let shown else { return }
             // A position may have returned to the one that was shown.
             let last = delay == Self.positionDelay ? simulation.truth.models.lastIndex : applied

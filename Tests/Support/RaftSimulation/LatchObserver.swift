@@ -130,6 +130,8 @@ struct LatchObserver: Sendable {
         try require(
             !isRestore || openCount == 0, "I15 sessions",
             "\(openCount) sessions from before a backup live on after \(index)")
+        // The members of ended groups leave after the answer is made.
+        for case .groupChanged in outcomes { return }
         // If the entry released no held command, its answer shows the latch after the entry.
         guard touched.count == 1, case .answer(.latched(let state, index: index))? = outcomes.last
         else { return }

@@ -87,7 +87,11 @@ extension Raft {
             votes(of: others, round: firstRound &- 1, isPreVote: isPreVote, in: term)
             + votes(of: others, round: openRound, isPreVote: !isPreVote, in: currentTerm)
             + votes(of: strangers, round: openRound, isPreVote: isPreVote, in: term)
-        try expect(after(void).raft.role == role, "I1 election safety", "count void votes")
+        // Any reply may start the election for which a majority of pre-votes has waited.
+        let refusal = RequestVoteReply(voteGranted: false, isPreVote: true, round: openRound)
+        let idle = Message(from: strangers[0], term: currentTerm, body: .requestVoteReply(refusal))
+        let expected = isPreVote && after([idle]).raft.role == .candidate ? .candidate : role
+        try expect(after(void).raft.role == expected, "I1 election safety", "count void votes")
         let one = votes(
             of: Array(others.prefix(1)), round: openRound, isPreVote: isPreVote, in: term)
         try expect(

@@ -5,6 +5,8 @@ import RaftCore
 /// The progress of the second phase (I20). The unit of most bounds is the longest election timeout.
 struct Judgement {
     var healedAt: UInt64 = 0
+    /// The longest wait of a follower whose commit is overdue. I49 checks its length.
+    var stallWait: UInt64 = 0
     /// The time at which a ready leader was first seen after the heal.
     var ledSince: UInt64?
     var term = Term.zero
@@ -57,7 +59,14 @@ extension Simulation {
             // A new leader serves once a majority has its whole log, perhaps entry by entry.
             let logs = processes.compactMap { $0.node?.raft }.filter { $0.role == .leader }
                 .map { 15 * $0.log.lastIndex.rawValue }
-            let patience = logs.max() ?? 0
+            for process in present {
+                guard let raft = process.node?.raft, raft.role == .follower,
+                    raft.deadline.milliseconds > process.clock + timeout
+                else { continue }
+                let wait: UInt64 = raft.deadline.milliseconds - process.clock
+                judgement.stallWait = max(judgement.stallWait, wait)
+            }
+            let patience = (logs.max() ?? 0) + judgement.stallWait
             try require(
                 quiet < 10 * timeout + patience && elapsed < 20 * timeout + patience,
                 "I20 liveness",

@@ -151,6 +151,8 @@ struct Truth {
     private mutating func checkOwner(_ envelope: CommandEnvelope, at index: UInt64)
         throws(Violation)
     {
+        // Anybody's command may clear away the remains of a lease that has ended.
+        defer { for case .sessionEnded(let session) in outcomes { owners[session] = nil } }
         guard let caller = envelope.caller else { return }
         let command = envelope.command
         if case .answer(.sessionOpened(let session))? = outcomes.last { owners[session] = caller }
