@@ -117,8 +117,8 @@ class Stage(contextlib.ExitStack):
 
     def share(self, kind):
         """On machines of their own, clients could take no processor from the nodes or from each other. Here each
-        thread has its own weight. A JVM has hundreds, but Python runs one at a time, and its others wait for that one."""
-        return [] if self.options.short else ["nice", "-n", str({"python": 5, "swift": 10}.get(kind, 15))]
+        thread has its own weight. The others run a few threads at once, but Python only one, so that gets three shares."""
+        return [] if self.options.short else ["nice", "-n", "5" if kind == "python" else "10"]
 
     # What the cluster says
 
