@@ -90,12 +90,12 @@ extension Raft {
         // Any reply may start the election for which a majority of pre-votes has waited.
         let refusal = RequestVoteReply(voteGranted: false, isPreVote: true, round: openRound)
         let idle = Message(from: strangers[0], term: currentTerm, body: .requestVoteReply(refusal))
-        let expected = isPreVote && after([idle]).raft.role == .candidate ? .candidate : role
+        let expected = isPreVote && after([idle, idle]).raft.role == .candidate ? .candidate : role
         try expect(after(void).raft.role == expected, "I1 election safety", "count void votes")
         let one = votes(
             of: Array(others.prefix(1)), round: openRound, isPreVote: isPreVote, in: term)
         try expect(
-            after(one + one + one).raft.role == after(one).raft.role, "I1 election safety",
+            after(one + one + one).raft.role == after(one + [idle]).raft.role, "I1 election safety",
             "count a vote twice")
     }
 
