@@ -234,8 +234,8 @@ class Connection(asyncio.Protocol):
             with contextlib.suppress(h2.exceptions.ProtocolError):
                 self._h2.reset_stream(call.stream, ErrorCodes.CANCEL)
         call.fail(failure)
-        # The reader of a unary answer may yet trust this connection, so `Call.close` decides.
-        if self.is_retired and call.method.is_stream:
+        # The reader of an answer may yet trust this connection, so `Call.close` decides.
+        if self.is_retired and call.method.is_stream and not call.has_unread_answer:
             self.retire()
 
     def trust(self) -> None:
@@ -325,6 +325,10 @@ class Call(Generic[Response]):
         if self.may_send:
             self.may_send = request is not None
             self.connection.send(self.stream, b"" if request is None else _framed(request))
+
+    @property
+    def has_unread_answer(self) -> bool:
+        return bool(self._messages) and not self.is_left and not self.is_done
 
     def finish(self) -> None:
         """Ends a call whose requests are all answered."""
