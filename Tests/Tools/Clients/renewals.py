@@ -6,6 +6,7 @@ import math
 import socket
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 from harness import PATIENCE, Relay, expect, until
@@ -190,6 +191,14 @@ def slow_members(stage):
         if gate := gates.pop(name, None):
             gate.wait(PATIENCE)
 
+    def overtake(name, alone):
+        for _ in range(2):
+            overtaken = gates[name] = threading.Event()
+            alone.renewed("a", TTL)
+            overtaken.set()
+        # HTTP/1.1 carries one call at a time. So a library that polls connects its three lanes again after each move.
+        expect_dials(stage, {name: balancers[name]}, 2 * 3 if name in POLLERS else 0)
+
     (nodes, balancers), gates = scripted_members(stage, 2), {}
     for name, node in nodes.items():
         node.on_beat = functools.partial(delay_first, name)
@@ -199,14 +208,9 @@ def slow_members(stage):
     team.renewed("a", TTL)
     for balancer in balancers.values():
         balancer.dials = 0
-    for _ in range(2):
-        overtaken = threading.Event()
-        gates.update(dict.fromkeys(nodes, overtaken))
-        team.renewed("a", TTL)
-        overtaken.set()
-    # HTTP/1.1 carries one call at a time. So a library that polls connects its three lanes again after each move.
-    for name, balancer in balancers.items():
-        expect_dials(stage, {name: balancer}, 2 * 3 if name in POLLERS else 0)
+    # No library waits for another. It looks at its endpoints 5 s after the first move, and that needs connections.
+    with ThreadPoolExecutor(len(nodes)) as pool:
+        list(pool.map(overtake, nodes, map(team.only, nodes)))
 
 
 def queue_waiters(node, team, ttl, then):

@@ -19,6 +19,8 @@ from harness import ROOT, expect
 RUNNERS = ("threads", "asyncio", "go", "java", "swift")
 # By release: (the scenario, the runners that leave it out, the wrong result that it demands of them).
 EXCEPTIONS: dict[str, list[tuple[str, tuple[str, ...], str]]] = {"8c1ef503": []}
+# Each library plays these alone. They count connections, and a library that waits for a slower one makes another.
+ALONE: tuple[str, ...] = ("slow-members",)
 
 
 def build_worker(runner: str, tree: Path, python: str, products: Path) -> str:
@@ -47,7 +49,10 @@ def plan(commit: str, scenarios: list[str], runners: list[str]) -> dict[tuple[st
             if name == scenario:
                 print(f"➜ {name} is left out for {', '.join(excused)}: {wrong_result}", flush=True)
                 players = tuple(one for one in players if one not in excused)
-        if players:
+        if scenario in ALONE:
+            for one in players:
+                groups.setdefault((one,), []).append(scenario)
+        elif players:
             groups.setdefault(players, []).append(scenario)
     return groups
 

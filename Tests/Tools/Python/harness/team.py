@@ -87,6 +87,12 @@ class Team:
             teams[runner.name in POLLERS].runners[latch] = runner
         return teams
 
+    def only(self, name):
+        """Returns a team of this library's worker."""
+        team = Team({}, "", "", None)
+        team.runners = {latch: runner for latch, runner in self.runners.items() if runner.name == name}
+        return team
+
     def __iter__(self):
         return iter(self.runners)
 
