@@ -73,14 +73,17 @@ package final class SteadyLoad: Sendable {
             + "\(latches.count) latches"
     }
 
-    /// Waits until `count` more commands of the writers are acknowledged.
+    /// Waits until `count` more commands of the writers are acknowledged. Only a standstill fails,
+    /// because the rate depends on the machine.
     package func progress(_ count: Int = 20) async throws {
-        let goal = state.withLock { $0.answered } + count
+        let start: Int = state.withLock { $0.answered }
         state.withLock { $0.isAwaited = true }
         defer { state.withLock { $0.isAwaited = false } }
-        try await eventually("\(count) more acknowledged commands", longestPause: .milliseconds(20))
-        {
-            state.withLock { $0.answered } >= goal ? () : nil
+        for done in 0..<count {
+            let what: String = "acknowledged command \(done + 1) of \(count)"
+            try await eventually(what, longestPause: .milliseconds(20)) {
+                state.withLock { $0.answered } > start + done ? () : nil
+            }
         }
     }
 
