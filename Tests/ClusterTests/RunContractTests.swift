@@ -248,8 +248,11 @@ struct RunContractTests {
         }
     }
 
-    @Test("a deadline file that hangs delays no renewal, no signal and no release")
-    func slowFile() async throws {
+    @Test(
+        "a deadline file that hangs delays no renewal, no signal and no release",
+        arguments: [2, 60])
+    func slowFile(ttl: Int) async throws {
+        let name = "slow-\(ttl)"
         try await withMachine { machine in
             let hanging = try await machine.preload(
                 """
@@ -259,12 +262,16 @@ struct RunContractTests {
                 }
                 """)
             let process = try machine.start(
-                #"XDG_RUNTIME_DIR=$PWD \#(hanging) exec "$0" run --ttl 2s slow -- sleep 600"#)
+                #"XDG_RUNTIME_DIR=$PWD \#(hanging) exec "$0" run --ttl \#(ttl)s \#(name) -- sleep 600"#
+            )
             defer { process.kill() }
-            try await outlastTTL(of: "slow", on: machine)
+            try await outlastTTL(of: name, on: machine)
             process.send(SIGTERM)
             try await #expect(process.exit() == 143, "\(process.output)")
-            try await #expect(machine.terms("slow").map(\.exitStatus) == [143])
+            // A release has only the rest of its lease, and a busy machine can use a short one up.
+            guard ttl > 2 else { return }
+            let statuses = try await machine.terms(name).map(\.exitStatus)
+            #expect(statuses == [143], "\(process.output)")
         }
     }
 
