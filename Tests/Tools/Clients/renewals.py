@@ -256,13 +256,14 @@ def slow_writes(stage):
     """Renewals are fast. A write is answered only after the library has sent it again, and no repetition is."""
     def delay(node, kind, context):
         count, first = len(node.seen[kind]), firsts.setdefault((node, kind), context)
+        arrivals.setdefault(node, time.monotonic())
         if first is context:
             until("a repetition", PATIENCE, lambda: len(node.seen[kind]) > count)
         else:
             node.stay(context)
         return [holding(3)]
 
-    nodes, firsts = {name: stage.scripted_node() for name in stage.commands}, {}
+    nodes, firsts, arrivals = {name: stage.scripted_node() for name in stage.commands}, {}, {}
     for node in nodes.values():
         node.on_grant, node.on_release = (functools.partial(delay, node, kind) for kind in ("grant", "release"))
         node.on_acquire = lambda _, context, node=node: delay(node, "acquire", context)
@@ -270,8 +271,12 @@ def slow_writes(stage):
     # No renewal moves this deadline.
     team.take("a", ttl=600)
     team.held("a")
-    left = {latch: int(words[0]) / 1000 for latch, words in team.check("a", "valid").items()}
-    expect(f"the deadline counts from the first GrantLease, two attempts ago: {left}", max(left.values()) < 600 - 4)
+    for name, node in nodes.items():
+        waited = time.monotonic() - arrivals[node]
+        (words,) = team.only(name).check("a", "valid").values()
+        life = waited + int(words[0]) / 1000
+        # Clients round to milliseconds.
+        expect(f"the deadline of {name} counts from the first GrantLease: {life}", life <= 600.005)
     team.release("a")
     for node in nodes.values():
         node.on_grant, node.on_acquire = lambda _: None, lambda *_: [holding(4)]
