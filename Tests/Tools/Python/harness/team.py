@@ -82,15 +82,13 @@ class Team:
 
     def by_protocol(self):
         """Returns two teams of the same workers: those with streams, and those that poll."""
-        teams = Team({}, "", "", None), Team({}, "", "", None)
-        for latch, runner in self.runners.items():
-            teams[runner.name in POLLERS].runners[latch] = runner
-        return teams
+        names = {runner.name for runner in self.runners.values()}
+        return self.only(*names.difference(POLLERS)), self.only(*POLLERS)
 
-    def only(self, name):
-        """Returns a team of this library's worker."""
+    def only(self, *names):
+        """Returns a team of these libraries' workers."""
         team = Team({}, "", "", None)
-        team.runners = {latch: runner for latch, runner in self.runners.items() if runner.name == name}
+        team.runners = {latch: runner for latch, runner in self.runners.items() if runner.name in names}
         return team
 
     def __iter__(self):
