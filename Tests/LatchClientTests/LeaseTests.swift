@@ -172,6 +172,29 @@ struct SharedLeaseTests {
         }
     }
 
+    @Test("a late answer counts for the node that gave it")
+    func lateResponder() async throws {
+        let leases = (0..<2).map { _ in ScriptedLeases(time: LatchSettings().time) { _ in .silent }
+        }
+        let nodes = leases.map { ScriptedNode(leases: $0) }
+        let settings: LatchSettings = .patient { $0.streamPatience = .seconds(60) }
+        try await ScriptedNode.run(nodes, settings: settings) { client in
+            let first = try #require(Endpoint(nodes[0].endpoint))
+            var plan = client.calls.plan
+            (plan.wanted, plan.attemptTimeout) = (first, .milliseconds(500))
+            try await client.calls.perform(plan) { attempt in
+                if attempt.endpoint != first {
+                    leases[0].answerOpen(.holding(token: 10))
+                }
+                try await client.calls.call(
+                    Latchd_V1_LatchService.Method.Acquire.descriptor, Latchd_V1_AcquireRequest(),
+                    in: attempt,
+                    isStream: true, onResponse: { _ in true })
+            }
+            #expect(client.calls.order().first == first)
+        }
+    }
+
     @Test("an Acquire without an answer is repeated under its request id")
     func silence() async throws {
         try await ScriptedLeases.with(settings: .patient { $0.attemptTimeout = .milliseconds(500) })

@@ -94,7 +94,9 @@ public final class LatchCluster: Sendable {
     /// a node answers within a quarter of a second.
     ///
     /// The work of `withLatch`, `elect` and ``Latch`` is cancelled, and keeps its latch and the
-    /// connections until it has ended, or until ``Latch/Configuration/shutdownPatience`` is over.
+    /// connections until it has ended. Only ``Latch`` limits that time, with
+    /// ``Latch/Configuration/shutdownPatience``.
+    ///
     /// This call does not wait for that. Leave each `hold` first: its work may still run, so its
     /// latch stays held for a TTL. That TTL may count from the end of the last cancelled work.
     public func shutdown() async {

@@ -44,7 +44,10 @@ extension Calls {
             method: method, metadata: metadata, request: try request.serializedBytes(),
             timeout: attempt.options.timeout ?? firstAnswerTime,
             patience: settings.streamPatience, overlap: attempt.overlap, isStream: isStream,
-            onResponse: onResponse)
+            onResponse: { [overlap = attempt.overlap, endpoint = attempt.endpoint] bytes in
+                overlap.responder.withLock { $0 = endpoint }
+                return try onResponse(bytes)
+            })
         do {
             try await attempt.overlap.run {
                 try await attempt.transport.perform(call, onStart: onStart)
@@ -65,7 +68,6 @@ extension Calls {
             method, request, in: attempt,
             onResponse: { bytes in
                 overlap.reply.withLock { $0 = .init(bytes: bytes, sentAt: sentAt, era: era) }
-                overlap.responder.withLock { $0 = attempt.endpoint }
                 return false
             })
         guard let reply = overlap.reply.withLock({ $0.take() }), reply.era == era else {
