@@ -30,6 +30,8 @@ extension MachineModel {
         }
     }
 
+    package var leasesOfEndingGroups: [LeaseID] { unfinishedMembers.map(\.key.owner) }
+
     /// The place that the client of a participant must be told. Nil if it is gone.
     package func place(of key: ParticipantKey, named participant: String, in name: PrimitiveName)
         -> Place?

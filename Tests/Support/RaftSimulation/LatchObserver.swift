@@ -87,9 +87,10 @@ struct LatchObserver: Sendable {
     func isOpen(_ session: SessionID) -> Bool { sessions[session]?.isOpen == true }
 
     /// Checks an entry that a node has applied as the first.
+    /// - Parameter leaving: The leases whose ended groups still had members before the entry.
     mutating func note(
         _ record: LogRecord, at index: UInt64, outcomes: [Outcome], machine: LatchMachine,
-        now: UInt64
+        now: UInt64, leaving: () -> [LeaseID]
     ) throws(Violation) {
         var touched: [PrimitiveName] = []
         var isRestore = false
@@ -130,11 +131,14 @@ struct LatchObserver: Sendable {
         try require(
             !isRestore || openCount == 0, "I15 sessions",
             "\(openCount) sessions from before a backup live on after \(index)")
-        // The members of ended groups leave after the answer is made.
-        for case .groupChanged in outcomes { return }
         // If the entry released no held command, its answer shows the latch after the entry.
         guard touched.count == 1, case .answer(.latched(let state, index: index))? = outcomes.last
         else { return }
+        // The members of an ended group leave after the answer is made, so it may still list one.
+        for case .groupChanged(let group) in outcomes {
+            let owners: [SessionID] = state.participants.flatMap { joined[touched[0]]?[$0] ?? [] }
+            if (leaving() + [group.owner]).contains(where: owners.contains) { return }
+        }
         try require(
             machine.latchState(touched[0]) == state, "I12 exactly once",
             "\(record.command) is answered with another state than \(touched[0]) has at \(index)")

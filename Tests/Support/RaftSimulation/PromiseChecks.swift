@@ -145,8 +145,7 @@ extension Simulation {
     /// any other command of a later term.
     func settlePromises(with command: Command, at position: LogPosition) throws(Violation) {
         if promises.beginnings.last?.position.term != position.term {
-            let grace: UInt64 = if case .leaderElected(let grace, _) = command { grace } else { 0 }
-            promises.beginnings.append((position, grace))
+            promises.beginnings.append((position, command.grace))
         }
         let open: [PromiseBook.Promise] = promises.open
         promises.open = []
@@ -207,7 +206,7 @@ extension Simulation {
     func checkOwedGrace(in command: Command, of process: SimulatedProcess) throws(Violation) {
         guard process.record.owesGrace else { return }
         process.record.owesGrace = false
-        let grace: UInt64 = if case .leaderElected(let grace, _) = command { grace } else { 0 }
+        let grace: UInt64 = command.grace
         try expectRule(
             grace >= longestShortTTL(at: process) ?? 0,
             "\(process.id) may lack a promised renewal, and begins with \(command)")
@@ -227,5 +226,12 @@ extension Simulation {
             process.record.mayOweGrace && grace == longest && grace > options.graceMilliseconds
                 && max(promises.level, members.newest.level) >= Self.promiseLevel, "I45 never late",
             "\(process.id) gives a grace of \(grace) ms without a cause")
+    }
+}
+
+extension Command {
+    /// The milliseconds that the command gives every lease.
+    fileprivate var grace: UInt64 {
+        if case .leaderElected(let grace, _) = self { grace } else { 0 }
     }
 }

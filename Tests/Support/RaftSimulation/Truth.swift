@@ -93,7 +93,9 @@ struct Truth {
         try checkOwner(whole.envelope, at: index)
         noteTold(record, at: now)
         try copies.noteApplied(record)
-        try latches.note(record, at: index, outcomes: outcomes, machine: machine, now: now)
+        try latches.note(record, at: index, outcomes: outcomes, machine: machine, now: now) {
+            [models] in models.newest.leasesOfEndingGroups
+        }
         try times.note(
             record.command, outcomes, at: machine.logTimeMilliseconds, in: entry.term.rawValue)
         let applied = Applied(
@@ -151,8 +153,6 @@ struct Truth {
     private mutating func checkOwner(_ envelope: CommandEnvelope, at index: UInt64)
         throws(Violation)
     {
-        // Anybody's command may clear away the remains of a lease that has ended.
-        defer { for case .sessionEnded(let session) in outcomes { owners[session] = nil } }
         guard let caller = envelope.caller else { return }
         let command = envelope.command
         if case .answer(.sessionOpened(let session))? = outcomes.last { owners[session] = caller }
@@ -170,6 +170,8 @@ struct Truth {
             return
         }
         guard let owner = owners[session], owner != caller else { return }
+        // Anybody's command may clear away the remains of a lease that has ended.
+        guard models.newest.remains[session] == nil else { return }
         try require(
             outcomes.count == 1, "I36 owners",
             "\(caller) uses session \(session) of \(owner) at \(index), with the outcomes \(outcomes)"
