@@ -119,7 +119,10 @@ class Lock(BaseLock[Grant]):
     """A latch that any number of blocks, functions and threads take in turn. `Client.lock` makes it."""
 
     def acquire(self, blocking: bool = True, timeout: Seconds | None = None) -> bool:
-        """Returns False if others held the latch for all of the timeout. None: the lock's timeout. -1: no limit."""
+        """Returns False if others held the latch for all of the timeout. None: the lock's timeout. -1: no limit.
+
+        Prefer `with lock:`, which sees when and how the work ends.
+        """
         try:
             self._enter(self._wish(blocking, timeout), None)
         except Busy:
