@@ -166,7 +166,8 @@ func TestContextReadsTheClockAfterASleep(t *testing.T) {
 	l.timer.Stop()
 	l.timer = time.NewTimer(long)
 	client.mu.Unlock()
-	time.Sleep(time.Until(inner.Deadline()))
+	// An answer that was under way may still move the deadline. Grant.Deadline would end the grant itself.
+	until(t, client, func() bool { return now() >= inner.handle.member.Deadline() })
 	if work.Err() != context.Canceled {
 		t.Error("the context outlived the deadline")
 	}
