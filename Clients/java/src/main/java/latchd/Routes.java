@@ -61,9 +61,13 @@ final class Routes {
         return all.peek();
     }
 
-    /** Ends a try. An overtaken renewal stays on its open connection to a member, which its answer makes a spare. */
+    /**
+     * Ends a try. An overtaken renewal stays on its open connection to a member, which its answer makes a spare.
+     * No other call closes the connection of the renewals, which may be the only one that works.
+     */
     synchronized void putBack(Route route) {
-        if (route.isBusy && !("Renew".equals(route.owner.method()) && endpoints.isMember(route.address))) {
+        if (route.isBusy
+            && !("Renew".equals(route.owner.method()) ? endpoints.isMember(route.address) : route.lane == Lane.RENEWAL)) {
             close(one -> one == route);
         }
         route.owner = null;

@@ -35,6 +35,8 @@ class Tries {
     private String address;
     private long nextTry;
     private int failures;
+    /** The next open connection that is free gets a try. */
+    private boolean wantsOpenRoute;
     private LatchException telling;
 
     Tries(Routes routes, Lane lane, Route.Call call) {
@@ -114,6 +116,11 @@ class Tries {
         } else if (Clock.now() >= nextTry && Clock.now() >= nextTry + allowance()
             && (lane == Lane.RENEWAL || routes.takeTurn())) {
             start(elsewhere());
+        } else if (wantsOpenRoute) {
+            routes.idle(call, one -> one.lane != null).ifPresent(route -> {
+                wantsOpenRoute = false;
+                start(List.of(route));
+            });
         }
     }
 
@@ -154,7 +161,7 @@ class Tries {
         // At a full proxy, only an open connection gets through.
         if (tries % 3 == 2 && !routes.isDirect()) {
             routes.makeRoom();
-            routes.idle(call, one -> one.lane != null).ifPresent(chosen::add);
+            routes.idle(call, one -> one.lane != null).ifPresentOrElse(chosen::add, () -> wantsOpenRoute = true);
         }
         return chosen;
     }

@@ -2,11 +2,14 @@ package latchd;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.stream.IntStream;
 import java.util.stream.LongStream;
@@ -38,6 +41,40 @@ class NetworkTest extends Fixture {
         assertTrue(relay.seen("Renew").get(before).connection() > dead);
         grant.close();
         waiter.get().check();
+    }
+
+    @Test
+    void aCallWaitsForTheOnlyConnectionThatWorksAndLeavesItOpen() throws Exception {
+        Lease lease = client.acquire(name, LONG).place.lease;
+        renew(lease);
+        Route.Call call = new Route.Call("Identify", new Json(), "");
+        Route only = client.routes.take(Lane.RENEWAL, call);
+        client.routes.close(one -> one != only);
+        CountDownLatch gaveUp = new CountDownLatch(1);
+        relay.on("*", request -> {
+            gaveUp.await();
+            return request.forward();
+        });
+        Tries tries = new Tries(client.routes, Lane.CALL, call) {
+            @Override
+            long gap(int number) {
+                if (number == 3) {
+                    client.routes.putBack(only);
+                }
+                return number < 3 ? 0 : Clock.NEVER;
+            }
+
+            @Override
+            void checkWanted() {
+                if (only.isBusy) {
+                    throw new CancellationException();
+                }
+            }
+        };
+        assertThrows(CancellationException.class, () -> tries.run(Clock.now() + 30_000));
+        gaveUp.countDown();
+        until(only::isIdle);
+        assertTrue(only.answeredAt >= 0);
     }
 
     @Test
