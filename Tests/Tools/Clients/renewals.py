@@ -315,6 +315,10 @@ def late_answer(stage, has_leases=True):
         team, pollers = team.by_protocol()
         pollers.take("a", ttl=TTL)
         pollers.fails("a", "refused")
+    # A grant gets only one renewal here, so it could end while another worker still starts.
+    team.take("ready", ttl=3600)
+    team.held("ready")
+    team.release("ready")
     team.take("a", ttl=TTL)
     team.held("a")
     streams = queue_waiters(node, team, TTL, node.stay) if has_leases else []
