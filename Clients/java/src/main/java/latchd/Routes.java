@@ -66,8 +66,8 @@ final class Routes {
      * No other call closes the connection of the renewals, which may be the only one that works.
      */
     synchronized void putBack(Route route) {
-        if (route.isBusy
-            && !("Renew".equals(route.owner.method()) ? endpoints.isMember(route.address) : route.lane == Lane.RENEWAL)) {
+        boolean renews = route.isBusy && "Renew".equals(route.owner.method());
+        if (route.isBusy && !(renews ? endpoints.isMember(route.address) : route.lane == Lane.RENEWAL)) {
             close(one -> one == route);
         }
         route.owner = null;
