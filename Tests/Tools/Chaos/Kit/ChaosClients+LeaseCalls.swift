@@ -68,8 +68,8 @@ struct OwnAcquisition: Sendable {
 // The calls of leases. Each attempt is recorded.
 extension ChaosClients {
     /// Gets a lease. Returns nil if the run ends first.
-    func grantLease(client: Int) async -> OwnLease? {
-        let ttl = 1_500 + random(below: 2_000)
+    func grantLease(client: Int, leastTTL: Int = 1_500) async -> OwnLease? {
+        let ttl = leastTTL + random(below: 2_000)
         while continues {
             let node = pickNode()
             let call = Call.grantLease(ttlMilliseconds: UInt64(ttl))

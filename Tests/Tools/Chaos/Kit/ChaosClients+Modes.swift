@@ -47,7 +47,8 @@ extension ChaosClients {
         var round = 0
         while continues {
             round += 1
-            guard var lease = await grantLease(client: client) else { return }
+            // Five calls come before the drain is seen. On a busy machine they outlast a short TTL.
+            guard var lease = await grantLease(client: client, leastTTL: 10_000) else { return }
             let (latch, releases) = ("leader-\(lease.id)", random(below: 3) > 0)
             // A short drain may be over before a renewal shows it, so a long one stays to be seen.
             let time = UInt64(releases ? 10_000 : 100 + random(below: 300))
@@ -68,6 +69,8 @@ extension ChaosClients {
             guard lease.isAsked else { continue }
             if releases { await release(old, lease) }
             _ = await takeTurn(new, &lease)
+            // A short run may meet no timeout by chance.
+            _ = await takeTurn(lease.next(latch, wait: 1_000, hasValue: false), &lease)
             await revoke(lease)
         }
     }
