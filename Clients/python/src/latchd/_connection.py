@@ -212,8 +212,8 @@ class Connection(asyncio.Protocol):
         """The calls of one turn leave together. A vital connection stands before the others."""
         if not self._is_flush_due:
             self._is_flush_due = True
-            writes = self.runtime.loop.writes.backlog
-            (writes.appendleft if self.is_vital else writes.append)((self._flush, ()))
+            loop = self.runtime.loop
+            loop.defer(loop.vital_writes if self.is_vital else loop.writes, self._flush)
 
     def _flush(self) -> None:
         self._is_flush_due = False

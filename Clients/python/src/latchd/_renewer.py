@@ -43,15 +43,15 @@ class Renewer:
 
     async def step(self) -> None:
         """Sends a try that is due, or waits for a second at most."""
-        moment, due = now(), self._lease.rules.renew_at
+        # Time stands still for the further tries of a turn. So the sockets are read between two, even slow ones.
+        moment, due = self._loop.lanes_began if self._race.open else now(), self._lease.rules.renew_at
         planned = max(due, self._yields_until) if self._race.open else due
-        if (left := planned - moment) <= 0:
+        if planned <= moment:
             if not self._race.open or not (wait := self._loop.turns.take(moment, due, planned, self._lease.ttl)):
                 return self._send(self._choose())
-            left = wait * (1 + chance())
-            self._yields_until = moment + left
+            planned = self._yields_until = now() + wait * (1 + chance())
         self._change = self._loop.create_future()
-        await asyncio.wait([self._change], timeout=min(left, 1))
+        await asyncio.wait([self._change], timeout=min(planned - now(), 1))
 
     def close(self) -> None:
         self._loop.way.awaited.discard(self)

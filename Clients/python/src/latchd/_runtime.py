@@ -12,6 +12,7 @@ import contextvars
 import errno
 import functools
 import logging
+import math
 import os
 import select
 import selectors
@@ -31,7 +32,7 @@ T = TypeVar("T")
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
 now: Callable[[], float] = time.monotonic if _CLOCK is None else functools.partial(time.clock_gettime, _CLOCK)
 
-# The time that each lane has in one turn of the loop.
+# The time that a lane of the program's work has in one turn of the loop.
 _SLICE = 0.003
 # The longest wait for the program's log handlers.
 _LOG_TIME = 0.5
@@ -40,10 +41,10 @@ _EXIT_TIME = 2.0
 
 
 class Lane:
-    """Work whose amount the program decides. Its tasks are known by their context."""
+    """Work that gets `seconds` of each turn. Its tasks are known by their context."""
 
-    def __init__(self) -> None:
-        self.context = contextvars.Context()
+    def __init__(self, seconds: float) -> None:
+        self.context, self.seconds = contextvars.Context(), seconds
         self.backlog: collections.deque[tuple[Callable[..., object], tuple[object, ...]]] = collections.deque()
 
 
@@ -70,10 +71,15 @@ class Loop(asyncio.SelectorEventLoop):
     """Runs the lanes in slices. Renewals and deadlines stand behind no other work, so they wait one turn at most."""
 
     def __init__(self) -> None:
-        self.renewals, self.answers, self.releases, self.calls, self.writes = lanes = [Lane() for _ in range(5)]
+        # In a starved process a slice holds one callback, and the timers and sockets of a turn bring many more.
+        self.renewals, self.vital_writes = Lane(math.inf), Lane(math.inf)
+        self.answers, self.releases, self.calls, self.writes = (Lane(_SLICE) for _ in range(4))
+        lanes = self.renewals, self.answers, self.releases, self.calls, self.vital_writes, self.writes
         self._lanes = {id(lane.context): lane for lane in lanes}
         self._woken: dict[asyncio.AbstractEventLoop, list[asyncio.Future[None]]] = {}
         self.way, self.turns = Way(now), Turns()
+        #: When the lanes of this turn began.
+        self.lanes_began = now()
         super().__init__(_selector(self.way))
         self.set_debug(False)
         self._dummy = asyncio.Handle(print, (), self)
@@ -108,6 +114,7 @@ class Loop(asyncio.SelectorEventLoop):
     def _run_once(self) -> None:
         """The lanes follow the sockets and timers within one turn, because each turn costs a system call."""
         super()._run_once()  # type: ignore[misc]
+        self.lanes_began = now()
         for lane in self._lanes.values():
             if lane.backlog:
                 self._work(lane)
@@ -116,7 +123,7 @@ class Loop(asyncio.SelectorEventLoop):
             super().call_soon(bool)
 
     def _work(self, lane: Lane) -> None:
-        end = now() + _SLICE
+        end = now() + lane.seconds
         try:
             while lane.backlog:
                 callback, arguments = lane.backlog.popleft()

@@ -5,6 +5,7 @@ import socket
 import threading
 import time
 import unittest
+from unittest import mock
 
 import hpack
 import latchd
@@ -33,6 +34,31 @@ class Parts(unittest.TestCase):
         runtime.post(None, fill)
         self.assertTrue(done.wait(PATIENCE))
         self.assertLessEqual({"release", "renewal"}, set(order[:4]))
+
+    def test_a_starved_process_writes_all_renewals_of_a_turn_before_the_next_handshake(self):
+        runtime, calls, order = latchd._runtime.current(), latchd._calls, []
+        mute = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        endpoint, loop = f"127.0.0.1:{mute.getsockname()[1]}", runtime.loop
+        pools = [calls.Pool(runtime, None) for _ in range(5)]
+
+        def use_up_a_slice(work):
+            time.sleep(latchd._runtime._SLICE * 1.1)
+            order.append(work)
+
+        def renew(pool):
+            use_up_a_slice("renewal")
+            latchd._connection.Call(pool.usual(endpoint, calls.KEEP_ALIVE, True), calls.KEEP_ALIVE, b"", ())
+
+        async def turn():
+            for pool in pools:
+                loop.defer(loop.renewals, renew, pool)
+                self.addCleanup(runtime.post, None, pool.close)
+            with mock.patch.object(latchd._connection.Connection, "_flush", lambda _: use_up_a_slice("write")):
+                await asyncio.sleep(0)
+            return list(order)
+
+        result = asyncio.run_coroutine_threadsafe(turn(), loop)
+        self.assertEqual(result.result(PATIENCE), ["renewal"] * 5 + ["write"] * 5)
 
     def test_a_new_connection_outlasts_silence_only_while_renewals_are_slow(self):
         runtime, calls = latchd._runtime.current(), latchd._calls

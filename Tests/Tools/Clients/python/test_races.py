@@ -120,7 +120,10 @@ class Races(unittest.TestCase):
             time.sleep(0.05)
 
         def send(renewer, stream):
-            turns[-1] += bool(renewer._race.open)
+            if renewer._race.open:
+                turns[-1] += 1
+                # The try outlasts the longest gap between two.
+                time.sleep(0.11)
             usual_send(renewer, stream)
 
         usual_turn, usual_send, turns, relay = Loop._run_once, Renewer._send, [], self.relay()
