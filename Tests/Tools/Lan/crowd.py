@@ -5,8 +5,9 @@ import math
 import os
 import subprocess
 import time
+from pathlib import Path
 
-from harness import expect
+from harness import PATIENCE, expect, until
 from harness.servers import CLIENT_PORT
 from harness.team import POLLERS
 from jobs import COMMANDS, Job
@@ -21,6 +22,8 @@ ARRIVALS = 100
 IN_A_PROCESS = 50
 # The shares of the crowd. One core stands for a thousand machines, and Go needs the least of it for a connection.
 SHARES = {"go": 7}
+# The weight of a process follows what its clients need. The nodes have 0, and so about two fifths of the whole weight.
+NICENESS = {"go": 13, "swift": 11, "java": 9, "python": 9}
 
 
 @contextlib.contextmanager
@@ -78,12 +81,34 @@ def counts(stage):
     return at, renewals, streams, calls, sum(machine.packets("dials") for machine in nodes.machines.values())
 
 
+def give_cores(programs, cores):
+    for program in programs:
+        for thread in os.listdir(f"/proc/{program.processes[program.name].pid}/task"):
+            with contextlib.suppress(ProcessLookupError):
+                os.sched_setaffinity(int(thread), cores)
+
+
+def weigh(program):
+    """Linux schedules a session as one autogroup. So many threads get no more of a core than one does."""
+    def is_accepted():
+        # Without privileges, the kernel takes ten changes a second.
+        with contextlib.suppress(BlockingIOError):
+            return Path(f"/proc/{program.processes[program.name].pid}/autogroup").write_text(str(niceness))
+
+    # Without autogroups, the weights of `Stage.share` remain.
+    with contextlib.suppress(FileNotFoundError, IndexError):
+        niceness = min(int(Path("/proc/self/autogroup").read_text().split()[-1]) + NICENESS[program.kind], 19)
+        until(f"the weight of {program.name}", PATIENCE, is_accepted)
+
+
 def play(options, way):
     # The nodes and the flood get one half of the cores, and the clients the other.
     cores = sorted(os.sched_getaffinity(0))
+    own = cores[:len(cores) // 2] or cores
     os.sched_setaffinity(0, cores[len(cores) // 2:])
     with Stage(options, 3, has_faulty_disks=True) as stage:
-        stage.client_cores = ["taskset", "-c", ",".join(map(str, cores[:len(cores) // 2] or cores))]
+        stage.client_cores = ["taskset", "-c", ",".join(map(str, own))]
+        stage.has_client_sessions = True
         period, phases, failures = stage.period, [], []
         for machine in stage.nodes.machines.values():
             machine.set_rules("dials", f"""chain in {{
@@ -91,6 +116,8 @@ def play(options, way):
             }}""")
         kinds = [kind for kind in options.kinds if kind not in COMMANDS for _ in range(SHARES.get(kind, 1))]
         programs = stage.programs(way, kinds * math.ceil(options.crowd / IN_A_PROCESS / len(kinds)), stage.nodes.ids)
+        for program in programs:
+            weigh(program)
         holders = [Job(programs[number % len(programs)], "holder") for number in range(options.crowd)]
         for first in range(0, len(holders), ARRIVALS):
             start(stage, holders[first:first + ARRIVALS], period)
@@ -101,6 +128,8 @@ def play(options, way):
         links_lost = stage.total(stage.nodes.ids, "latchd_peer_links_lost_total")
         for phase, (most_renewals, most_tries) in LIMITS.items():
             stage.tell("-", phase.__name__)
+            # Without the flood, the clients' handshakes may use the time that the nodes leave.
+            give_cores(programs, own if phase is overloaded else cores)
             with phase(stage, PERIODS * period):
                 before = counts(stage)
                 time.sleep(PERIODS * period)

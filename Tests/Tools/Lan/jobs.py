@@ -67,9 +67,10 @@ class Program:
     def spawn(self, name, command, hear, end):
         environment = dict(os.environ, LATCHCTL_ENDPOINTS=self.endpoints, LATCHCTL_TLS=f"{self.stage.nodes.folder}/app",
                            SWIFT_BACKTRACE="enable=no")
+        group = {"start_new_session": True} if self.stage.has_client_sessions else {"process_group": 0}
         process = self.processes[name] = subprocess.Popen(
             [*self.enter, *command], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-            env=environment, text=True, bufsize=1, process_group=0)
+            env=environment, text=True, bufsize=1, **group)
 
         def read_log():
             for line in process.stderr:

@@ -30,7 +30,7 @@ class Stage(contextlib.ExitStack):
         machines = [Machine(self.network, f"10.0.0.{11 + number}") for number in range(size)] if self.network else []
         for machine in machines if has_faulty_disks else ():
             machine.add_faulty_disk()
-        self.client_cores, self.client_machines = [], {}
+        self.client_cores, self.client_machines, self.has_client_sessions = [], {}, False
         aliases = [*NAMES.values(), *BALANCERS.values()]
         if options.etcd:
             self.nodes = Etcd(on=machines, certified_by=options.bin, aliases=aliases)
