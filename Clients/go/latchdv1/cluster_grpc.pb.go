@@ -29,6 +29,9 @@ type ClusterClient interface {
 	// change that was acknowledged before the call, unless `stale` is set. A node makes one backup at a time, and
 	// refuses others with RESOURCE_EXHAUSTED.
 	Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (Cluster_BackupClient, error)
+	// Says that a backup is stored, for the metric `latchd_backup_timestamp_seconds`. It needs the same right as Backup,
+	// and no leader. Any node takes it, also repeatedly.
+	ConfirmBackup(ctx context.Context, in *ConfirmBackupRequest, opts ...grpc.CallOption) (*ConfirmBackupResponse, error)
 	// Returns who may do what: all rules for an administrator, and for others the rules that count for them.
 	GetAccess(ctx context.Context, in *GetAccessRequest, opts ...grpc.CallOption) (*GetAccessResponse, error)
 	// Changes the rules, for an administrator. FAILED_PRECONDITION with `rules-moved` if `revision` is not the newest.
@@ -40,9 +43,10 @@ type ClusterClient interface {
 	// Sets, replaces or drops the expectation of a latch. It never changes a grant. A cluster takes 10,000.
 	Expect(ctx context.Context, in *ExpectRequest, opts ...grpc.CallOption) (*JobChange, error)
 	// Stops new grants of a latch. Its holders go on, and its waiters keep their places. A try is BUSY, nobody preempts,
-	// and a hand-over fails with `paused`. A further call replaces the reason and the end. A cluster takes 10,000.
+	// and a hand-over fails with `paused`. A cluster takes 10,000. A further call replaces the pause of the same operator,
+	// and the latest end of all operators counts. Before cluster version 5 it replaces any pause.
 	Pause(ctx context.Context, in *PauseRequest, opts ...grpc.CallOption) (*JobChange, error)
-	// Ends a pause. Succeeds if there is none.
+	// Ends the pauses of all operators. Succeeds if there is none.
 	Resume(ctx context.Context, in *ResumeRequest, opts ...grpc.CallOption) (*JobChange, error)
 	// Lists the latches with an expectation or a pause, as ListLatches does. The answering node judges them.
 	ListJobs(ctx context.Context, in *ListLatchesRequest, opts ...grpc.CallOption) (*ListJobsResponse, error)
@@ -113,6 +117,15 @@ func (x *clusterBackupClient) Recv() (*BackupResponse, error) {
 		return nil, err
 	}
 	return m, nil
+}
+
+func (c *clusterClient) ConfirmBackup(ctx context.Context, in *ConfirmBackupRequest, opts ...grpc.CallOption) (*ConfirmBackupResponse, error) {
+	out := new(ConfirmBackupResponse)
+	err := c.cc.Invoke(ctx, "/latchd.v1.Cluster/ConfirmBackup", in, out, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
 }
 
 func (c *clusterClient) GetAccess(ctx context.Context, in *GetAccessRequest, opts ...grpc.CallOption) (*GetAccessResponse, error) {
@@ -194,6 +207,9 @@ type ClusterServer interface {
 	// change that was acknowledged before the call, unless `stale` is set. A node makes one backup at a time, and
 	// refuses others with RESOURCE_EXHAUSTED.
 	Backup(*BackupRequest, Cluster_BackupServer) error
+	// Says that a backup is stored, for the metric `latchd_backup_timestamp_seconds`. It needs the same right as Backup,
+	// and no leader. Any node takes it, also repeatedly.
+	ConfirmBackup(context.Context, *ConfirmBackupRequest) (*ConfirmBackupResponse, error)
 	// Returns who may do what: all rules for an administrator, and for others the rules that count for them.
 	GetAccess(context.Context, *GetAccessRequest) (*GetAccessResponse, error)
 	// Changes the rules, for an administrator. FAILED_PRECONDITION with `rules-moved` if `revision` is not the newest.
@@ -205,9 +221,10 @@ type ClusterServer interface {
 	// Sets, replaces or drops the expectation of a latch. It never changes a grant. A cluster takes 10,000.
 	Expect(context.Context, *ExpectRequest) (*JobChange, error)
 	// Stops new grants of a latch. Its holders go on, and its waiters keep their places. A try is BUSY, nobody preempts,
-	// and a hand-over fails with `paused`. A further call replaces the reason and the end. A cluster takes 10,000.
+	// and a hand-over fails with `paused`. A cluster takes 10,000. A further call replaces the pause of the same operator,
+	// and the latest end of all operators counts. Before cluster version 5 it replaces any pause.
 	Pause(context.Context, *PauseRequest) (*JobChange, error)
-	// Ends a pause. Succeeds if there is none.
+	// Ends the pauses of all operators. Succeeds if there is none.
 	Resume(context.Context, *ResumeRequest) (*JobChange, error)
 	// Lists the latches with an expectation or a pause, as ListLatches does. The answering node judges them.
 	ListJobs(context.Context, *ListLatchesRequest) (*ListJobsResponse, error)
@@ -229,6 +246,9 @@ func (UnimplementedClusterServer) GetLatch(context.Context, *GetLatchRequest) (*
 }
 func (UnimplementedClusterServer) Backup(*BackupRequest, Cluster_BackupServer) error {
 	return status.Errorf(codes.Unimplemented, "method Backup not implemented")
+}
+func (UnimplementedClusterServer) ConfirmBackup(context.Context, *ConfirmBackupRequest) (*ConfirmBackupResponse, error) {
+	return nil, status.Errorf(codes.Unimplemented, "method ConfirmBackup not implemented")
 }
 func (UnimplementedClusterServer) GetAccess(context.Context, *GetAccessRequest) (*GetAccessResponse, error) {
 	return nil, status.Errorf(codes.Unimplemented, "method GetAccess not implemented")
@@ -337,6 +357,24 @@ type clusterBackupServer struct {
 
 func (x *clusterBackupServer) Send(m *BackupResponse) error {
 	return x.ServerStream.SendMsg(m)
+}
+
+func _Cluster_ConfirmBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ConfirmBackupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).ConfirmBackup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: "/latchd.v1.Cluster/ConfirmBackup",
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).ConfirmBackup(ctx, req.(*ConfirmBackupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
 }
 
 func _Cluster_GetAccess_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
@@ -480,6 +518,10 @@ var _Cluster_serviceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetLatch",
 			Handler:    _Cluster_GetLatch_Handler,
+		},
+		{
+			MethodName: "ConfirmBackup",
+			Handler:    _Cluster_ConfirmBackup_Handler,
 		},
 		{
 			MethodName: "GetAccess",

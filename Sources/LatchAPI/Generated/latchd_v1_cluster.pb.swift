@@ -567,6 +567,19 @@ package nonisolated struct Latchd_V1_NodeStatus: @unchecked Sendable {
     set {_uniqueStorage()._configurationProblem = newValue}
   }
 
+  /// The topmost authorities that the node trusts, in ascending order: the first 8 bytes of the SHA-256 of each key.
+  /// Empty without certificates, and from older nodes.
+  package var trustedAuthorities: [UInt64] {
+    get {_storage._trustedAuthorities}
+    set {_uniqueStorage()._trustedAuthorities = newValue}
+  }
+
+  /// Whether the node trusts both authorities of a rotation.
+  package var trustsOldAuthority: Bool {
+    get {_storage._trustsOldAuthority}
+    set {_uniqueStorage()._trustsOldAuthority = newValue}
+  }
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -754,6 +767,32 @@ package nonisolated struct Latchd_V1_BackupRequest: Sendable {
   /// Whether the node takes its own state as it is, without a leader. `BackupSummary.age_ms` says how old it may be.
   package var stale: Bool = false
 
+  /// Whether the backup counts only after ConfirmBackup. Otherwise, and on older nodes, it counts when it is sent.
+  package var willConfirm: Bool = false
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Latchd_V1_ConfirmBackupRequest: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
+  /// From the backup's summary.
+  package var stateTimeMs: UInt64 = 0
+
+  package var unknownFields = SwiftProtobuf.UnknownStorage()
+
+  package init() {}
+}
+
+package nonisolated struct Latchd_V1_ConfirmBackupResponse: Sendable {
+  // SwiftProtobuf.Message conformance is added in an extension below. See the
+  // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
+  // methods supported on all messages.
+
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
@@ -817,6 +856,10 @@ package nonisolated struct Latchd_V1_BackupSummary: Sendable {
   package var hasAgeMs: Bool {self._ageMs != nil}
   /// Clears the value of `ageMs`. Subsequent reads from it will return its default value.
   package mutating func clearAgeMs() {self._ageMs = nil}
+
+  /// The state has every change before this moment, in milliseconds since 1970. 0 if its age is unknown, and from
+  /// older nodes. Then there is nothing to confirm.
+  package var stateTimeMs: UInt64 = 0
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
@@ -998,12 +1041,25 @@ package nonisolated struct Latchd_V1_Expectation: Sendable {
   /// The longest time for which one holder has the latch.
   package var maxHeldMs: UInt64 = 0
 
-  /// The longest time without a holder.
+  /// The longest time without a holder. A term that fails within this time and within a minute does not count.
   package var maxVacantMs: UInt64 = 0
+
+  /// The number of terms in a row that may end without a success. Absent: no such limit. It needs cluster version 5: ask
+  /// Status first, because a node of 0.4 ignores it.
+  package var maxFailures: UInt32 {
+    get {_maxFailures ?? 0}
+    set {_maxFailures = newValue}
+  }
+  /// Returns true if `maxFailures` has been explicitly set.
+  package var hasMaxFailures: Bool {self._maxFailures != nil}
+  /// Clears the value of `maxFailures`. Subsequent reads from it will return its default value.
+  package mutating func clearMaxFailures() {self._maxFailures = nil}
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
+
+  fileprivate var _maxFailures: UInt32? = nil
 }
 
 package nonisolated struct Latchd_V1_ExpectRequest: Sendable {
@@ -1058,7 +1114,7 @@ package nonisolated struct Latchd_V1_PauseRequest: Sendable {
   /// The log time after which the pause ends by itself, in milliseconds: at most 400 days. 0: it lasts until Resume.
   package var forMs: UInt64 = 0
 
-  /// The operator, such as "ada@host". The name in a certificate replaces it. At most 1024 bytes of UTF-8.
+  /// The operator, such as "ada@host". Others see the name in its certificate instead. At most 1024 bytes of UTF-8.
   package var by: String = String()
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
@@ -1120,85 +1176,95 @@ package nonisolated struct Latchd_V1_ListJobsResponse: Sendable {
 }
 
 /// A latch with an expectation or a pause. Its moments come from the leader's wall clock, in milliseconds since 1970.
-package nonisolated struct Latchd_V1_Job: Sendable {
+package nonisolated struct Latchd_V1_Job: @unchecked Sendable {
   // SwiftProtobuf.Message conformance is added in an extension below. See the
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
   package var latch: Latchd_V1_LatchName {
-    get {_latch ?? Latchd_V1_LatchName()}
-    set {_latch = newValue}
+    get {_storage._latch ?? Latchd_V1_LatchName()}
+    set {_uniqueStorage()._latch = newValue}
   }
   /// Returns true if `latch` has been explicitly set.
-  package var hasLatch: Bool {self._latch != nil}
+  package var hasLatch: Bool {_storage._latch != nil}
   /// Clears the value of `latch`. Subsequent reads from it will return its default value.
-  package mutating func clearLatch() {self._latch = nil}
+  package mutating func clearLatch() {_uniqueStorage()._latch = nil}
 
   package var expectation: Latchd_V1_Expectation {
-    get {_expectation ?? Latchd_V1_Expectation()}
-    set {_expectation = newValue}
+    get {_storage._expectation ?? Latchd_V1_Expectation()}
+    set {_uniqueStorage()._expectation = newValue}
   }
   /// Returns true if `expectation` has been explicitly set.
-  package var hasExpectation: Bool {self._expectation != nil}
+  package var hasExpectation: Bool {_storage._expectation != nil}
   /// Clears the value of `expectation`. Subsequent reads from it will return its default value.
-  package mutating func clearExpectation() {self._expectation = nil}
+  package mutating func clearExpectation() {_uniqueStorage()._expectation = nil}
 
   package var pause: Latchd_V1_PauseState {
-    get {_pause ?? Latchd_V1_PauseState()}
-    set {_pause = newValue}
+    get {_storage._pause ?? Latchd_V1_PauseState()}
+    set {_uniqueStorage()._pause = newValue}
   }
   /// Returns true if `pause` has been explicitly set.
-  package var hasPause: Bool {self._pause != nil}
+  package var hasPause: Bool {_storage._pause != nil}
   /// Clears the value of `pause`. Subsequent reads from it will return its default value.
-  package mutating func clearPause() {self._pause = nil}
+  package mutating func clearPause() {_uniqueStorage()._pause = nil}
 
-  package var holders: UInt32 = 0
+  package var holders: UInt32 {
+    get {_storage._holders}
+    set {_uniqueStorage()._holders = newValue}
+  }
 
-  package var waiters: UInt32 = 0
+  package var waiters: UInt32 {
+    get {_storage._waiters}
+    set {_uniqueStorage()._waiters = newValue}
+  }
 
   /// The beginning of the oldest open term.
   package var heldSinceMs: UInt64 {
-    get {_heldSinceMs ?? 0}
-    set {_heldSinceMs = newValue}
+    get {_storage._heldSinceMs ?? 0}
+    set {_uniqueStorage()._heldSinceMs = newValue}
   }
   /// Returns true if `heldSinceMs` has been explicitly set.
-  package var hasHeldSinceMs: Bool {self._heldSinceMs != nil}
+  package var hasHeldSinceMs: Bool {_storage._heldSinceMs != nil}
   /// Clears the value of `heldSinceMs`. Subsequent reads from it will return its default value.
-  package mutating func clearHeldSinceMs() {self._heldSinceMs = nil}
+  package mutating func clearHeldSinceMs() {_uniqueStorage()._heldSinceMs = nil}
 
   package var lastSuccessMs: UInt64 {
-    get {_lastSuccessMs ?? 0}
-    set {_lastSuccessMs = newValue}
+    get {_storage._lastSuccessMs ?? 0}
+    set {_uniqueStorage()._lastSuccessMs = newValue}
   }
   /// Returns true if `lastSuccessMs` has been explicitly set.
-  package var hasLastSuccessMs: Bool {self._lastSuccessMs != nil}
+  package var hasLastSuccessMs: Bool {_storage._lastSuccessMs != nil}
   /// Clears the value of `lastSuccessMs`. Subsequent reads from it will return its default value.
-  package mutating func clearLastSuccessMs() {self._lastSuccessMs = nil}
+  package mutating func clearLastSuccessMs() {_uniqueStorage()._lastSuccessMs = nil}
 
   /// This status belongs to the last term that ended. A success gives 0. A failure gives the status that its holder
   /// reported. The field is absent if a failed holder reported none, or 0.
   package var lastExitStatus: UInt32 {
-    get {_lastExitStatus ?? 0}
-    set {_lastExitStatus = newValue}
+    get {_storage._lastExitStatus ?? 0}
+    set {_uniqueStorage()._lastExitStatus = newValue}
   }
   /// Returns true if `lastExitStatus` has been explicitly set.
-  package var hasLastExitStatus: Bool {self._lastExitStatus != nil}
+  package var hasLastExitStatus: Bool {_storage._lastExitStatus != nil}
   /// Clears the value of `lastExitStatus`. Subsequent reads from it will return its default value.
-  package mutating func clearLastExitStatus() {self._lastExitStatus = nil}
+  package mutating func clearLastExitStatus() {_uniqueStorage()._lastExitStatus = nil}
 
   /// Empty if all is well.
-  package var violations: [Latchd_V1_Violation] = []
+  package var violations: [Latchd_V1_Violation] {
+    get {_storage._violations}
+    set {_uniqueStorage()._violations = newValue}
+  }
+
+  /// Whether the cluster knows no term of this name, so that the name may be wrong.
+  package var unused: Bool {
+    get {_storage._unused}
+    set {_uniqueStorage()._unused = newValue}
+  }
 
   package var unknownFields = SwiftProtobuf.UnknownStorage()
 
   package init() {}
 
-  fileprivate var _latch: Latchd_V1_LatchName? = nil
-  fileprivate var _expectation: Latchd_V1_Expectation? = nil
-  fileprivate var _pause: Latchd_V1_PauseState? = nil
-  fileprivate var _heldSinceMs: UInt64? = nil
-  fileprivate var _lastSuccessMs: UInt64? = nil
-  fileprivate var _lastExitStatus: UInt32? = nil
+  fileprivate var _storage = _StorageClass.defaultInstance
 }
 
 package nonisolated struct Latchd_V1_Violation: Sendable {
@@ -1206,8 +1272,8 @@ package nonisolated struct Latchd_V1_Violation: Sendable {
   // `Message` and `Message+*Additions` files in the SwiftProtobuf library for
   // methods supported on all messages.
 
-  /// `late`, `hung`, `vacant`, or `paused` for a pause without an end that is older than a day. Later versions may add
-  /// words.
+  /// `late`, `hung`, `vacant`, `failed`, or `paused` for a pause without an end that is older than a day. `unused` follows a
+  /// day without any term, if only a term could exceed the limits. Later versions may add words.
   package var kind: String = String()
 
   /// The facts, for people.
@@ -1527,7 +1593,7 @@ nonisolated extension Latchd_V1_ServerProcess: SwiftProtobuf.Message, SwiftProto
 
 nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".NodeStatus"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}version\0\u{1}role\0\u{1}ready\0\u{3}uptime_ms\0\u{1}level\0\u{3}known_level\0\u{4}\u{3}current_term\0\u{3}leader_id\0\u{3}commit_index\0\u{3}last_applied\0\u{3}last_log_index\0\u{3}snapshot_index\0\u{2}\u{3}problems\0\u{3}durable_index\0\u{1}sessions\0\u{1}latches\0\u{3}state_digest\0\u{4}\u{8}certificate_seconds\0\u{1}authority\0\u{3}outdated_clients\0\u{3}certificate_problem\0\u{1}insecure\0\u{3}configuration_age_ms\0\u{3}configuration_problem\0\u{4}\u{15}certificate_warnings\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}id\0\u{1}version\0\u{1}role\0\u{1}ready\0\u{3}uptime_ms\0\u{1}level\0\u{3}known_level\0\u{4}\u{3}current_term\0\u{3}leader_id\0\u{3}commit_index\0\u{3}last_applied\0\u{3}last_log_index\0\u{3}snapshot_index\0\u{2}\u{3}problems\0\u{3}durable_index\0\u{1}sessions\0\u{1}latches\0\u{3}state_digest\0\u{4}\u{8}certificate_seconds\0\u{1}authority\0\u{3}outdated_clients\0\u{3}certificate_problem\0\u{1}insecure\0\u{3}configuration_age_ms\0\u{3}configuration_problem\0\u{3}trusted_authorities\0\u{3}trusts_old_authority\0\u{4}\u{13}certificate_warnings\0")
 
   fileprivate class _StorageClass {
     var _id: UInt32 = 0
@@ -1556,6 +1622,8 @@ nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf
     var _insecure: Bool = false
     var _configurationAgeMs: UInt64 = 0
     var _configurationProblem: String = String()
+    var _trustedAuthorities: [UInt64] = []
+    var _trustsOldAuthority: Bool = false
 
       // This property is used as the initial default value for new instances of the type.
       // The type itself is protecting the reference to its storage via CoW semantics.
@@ -1592,6 +1660,8 @@ nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf
       _insecure = source._insecure
       _configurationAgeMs = source._configurationAgeMs
       _configurationProblem = source._configurationProblem
+      _trustedAuthorities = source._trustedAuthorities
+      _trustsOldAuthority = source._trustsOldAuthority
     }
   }
 
@@ -1635,6 +1705,8 @@ nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf
         case 34: try { try decoder.decodeSingularBoolField(value: &_storage._insecure) }()
         case 35: try { try decoder.decodeSingularUInt64Field(value: &_storage._configurationAgeMs) }()
         case 36: try { try decoder.decodeSingularStringField(value: &_storage._configurationProblem) }()
+        case 37: try { try decoder.decodeRepeatedFixed64Field(value: &_storage._trustedAuthorities) }()
+        case 38: try { try decoder.decodeSingularBoolField(value: &_storage._trustsOldAuthority) }()
         case 57: try { try decoder.decodeRepeatedStringField(value: &_storage._certificateWarnings) }()
         default: break
         }
@@ -1723,6 +1795,12 @@ nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf
       if !_storage._configurationProblem.isEmpty {
         try visitor.visitSingularStringField(value: _storage._configurationProblem, fieldNumber: 36)
       }
+      if !_storage._trustedAuthorities.isEmpty {
+        try visitor.visitPackedFixed64Field(value: _storage._trustedAuthorities, fieldNumber: 37)
+      }
+      if _storage._trustsOldAuthority != false {
+        try visitor.visitSingularBoolField(value: _storage._trustsOldAuthority, fieldNumber: 38)
+      }
       if !_storage._certificateWarnings.isEmpty {
         try visitor.visitRepeatedStringField(value: _storage._certificateWarnings, fieldNumber: 57)
       }
@@ -1761,6 +1839,8 @@ nonisolated extension Latchd_V1_NodeStatus: SwiftProtobuf.Message, SwiftProtobuf
         if _storage._insecure != rhs_storage._insecure {return false}
         if _storage._configurationAgeMs != rhs_storage._configurationAgeMs {return false}
         if _storage._configurationProblem != rhs_storage._configurationProblem {return false}
+        if _storage._trustedAuthorities != rhs_storage._trustedAuthorities {return false}
+        if _storage._trustsOldAuthority != rhs_storage._trustsOldAuthority {return false}
         return true
       }
       if !storagesAreEqual {return false}
@@ -2058,7 +2138,7 @@ nonisolated extension Latchd_V1_GetLatchResponse: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Latchd_V1_BackupRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".BackupRequest"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}stale\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}stale\0\u{3}will_confirm\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2067,6 +2147,7 @@ nonisolated extension Latchd_V1_BackupRequest: SwiftProtobuf.Message, SwiftProto
       // enabled. https://github.com/apple/swift-protobuf/issues/1034
       switch fieldNumber {
       case 1: try { try decoder.decodeSingularBoolField(value: &self.stale) }()
+      case 2: try { try decoder.decodeSingularBoolField(value: &self.willConfirm) }()
       default: break
       }
     }
@@ -2076,11 +2157,64 @@ nonisolated extension Latchd_V1_BackupRequest: SwiftProtobuf.Message, SwiftProto
     if self.stale != false {
       try visitor.visitSingularBoolField(value: self.stale, fieldNumber: 1)
     }
+    if self.willConfirm != false {
+      try visitor.visitSingularBoolField(value: self.willConfirm, fieldNumber: 2)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Latchd_V1_BackupRequest, rhs: Latchd_V1_BackupRequest) -> Bool {
     if lhs.stale != rhs.stale {return false}
+    if lhs.willConfirm != rhs.willConfirm {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_ConfirmBackupRequest: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ConfirmBackupRequest"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}state_time_ms\0")
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    while let fieldNumber = try decoder.nextFieldNumber() {
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every case branch when no optimizations are
+      // enabled. https://github.com/apple/swift-protobuf/issues/1034
+      switch fieldNumber {
+      case 1: try { try decoder.decodeSingularUInt64Field(value: &self.stateTimeMs) }()
+      default: break
+      }
+    }
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    if self.stateTimeMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.stateTimeMs, fieldNumber: 1)
+    }
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_ConfirmBackupRequest, rhs: Latchd_V1_ConfirmBackupRequest) -> Bool {
+    if lhs.stateTimeMs != rhs.stateTimeMs {return false}
+    if lhs.unknownFields != rhs.unknownFields {return false}
+    return true
+  }
+}
+
+nonisolated extension Latchd_V1_ConfirmBackupResponse: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
+  package static let protoMessageName: String = _protobuf_package + ".ConfirmBackupResponse"
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap()
+
+  package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
+    // Load everything into unknown fields
+    while try decoder.nextFieldNumber() != nil {}
+  }
+
+  package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    try unknownFields.traverse(visitor: &visitor)
+  }
+
+  package static func ==(lhs: Latchd_V1_ConfirmBackupResponse, rhs: Latchd_V1_ConfirmBackupResponse) -> Bool {
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2132,7 +2266,7 @@ nonisolated extension Latchd_V1_BackupResponse: SwiftProtobuf.Message, SwiftProt
 
 nonisolated extension Latchd_V1_BackupSummary: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".BackupSummary"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}cluster\0\u{1}node\0\u{1}index\0\u{1}latches\0\u{1}sessions\0\u{3}state_digest\0\u{3}age_ms\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}cluster\0\u{1}node\0\u{1}index\0\u{1}latches\0\u{1}sessions\0\u{3}state_digest\0\u{3}age_ms\0\u{3}state_time_ms\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2147,6 +2281,7 @@ nonisolated extension Latchd_V1_BackupSummary: SwiftProtobuf.Message, SwiftProto
       case 5: try { try decoder.decodeSingularUInt64Field(value: &self.sessions) }()
       case 6: try { try decoder.decodeSingularFixed64Field(value: &self.stateDigest) }()
       case 7: try { try decoder.decodeSingularUInt64Field(value: &self._ageMs) }()
+      case 8: try { try decoder.decodeSingularUInt64Field(value: &self.stateTimeMs) }()
       default: break
       }
     }
@@ -2178,6 +2313,9 @@ nonisolated extension Latchd_V1_BackupSummary: SwiftProtobuf.Message, SwiftProto
     try { if let v = self._ageMs {
       try visitor.visitSingularUInt64Field(value: v, fieldNumber: 7)
     } }()
+    if self.stateTimeMs != 0 {
+      try visitor.visitSingularUInt64Field(value: self.stateTimeMs, fieldNumber: 8)
+    }
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2189,6 +2327,7 @@ nonisolated extension Latchd_V1_BackupSummary: SwiftProtobuf.Message, SwiftProto
     if lhs.sessions != rhs.sessions {return false}
     if lhs.stateDigest != rhs.stateDigest {return false}
     if lhs._ageMs != rhs._ageMs {return false}
+    if lhs.stateTimeMs != rhs.stateTimeMs {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2536,7 +2675,7 @@ nonisolated extension Latchd_V1_ChangeAccessResponse: SwiftProtobuf.Message, Swi
 
 nonisolated extension Latchd_V1_Expectation: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Expectation"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}success_every_ms\0\u{3}max_held_ms\0\u{3}max_vacant_ms\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{3}success_every_ms\0\u{3}max_held_ms\0\u{3}max_vacant_ms\0\u{3}max_failures\0")
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
     while let fieldNumber = try decoder.nextFieldNumber() {
@@ -2547,12 +2686,17 @@ nonisolated extension Latchd_V1_Expectation: SwiftProtobuf.Message, SwiftProtobu
       case 1: try { try decoder.decodeSingularUInt64Field(value: &self.successEveryMs) }()
       case 2: try { try decoder.decodeSingularUInt64Field(value: &self.maxHeldMs) }()
       case 3: try { try decoder.decodeSingularUInt64Field(value: &self.maxVacantMs) }()
+      case 4: try { try decoder.decodeSingularUInt32Field(value: &self._maxFailures) }()
       default: break
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
+    // The use of inline closures is to circumvent an issue where the compiler
+    // allocates stack space for every if/case branch local when no optimizations
+    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+    // https://github.com/apple/swift-protobuf/issues/1182
     if self.successEveryMs != 0 {
       try visitor.visitSingularUInt64Field(value: self.successEveryMs, fieldNumber: 1)
     }
@@ -2562,6 +2706,9 @@ nonisolated extension Latchd_V1_Expectation: SwiftProtobuf.Message, SwiftProtobu
     if self.maxVacantMs != 0 {
       try visitor.visitSingularUInt64Field(value: self.maxVacantMs, fieldNumber: 3)
     }
+    try { if let v = self._maxFailures {
+      try visitor.visitSingularUInt32Field(value: v, fieldNumber: 4)
+    } }()
     try unknownFields.traverse(visitor: &visitor)
   }
 
@@ -2569,6 +2716,7 @@ nonisolated extension Latchd_V1_Expectation: SwiftProtobuf.Message, SwiftProtobu
     if lhs.successEveryMs != rhs.successEveryMs {return false}
     if lhs.maxHeldMs != rhs.maxHeldMs {return false}
     if lhs.maxVacantMs != rhs.maxVacantMs {return false}
+    if lhs._maxFailures != rhs._maxFailures {return false}
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }
@@ -2768,73 +2916,132 @@ nonisolated extension Latchd_V1_ListJobsResponse: SwiftProtobuf.Message, SwiftPr
 
 nonisolated extension Latchd_V1_Job: SwiftProtobuf.Message, SwiftProtobuf._MessageImplementationBase, SwiftProtobuf._ProtoNameProviding {
   package static let protoMessageName: String = _protobuf_package + ".Job"
-  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}latch\0\u{1}expectation\0\u{1}pause\0\u{1}holders\0\u{1}waiters\0\u{3}held_since_ms\0\u{3}last_success_ms\0\u{3}last_exit_status\0\u{1}violations\0")
+  package static let _protobuf_nameMap = SwiftProtobuf._NameMap(bytecode: "\0\u{1}latch\0\u{1}expectation\0\u{1}pause\0\u{1}holders\0\u{1}waiters\0\u{3}held_since_ms\0\u{3}last_success_ms\0\u{3}last_exit_status\0\u{1}violations\0\u{1}unused\0")
+
+  fileprivate class _StorageClass {
+    var _latch: Latchd_V1_LatchName? = nil
+    var _expectation: Latchd_V1_Expectation? = nil
+    var _pause: Latchd_V1_PauseState? = nil
+    var _holders: UInt32 = 0
+    var _waiters: UInt32 = 0
+    var _heldSinceMs: UInt64? = nil
+    var _lastSuccessMs: UInt64? = nil
+    var _lastExitStatus: UInt32? = nil
+    var _violations: [Latchd_V1_Violation] = []
+    var _unused: Bool = false
+
+      // This property is used as the initial default value for new instances of the type.
+      // The type itself is protecting the reference to its storage via CoW semantics.
+      // This will force a copy to be made of this reference when the first mutation occurs;
+      // hence, it is safe to mark this as `nonisolated(unsafe)`.
+      static nonisolated(unsafe) let defaultInstance = _StorageClass()
+
+    private init() {}
+
+    init(copying source: _StorageClass) {
+      _latch = source._latch
+      _expectation = source._expectation
+      _pause = source._pause
+      _holders = source._holders
+      _waiters = source._waiters
+      _heldSinceMs = source._heldSinceMs
+      _lastSuccessMs = source._lastSuccessMs
+      _lastExitStatus = source._lastExitStatus
+      _violations = source._violations
+      _unused = source._unused
+    }
+  }
+
+  fileprivate mutating func _uniqueStorage() -> _StorageClass {
+    if !isKnownUniquelyReferenced(&_storage) {
+      _storage = _StorageClass(copying: _storage)
+    }
+    return _storage
+  }
 
   package mutating func decodeMessage<D: SwiftProtobuf.Decoder>(decoder: inout D) throws {
-    while let fieldNumber = try decoder.nextFieldNumber() {
-      // The use of inline closures is to circumvent an issue where the compiler
-      // allocates stack space for every case branch when no optimizations are
-      // enabled. https://github.com/apple/swift-protobuf/issues/1034
-      switch fieldNumber {
-      case 1: try { try decoder.decodeSingularMessageField(value: &self._latch) }()
-      case 2: try { try decoder.decodeSingularMessageField(value: &self._expectation) }()
-      case 3: try { try decoder.decodeSingularMessageField(value: &self._pause) }()
-      case 4: try { try decoder.decodeSingularUInt32Field(value: &self.holders) }()
-      case 5: try { try decoder.decodeSingularUInt32Field(value: &self.waiters) }()
-      case 6: try { try decoder.decodeSingularUInt64Field(value: &self._heldSinceMs) }()
-      case 7: try { try decoder.decodeSingularUInt64Field(value: &self._lastSuccessMs) }()
-      case 8: try { try decoder.decodeSingularUInt32Field(value: &self._lastExitStatus) }()
-      case 9: try { try decoder.decodeRepeatedMessageField(value: &self.violations) }()
-      default: break
+    _ = _uniqueStorage()
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      while let fieldNumber = try decoder.nextFieldNumber() {
+        // The use of inline closures is to circumvent an issue where the compiler
+        // allocates stack space for every case branch when no optimizations are
+        // enabled. https://github.com/apple/swift-protobuf/issues/1034
+        switch fieldNumber {
+        case 1: try { try decoder.decodeSingularMessageField(value: &_storage._latch) }()
+        case 2: try { try decoder.decodeSingularMessageField(value: &_storage._expectation) }()
+        case 3: try { try decoder.decodeSingularMessageField(value: &_storage._pause) }()
+        case 4: try { try decoder.decodeSingularUInt32Field(value: &_storage._holders) }()
+        case 5: try { try decoder.decodeSingularUInt32Field(value: &_storage._waiters) }()
+        case 6: try { try decoder.decodeSingularUInt64Field(value: &_storage._heldSinceMs) }()
+        case 7: try { try decoder.decodeSingularUInt64Field(value: &_storage._lastSuccessMs) }()
+        case 8: try { try decoder.decodeSingularUInt32Field(value: &_storage._lastExitStatus) }()
+        case 9: try { try decoder.decodeRepeatedMessageField(value: &_storage._violations) }()
+        case 10: try { try decoder.decodeSingularBoolField(value: &_storage._unused) }()
+        default: break
+        }
       }
     }
   }
 
   package func traverse<V: SwiftProtobuf.Visitor>(visitor: inout V) throws {
-    // The use of inline closures is to circumvent an issue where the compiler
-    // allocates stack space for every if/case branch local when no optimizations
-    // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
-    // https://github.com/apple/swift-protobuf/issues/1182
-    try { if let v = self._latch {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
-    } }()
-    try { if let v = self._expectation {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
-    } }()
-    try { if let v = self._pause {
-      try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
-    } }()
-    if self.holders != 0 {
-      try visitor.visitSingularUInt32Field(value: self.holders, fieldNumber: 4)
-    }
-    if self.waiters != 0 {
-      try visitor.visitSingularUInt32Field(value: self.waiters, fieldNumber: 5)
-    }
-    try { if let v = self._heldSinceMs {
-      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 6)
-    } }()
-    try { if let v = self._lastSuccessMs {
-      try visitor.visitSingularUInt64Field(value: v, fieldNumber: 7)
-    } }()
-    try { if let v = self._lastExitStatus {
-      try visitor.visitSingularUInt32Field(value: v, fieldNumber: 8)
-    } }()
-    if !self.violations.isEmpty {
-      try visitor.visitRepeatedMessageField(value: self.violations, fieldNumber: 9)
+    try withExtendedLifetime(_storage) { (_storage: _StorageClass) in
+      // The use of inline closures is to circumvent an issue where the compiler
+      // allocates stack space for every if/case branch local when no optimizations
+      // are enabled. https://github.com/apple/swift-protobuf/issues/1034 and
+      // https://github.com/apple/swift-protobuf/issues/1182
+      try { if let v = _storage._latch {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 1)
+      } }()
+      try { if let v = _storage._expectation {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 2)
+      } }()
+      try { if let v = _storage._pause {
+        try visitor.visitSingularMessageField(value: v, fieldNumber: 3)
+      } }()
+      if _storage._holders != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._holders, fieldNumber: 4)
+      }
+      if _storage._waiters != 0 {
+        try visitor.visitSingularUInt32Field(value: _storage._waiters, fieldNumber: 5)
+      }
+      try { if let v = _storage._heldSinceMs {
+        try visitor.visitSingularUInt64Field(value: v, fieldNumber: 6)
+      } }()
+      try { if let v = _storage._lastSuccessMs {
+        try visitor.visitSingularUInt64Field(value: v, fieldNumber: 7)
+      } }()
+      try { if let v = _storage._lastExitStatus {
+        try visitor.visitSingularUInt32Field(value: v, fieldNumber: 8)
+      } }()
+      if !_storage._violations.isEmpty {
+        try visitor.visitRepeatedMessageField(value: _storage._violations, fieldNumber: 9)
+      }
+      if _storage._unused != false {
+        try visitor.visitSingularBoolField(value: _storage._unused, fieldNumber: 10)
+      }
     }
     try unknownFields.traverse(visitor: &visitor)
   }
 
   package static func ==(lhs: Latchd_V1_Job, rhs: Latchd_V1_Job) -> Bool {
-    if lhs._latch != rhs._latch {return false}
-    if lhs._expectation != rhs._expectation {return false}
-    if lhs._pause != rhs._pause {return false}
-    if lhs.holders != rhs.holders {return false}
-    if lhs.waiters != rhs.waiters {return false}
-    if lhs._heldSinceMs != rhs._heldSinceMs {return false}
-    if lhs._lastSuccessMs != rhs._lastSuccessMs {return false}
-    if lhs._lastExitStatus != rhs._lastExitStatus {return false}
-    if lhs.violations != rhs.violations {return false}
+    if lhs._storage !== rhs._storage {
+      let storagesAreEqual: Bool = withExtendedLifetime((lhs._storage, rhs._storage)) { (_args: (_StorageClass, _StorageClass)) in
+        let _storage = _args.0
+        let rhs_storage = _args.1
+        if _storage._latch != rhs_storage._latch {return false}
+        if _storage._expectation != rhs_storage._expectation {return false}
+        if _storage._pause != rhs_storage._pause {return false}
+        if _storage._holders != rhs_storage._holders {return false}
+        if _storage._waiters != rhs_storage._waiters {return false}
+        if _storage._heldSinceMs != rhs_storage._heldSinceMs {return false}
+        if _storage._lastSuccessMs != rhs_storage._lastSuccessMs {return false}
+        if _storage._lastExitStatus != rhs_storage._lastExitStatus {return false}
+        if _storage._violations != rhs_storage._violations {return false}
+        if _storage._unused != rhs_storage._unused {return false}
+        return true
+      }
+      if !storagesAreEqual {return false}
+    }
     if lhs.unknownFields != rhs.unknownFields {return false}
     return true
   }

@@ -73,6 +73,19 @@ package enum Latchd_V1_Cluster: Sendable {
                 type: .serverStreaming
             )
         }
+        /// Namespace for "ConfirmBackup" metadata.
+        package enum ConfirmBackup: Sendable {
+            /// Request type for "ConfirmBackup".
+            package typealias Input = Latchd_V1_ConfirmBackupRequest
+            /// Response type for "ConfirmBackup".
+            package typealias Output = Latchd_V1_ConfirmBackupResponse
+            /// Descriptor for "ConfirmBackup".
+            package static let descriptor = GRPCCore.MethodDescriptor(
+                service: GRPCCore.ServiceDescriptor(fullyQualifiedService: "latchd.v1.Cluster"),
+                method: "ConfirmBackup",
+                type: .unary
+            )
+        }
         /// Namespace for "GetAccess" metadata.
         package enum GetAccess: Sendable {
             /// Request type for "GetAccess".
@@ -170,6 +183,7 @@ package enum Latchd_V1_Cluster: Sendable {
             ListLatches.descriptor,
             GetLatch.descriptor,
             Backup.descriptor,
+            ConfirmBackup.descriptor,
             GetAccess.descriptor,
             ChangeAccess.descriptor,
             ChangeMembers.descriptor,
@@ -298,6 +312,30 @@ extension Latchd_V1_Cluster {
             onResponse handleResponse: @Sendable @escaping (GRPCCore.StreamingClientResponse<Latchd_V1_BackupResponse>) async throws -> Result
         ) async throws -> Result where Result: Sendable
 
+        /// Call the "ConfirmBackup" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Says that a backup is stored, for the metric `latchd_backup_timestamp_seconds`. It needs the same right as Backup,
+        /// > and no leader. Any node takes it, also repeatedly.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_ConfirmBackupRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_ConfirmBackupRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_ConfirmBackupResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        func confirmBackup<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_ConfirmBackupRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_ConfirmBackupRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_ConfirmBackupResponse>,
+            options: GRPCCore.CallOptions,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_ConfirmBackupResponse>) async throws -> Result
+        ) async throws -> Result where Result: Sendable
+
         /// Call the "GetAccess" method.
         ///
         /// > Source IDL Documentation:
@@ -397,7 +435,8 @@ extension Latchd_V1_Cluster {
         /// > Source IDL Documentation:
         /// >
         /// > Stops new grants of a latch. Its holders go on, and its waiters keep their places. A try is BUSY, nobody preempts,
-        /// > and a hand-over fails with `paused`. A further call replaces the reason and the end. A cluster takes 10,000.
+        /// > and a hand-over fails with `paused`. A cluster takes 10,000. A further call replaces the pause of the same operator,
+        /// > and the latest end of all operators counts. Before cluster version 5 it replaces any pause.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Latchd_V1_PauseRequest` message.
@@ -420,7 +459,7 @@ extension Latchd_V1_Cluster {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Ends a pause. Succeeds if there is none.
+        /// > Ends the pauses of all operators. Succeeds if there is none.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Latchd_V1_ResumeRequest` message.
@@ -623,6 +662,41 @@ extension Latchd_V1_Cluster {
             )
         }
 
+        /// Call the "ConfirmBackup" method.
+        ///
+        /// > Source IDL Documentation:
+        /// >
+        /// > Says that a backup is stored, for the metric `latchd_backup_timestamp_seconds`. It needs the same right as Backup,
+        /// > and no leader. Any node takes it, also repeatedly.
+        ///
+        /// - Parameters:
+        ///   - request: A request containing a single `Latchd_V1_ConfirmBackupRequest` message.
+        ///   - serializer: A serializer for `Latchd_V1_ConfirmBackupRequest` messages.
+        ///   - deserializer: A deserializer for `Latchd_V1_ConfirmBackupResponse` messages.
+        ///   - options: Options to apply to this RPC.
+        ///   - handleResponse: A closure which handles the response and returns its result to
+        ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+        ///       already finished.
+        /// - Returns: The result of `handleResponse`.
+        package func confirmBackup<Result>(
+            request: GRPCCore.ClientRequest<Latchd_V1_ConfirmBackupRequest>,
+            serializer: some GRPCCore.MessageSerializer<Latchd_V1_ConfirmBackupRequest>,
+            deserializer: some GRPCCore.MessageDeserializer<Latchd_V1_ConfirmBackupResponse>,
+            options: GRPCCore.CallOptions = .defaults,
+            onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_ConfirmBackupResponse>) async throws -> Result = { response in
+                try response.message
+            }
+        ) async throws -> Result where Result: Sendable {
+            try await self.client.unary(
+                request: request,
+                descriptor: Latchd_V1_Cluster.Method.ConfirmBackup.descriptor,
+                serializer: serializer,
+                deserializer: deserializer,
+                options: options,
+                onResponse: handleResponse
+            )
+        }
+
         /// Call the "GetAccess" method.
         ///
         /// > Source IDL Documentation:
@@ -766,7 +840,8 @@ extension Latchd_V1_Cluster {
         /// > Source IDL Documentation:
         /// >
         /// > Stops new grants of a latch. Its holders go on, and its waiters keep their places. A try is BUSY, nobody preempts,
-        /// > and a hand-over fails with `paused`. A further call replaces the reason and the end. A cluster takes 10,000.
+        /// > and a hand-over fails with `paused`. A cluster takes 10,000. A further call replaces the pause of the same operator,
+        /// > and the latest end of all operators counts. Before cluster version 5 it replaces any pause.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Latchd_V1_PauseRequest` message.
@@ -800,7 +875,7 @@ extension Latchd_V1_Cluster {
         ///
         /// > Source IDL Documentation:
         /// >
-        /// > Ends a pause. Succeeds if there is none.
+        /// > Ends the pauses of all operators. Succeeds if there is none.
         ///
         /// - Parameters:
         ///   - request: A request containing a single `Latchd_V1_ResumeRequest` message.
@@ -987,6 +1062,36 @@ extension Latchd_V1_Cluster.ClientProtocol {
         )
     }
 
+    /// Call the "ConfirmBackup" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Says that a backup is stored, for the metric `latchd_backup_timestamp_seconds`. It needs the same right as Backup,
+    /// > and no leader. Any node takes it, also repeatedly.
+    ///
+    /// - Parameters:
+    ///   - request: A request containing a single `Latchd_V1_ConfirmBackupRequest` message.
+    ///   - options: Options to apply to this RPC.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func confirmBackup<Result>(
+        request: GRPCCore.ClientRequest<Latchd_V1_ConfirmBackupRequest>,
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_ConfirmBackupResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        try await self.confirmBackup(
+            request: request,
+            serializer: GRPCProtobuf.ProtobufSerializer<Latchd_V1_ConfirmBackupRequest>(),
+            deserializer: GRPCProtobuf.ProtobufDeserializer<Latchd_V1_ConfirmBackupResponse>(),
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "GetAccess" method.
     ///
     /// > Source IDL Documentation:
@@ -1110,7 +1215,8 @@ extension Latchd_V1_Cluster.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Stops new grants of a latch. Its holders go on, and its waiters keep their places. A try is BUSY, nobody preempts,
-    /// > and a hand-over fails with `paused`. A further call replaces the reason and the end. A cluster takes 10,000.
+    /// > and a hand-over fails with `paused`. A cluster takes 10,000. A further call replaces the pause of the same operator,
+    /// > and the latest end of all operators counts. Before cluster version 5 it replaces any pause.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Latchd_V1_PauseRequest` message.
@@ -1139,7 +1245,7 @@ extension Latchd_V1_Cluster.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Ends a pause. Succeeds if there is none.
+    /// > Ends the pauses of all operators. Succeeds if there is none.
     ///
     /// - Parameters:
     ///   - request: A request containing a single `Latchd_V1_ResumeRequest` message.
@@ -1331,6 +1437,40 @@ extension Latchd_V1_Cluster.ClientProtocol {
         )
     }
 
+    /// Call the "ConfirmBackup" method.
+    ///
+    /// > Source IDL Documentation:
+    /// >
+    /// > Says that a backup is stored, for the metric `latchd_backup_timestamp_seconds`. It needs the same right as Backup,
+    /// > and no leader. Any node takes it, also repeatedly.
+    ///
+    /// - Parameters:
+    ///   - message: request message to send.
+    ///   - metadata: Additional metadata to send, defaults to empty.
+    ///   - options: Options to apply to this RPC, defaults to `.defaults`.
+    ///   - handleResponse: A closure which handles the response and returns its result to
+    ///       the caller. Returning from the closure will cancel the RPC if it hasn't
+    ///       already finished.
+    /// - Returns: The result of `handleResponse`.
+    package func confirmBackup<Result>(
+        _ message: Latchd_V1_ConfirmBackupRequest,
+        metadata: GRPCCore.Metadata = [:],
+        options: GRPCCore.CallOptions = .defaults,
+        onResponse handleResponse: @Sendable @escaping (GRPCCore.ClientResponse<Latchd_V1_ConfirmBackupResponse>) async throws -> Result = { response in
+            try response.message
+        }
+    ) async throws -> Result where Result: Sendable {
+        let request = GRPCCore.ClientRequest<Latchd_V1_ConfirmBackupRequest>(
+            message: message,
+            metadata: metadata
+        )
+        return try await self.confirmBackup(
+            request: request,
+            options: options,
+            onResponse: handleResponse
+        )
+    }
+
     /// Call the "GetAccess" method.
     ///
     /// > Source IDL Documentation:
@@ -1470,7 +1610,8 @@ extension Latchd_V1_Cluster.ClientProtocol {
     /// > Source IDL Documentation:
     /// >
     /// > Stops new grants of a latch. Its holders go on, and its waiters keep their places. A try is BUSY, nobody preempts,
-    /// > and a hand-over fails with `paused`. A further call replaces the reason and the end. A cluster takes 10,000.
+    /// > and a hand-over fails with `paused`. A cluster takes 10,000. A further call replaces the pause of the same operator,
+    /// > and the latest end of all operators counts. Before cluster version 5 it replaces any pause.
     ///
     /// - Parameters:
     ///   - message: request message to send.
@@ -1503,7 +1644,7 @@ extension Latchd_V1_Cluster.ClientProtocol {
     ///
     /// > Source IDL Documentation:
     /// >
-    /// > Ends a pause. Succeeds if there is none.
+    /// > Ends the pauses of all operators. Succeeds if there is none.
     ///
     /// - Parameters:
     ///   - message: request message to send.

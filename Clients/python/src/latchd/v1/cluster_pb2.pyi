@@ -50,10 +50,12 @@ class AccessRule(_message.Message):
     def __init__(self, identity: _Optional[str] = ..., right: _Optional[_Union[Right, str]] = ..., namespace: _Optional[str] = ..., latch: _Optional[str] = ...) -> None: ...
 
 class BackupRequest(_message.Message):
-    __slots__ = ["stale"]
+    __slots__ = ["stale", "will_confirm"]
     STALE_FIELD_NUMBER: _ClassVar[int]
+    WILL_CONFIRM_FIELD_NUMBER: _ClassVar[int]
     stale: bool
-    def __init__(self, stale: bool = ...) -> None: ...
+    will_confirm: bool
+    def __init__(self, stale: bool = ..., will_confirm: bool = ...) -> None: ...
 
 class BackupResponse(_message.Message):
     __slots__ = ["file_bytes", "part", "summary"]
@@ -66,7 +68,7 @@ class BackupResponse(_message.Message):
     def __init__(self, summary: _Optional[_Union[BackupSummary, _Mapping]] = ..., part: _Optional[bytes] = ..., file_bytes: _Optional[int] = ...) -> None: ...
 
 class BackupSummary(_message.Message):
-    __slots__ = ["age_ms", "cluster", "index", "latches", "node", "sessions", "state_digest"]
+    __slots__ = ["age_ms", "cluster", "index", "latches", "node", "sessions", "state_digest", "state_time_ms"]
     AGE_MS_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
@@ -74,6 +76,7 @@ class BackupSummary(_message.Message):
     NODE_FIELD_NUMBER: _ClassVar[int]
     SESSIONS_FIELD_NUMBER: _ClassVar[int]
     STATE_DIGEST_FIELD_NUMBER: _ClassVar[int]
+    STATE_TIME_MS_FIELD_NUMBER: _ClassVar[int]
     age_ms: int
     cluster: str
     index: int
@@ -81,7 +84,8 @@ class BackupSummary(_message.Message):
     node: int
     sessions: int
     state_digest: int
-    def __init__(self, cluster: _Optional[str] = ..., node: _Optional[int] = ..., index: _Optional[int] = ..., latches: _Optional[int] = ..., sessions: _Optional[int] = ..., state_digest: _Optional[int] = ..., age_ms: _Optional[int] = ...) -> None: ...
+    state_time_ms: int
+    def __init__(self, cluster: _Optional[str] = ..., node: _Optional[int] = ..., index: _Optional[int] = ..., latches: _Optional[int] = ..., sessions: _Optional[int] = ..., state_digest: _Optional[int] = ..., age_ms: _Optional[int] = ..., state_time_ms: _Optional[int] = ...) -> None: ...
 
 class ChangeAccessRequest(_message.Message):
     __slots__ = ["added", "removed", "revision"]
@@ -117,6 +121,16 @@ class ChangeMembersResponse(_message.Message):
     refusal: str
     def __init__(self, refusal: _Optional[str] = ...) -> None: ...
 
+class ConfirmBackupRequest(_message.Message):
+    __slots__ = ["state_time_ms"]
+    STATE_TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    state_time_ms: int
+    def __init__(self, state_time_ms: _Optional[int] = ...) -> None: ...
+
+class ConfirmBackupResponse(_message.Message):
+    __slots__ = []
+    def __init__(self) -> None: ...
+
 class ExpectRequest(_message.Message):
     __slots__ = ["expectation", "latch"]
     EXPECTATION_FIELD_NUMBER: _ClassVar[int]
@@ -126,14 +140,16 @@ class ExpectRequest(_message.Message):
     def __init__(self, latch: _Optional[_Union[_latch_pb2.LatchName, _Mapping]] = ..., expectation: _Optional[_Union[Expectation, _Mapping]] = ...) -> None: ...
 
 class Expectation(_message.Message):
-    __slots__ = ["max_held_ms", "max_vacant_ms", "success_every_ms"]
+    __slots__ = ["max_failures", "max_held_ms", "max_vacant_ms", "success_every_ms"]
+    MAX_FAILURES_FIELD_NUMBER: _ClassVar[int]
     MAX_HELD_MS_FIELD_NUMBER: _ClassVar[int]
     MAX_VACANT_MS_FIELD_NUMBER: _ClassVar[int]
     SUCCESS_EVERY_MS_FIELD_NUMBER: _ClassVar[int]
+    max_failures: int
     max_held_ms: int
     max_vacant_ms: int
     success_every_ms: int
-    def __init__(self, success_every_ms: _Optional[int] = ..., max_held_ms: _Optional[int] = ..., max_vacant_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, success_every_ms: _Optional[int] = ..., max_held_ms: _Optional[int] = ..., max_vacant_ms: _Optional[int] = ..., max_failures: _Optional[int] = ...) -> None: ...
 
 class GetAccessRequest(_message.Message):
     __slots__ = ["question"]
@@ -199,7 +215,7 @@ class Identity(_message.Message):
     def __init__(self, life: _Optional[int] = ..., disks: _Optional[_Mapping[int, int]] = ..., processes: _Optional[_Iterable[_Union[ServerProcess, _Mapping]]] = ..., rivals: _Optional[_Iterable[str]] = ..., stands_back: bool = ...) -> None: ...
 
 class Job(_message.Message):
-    __slots__ = ["expectation", "held_since_ms", "holders", "last_exit_status", "last_success_ms", "latch", "pause", "violations", "waiters"]
+    __slots__ = ["expectation", "held_since_ms", "holders", "last_exit_status", "last_success_ms", "latch", "pause", "unused", "violations", "waiters"]
     EXPECTATION_FIELD_NUMBER: _ClassVar[int]
     HELD_SINCE_MS_FIELD_NUMBER: _ClassVar[int]
     HOLDERS_FIELD_NUMBER: _ClassVar[int]
@@ -207,6 +223,7 @@ class Job(_message.Message):
     LAST_SUCCESS_MS_FIELD_NUMBER: _ClassVar[int]
     LATCH_FIELD_NUMBER: _ClassVar[int]
     PAUSE_FIELD_NUMBER: _ClassVar[int]
+    UNUSED_FIELD_NUMBER: _ClassVar[int]
     VIOLATIONS_FIELD_NUMBER: _ClassVar[int]
     WAITERS_FIELD_NUMBER: _ClassVar[int]
     expectation: Expectation
@@ -216,9 +233,10 @@ class Job(_message.Message):
     last_success_ms: int
     latch: _latch_pb2.LatchName
     pause: _latch_pb2.PauseState
+    unused: bool
     violations: _containers.RepeatedCompositeFieldContainer[Violation]
     waiters: int
-    def __init__(self, latch: _Optional[_Union[_latch_pb2.LatchName, _Mapping]] = ..., expectation: _Optional[_Union[Expectation, _Mapping]] = ..., pause: _Optional[_Union[_latch_pb2.PauseState, _Mapping]] = ..., holders: _Optional[int] = ..., waiters: _Optional[int] = ..., held_since_ms: _Optional[int] = ..., last_success_ms: _Optional[int] = ..., last_exit_status: _Optional[int] = ..., violations: _Optional[_Iterable[_Union[Violation, _Mapping]]] = ...) -> None: ...
+    def __init__(self, latch: _Optional[_Union[_latch_pb2.LatchName, _Mapping]] = ..., expectation: _Optional[_Union[Expectation, _Mapping]] = ..., pause: _Optional[_Union[_latch_pb2.PauseState, _Mapping]] = ..., holders: _Optional[int] = ..., waiters: _Optional[int] = ..., held_since_ms: _Optional[int] = ..., last_success_ms: _Optional[int] = ..., last_exit_status: _Optional[int] = ..., violations: _Optional[_Iterable[_Union[Violation, _Mapping]]] = ..., unused: bool = ...) -> None: ...
 
 class JobChange(_message.Message):
     __slots__ = ["index"]
@@ -289,7 +307,7 @@ class MemberStatus(_message.Message):
     def __init__(self, id: _Optional[int] = ..., peer_address: _Optional[str] = ..., client_address: _Optional[str] = ..., linked: bool = ..., role: _Optional[_Union[MemberRole, str]] = ..., leaving: bool = ..., replication: _Optional[_Union[Replication, _Mapping]] = ...) -> None: ...
 
 class NodeStatus(_message.Message):
-    __slots__ = ["authority", "certificate_problem", "certificate_seconds", "certificate_warnings", "commit_index", "configuration_age_ms", "configuration_problem", "current_term", "durable_index", "id", "insecure", "known_level", "last_applied", "last_log_index", "latches", "leader_id", "level", "outdated_clients", "problems", "ready", "role", "sessions", "snapshot_index", "state_digest", "uptime_ms", "version"]
+    __slots__ = ["authority", "certificate_problem", "certificate_seconds", "certificate_warnings", "commit_index", "configuration_age_ms", "configuration_problem", "current_term", "durable_index", "id", "insecure", "known_level", "last_applied", "last_log_index", "latches", "leader_id", "level", "outdated_clients", "problems", "ready", "role", "sessions", "snapshot_index", "state_digest", "trusted_authorities", "trusts_old_authority", "uptime_ms", "version"]
     class ProblemsEntry(_message.Message):
         __slots__ = ["key", "value"]
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -321,6 +339,8 @@ class NodeStatus(_message.Message):
     SESSIONS_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOT_INDEX_FIELD_NUMBER: _ClassVar[int]
     STATE_DIGEST_FIELD_NUMBER: _ClassVar[int]
+    TRUSTED_AUTHORITIES_FIELD_NUMBER: _ClassVar[int]
+    TRUSTS_OLD_AUTHORITY_FIELD_NUMBER: _ClassVar[int]
     UPTIME_MS_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     authority: int
@@ -347,9 +367,11 @@ class NodeStatus(_message.Message):
     sessions: int
     snapshot_index: int
     state_digest: int
+    trusted_authorities: _containers.RepeatedScalarFieldContainer[int]
+    trusts_old_authority: bool
     uptime_ms: int
     version: str
-    def __init__(self, id: _Optional[int] = ..., version: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., ready: bool = ..., uptime_ms: _Optional[int] = ..., level: _Optional[int] = ..., known_level: _Optional[int] = ..., current_term: _Optional[int] = ..., leader_id: _Optional[int] = ..., commit_index: _Optional[int] = ..., last_applied: _Optional[int] = ..., last_log_index: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., problems: _Optional[_Mapping[str, str]] = ..., durable_index: _Optional[int] = ..., sessions: _Optional[int] = ..., latches: _Optional[int] = ..., state_digest: _Optional[int] = ..., certificate_seconds: _Optional[int] = ..., certificate_warnings: _Optional[_Iterable[str]] = ..., authority: _Optional[int] = ..., outdated_clients: _Optional[_Iterable[str]] = ..., certificate_problem: _Optional[str] = ..., insecure: bool = ..., configuration_age_ms: _Optional[int] = ..., configuration_problem: _Optional[str] = ...) -> None: ...
+    def __init__(self, id: _Optional[int] = ..., version: _Optional[str] = ..., role: _Optional[_Union[Role, str]] = ..., ready: bool = ..., uptime_ms: _Optional[int] = ..., level: _Optional[int] = ..., known_level: _Optional[int] = ..., current_term: _Optional[int] = ..., leader_id: _Optional[int] = ..., commit_index: _Optional[int] = ..., last_applied: _Optional[int] = ..., last_log_index: _Optional[int] = ..., snapshot_index: _Optional[int] = ..., problems: _Optional[_Mapping[str, str]] = ..., durable_index: _Optional[int] = ..., sessions: _Optional[int] = ..., latches: _Optional[int] = ..., state_digest: _Optional[int] = ..., certificate_seconds: _Optional[int] = ..., certificate_warnings: _Optional[_Iterable[str]] = ..., authority: _Optional[int] = ..., outdated_clients: _Optional[_Iterable[str]] = ..., certificate_problem: _Optional[str] = ..., insecure: bool = ..., configuration_age_ms: _Optional[int] = ..., configuration_problem: _Optional[str] = ..., trusted_authorities: _Optional[_Iterable[int]] = ..., trusts_old_authority: bool = ...) -> None: ...
 
 class PauseRequest(_message.Message):
     __slots__ = ["by", "for_ms", "latch", "reason"]

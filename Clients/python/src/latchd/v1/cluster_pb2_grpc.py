@@ -37,6 +37,11 @@ class ClusterStub(object):
                 request_serializer=latchd_dot_v1_dot_cluster__pb2.BackupRequest.SerializeToString,
                 response_deserializer=latchd_dot_v1_dot_cluster__pb2.BackupResponse.FromString,
                 )
+        self.ConfirmBackup = channel.unary_unary(
+                '/latchd.v1.Cluster/ConfirmBackup',
+                request_serializer=latchd_dot_v1_dot_cluster__pb2.ConfirmBackupRequest.SerializeToString,
+                response_deserializer=latchd_dot_v1_dot_cluster__pb2.ConfirmBackupResponse.FromString,
+                )
         self.GetAccess = channel.unary_unary(
                 '/latchd.v1.Cluster/GetAccess',
                 request_serializer=latchd_dot_v1_dot_cluster__pb2.GetAccessRequest.SerializeToString,
@@ -112,6 +117,14 @@ class ClusterServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ConfirmBackup(self, request, context):
+        """Says that a backup is stored, for the metric `latchd_backup_timestamp_seconds`. It needs the same right as Backup,
+        and no leader. Any node takes it, also repeatedly.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def GetAccess(self, request, context):
         """Returns who may do what: all rules for an administrator, and for others the rules that count for them.
         """
@@ -147,14 +160,15 @@ class ClusterServicer(object):
 
     def Pause(self, request, context):
         """Stops new grants of a latch. Its holders go on, and its waiters keep their places. A try is BUSY, nobody preempts,
-        and a hand-over fails with `paused`. A further call replaces the reason and the end. A cluster takes 10,000.
+        and a hand-over fails with `paused`. A cluster takes 10,000. A further call replaces the pause of the same operator,
+        and the latest end of all operators counts. Before cluster version 5 it replaces any pause.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Resume(self, request, context):
-        """Ends a pause. Succeeds if there is none.
+        """Ends the pauses of all operators. Succeeds if there is none.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -189,6 +203,11 @@ def add_ClusterServicer_to_server(servicer, server):
                     servicer.Backup,
                     request_deserializer=latchd_dot_v1_dot_cluster__pb2.BackupRequest.FromString,
                     response_serializer=latchd_dot_v1_dot_cluster__pb2.BackupResponse.SerializeToString,
+            ),
+            'ConfirmBackup': grpc.unary_unary_rpc_method_handler(
+                    servicer.ConfirmBackup,
+                    request_deserializer=latchd_dot_v1_dot_cluster__pb2.ConfirmBackupRequest.FromString,
+                    response_serializer=latchd_dot_v1_dot_cluster__pb2.ConfirmBackupResponse.SerializeToString,
             ),
             'GetAccess': grpc.unary_unary_rpc_method_handler(
                     servicer.GetAccess,
@@ -303,6 +322,23 @@ class Cluster(object):
         return grpc.experimental.unary_stream(request, target, '/latchd.v1.Cluster/Backup',
             latchd_dot_v1_dot_cluster__pb2.BackupRequest.SerializeToString,
             latchd_dot_v1_dot_cluster__pb2.BackupResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def ConfirmBackup(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/latchd.v1.Cluster/ConfirmBackup',
+            latchd_dot_v1_dot_cluster__pb2.ConfirmBackupRequest.SerializeToString,
+            latchd_dot_v1_dot_cluster__pb2.ConfirmBackupResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
 

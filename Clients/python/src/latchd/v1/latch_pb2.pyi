@@ -49,8 +49,9 @@ TOKEN_VERDICT_UNKNOWN: TokenVerdict
 TOKEN_VERDICT_UNSPECIFIED: TokenVerdict
 
 class AcquireRequest(_message.Message):
-    __slots__ = ["also", "hears_drain", "keeps_grant", "latch", "lease_id", "min_interval_ms", "participant", "preempt_drain_ms", "priority", "report_position", "request_id", "shared", "slots", "value", "wait_ms"]
+    __slots__ = ["also", "extra", "hears_drain", "keeps_grant", "latch", "lease_id", "min_interval_ms", "participant", "preempt_drain_ms", "priority", "report_position", "request_id", "shared", "slots", "value", "wait_ms"]
     ALSO_FIELD_NUMBER: _ClassVar[int]
+    EXTRA_FIELD_NUMBER: _ClassVar[int]
     HEARS_DRAIN_FIELD_NUMBER: _ClassVar[int]
     KEEPS_GRANT_FIELD_NUMBER: _ClassVar[int]
     LATCH_FIELD_NUMBER: _ClassVar[int]
@@ -66,6 +67,7 @@ class AcquireRequest(_message.Message):
     VALUE_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     also: _containers.RepeatedCompositeFieldContainer[LatchName]
+    extra: bool
     hears_drain: bool
     keeps_grant: bool
     latch: LatchName
@@ -80,7 +82,7 @@ class AcquireRequest(_message.Message):
     slots: int
     value: str
     wait_ms: int
-    def __init__(self, lease_id: _Optional[int] = ..., request_id: _Optional[int] = ..., latch: _Optional[_Union[LatchName, _Mapping]] = ..., participant: _Optional[str] = ..., value: _Optional[str] = ..., wait_ms: _Optional[int] = ..., report_position: bool = ..., slots: _Optional[int] = ..., min_interval_ms: _Optional[int] = ..., shared: bool = ..., priority: _Optional[int] = ..., preempt_drain_ms: _Optional[int] = ..., also: _Optional[_Iterable[_Union[LatchName, _Mapping]]] = ..., hears_drain: bool = ..., keeps_grant: bool = ...) -> None: ...
+    def __init__(self, lease_id: _Optional[int] = ..., request_id: _Optional[int] = ..., latch: _Optional[_Union[LatchName, _Mapping]] = ..., participant: _Optional[str] = ..., value: _Optional[str] = ..., wait_ms: _Optional[int] = ..., report_position: bool = ..., slots: _Optional[int] = ..., min_interval_ms: _Optional[int] = ..., shared: bool = ..., priority: _Optional[int] = ..., preempt_drain_ms: _Optional[int] = ..., also: _Optional[_Iterable[_Union[LatchName, _Mapping]]] = ..., hears_drain: bool = ..., keeps_grant: bool = ..., extra: bool = ...) -> None: ...
 
 class AcquireResponse(_message.Message):
     __slots__ = ["cause", "fencing_token", "grants", "heartbeat", "holder", "index", "pauses", "position", "session_id", "since_last_term_ms", "slot", "state", "term", "waits_for"]
@@ -317,28 +319,32 @@ class HandOverResponse(_message.Message):
     def __init__(self, state: _Optional[_Union[LatchState, _Mapping]] = ..., index: _Optional[int] = ...) -> None: ...
 
 class HistoryRequest(_message.Message):
-    __slots__ = ["after_token", "latch"]
+    __slots__ = ["after_token", "even_if_missing", "latch"]
     AFTER_TOKEN_FIELD_NUMBER: _ClassVar[int]
+    EVEN_IF_MISSING_FIELD_NUMBER: _ClassVar[int]
     LATCH_FIELD_NUMBER: _ClassVar[int]
     after_token: int
+    even_if_missing: bool
     latch: LatchName
-    def __init__(self, latch: _Optional[_Union[LatchName, _Mapping]] = ..., after_token: _Optional[int] = ...) -> None: ...
+    def __init__(self, latch: _Optional[_Union[LatchName, _Mapping]] = ..., after_token: _Optional[int] = ..., even_if_missing: bool = ...) -> None: ...
 
 class HistoryResponse(_message.Message):
-    __slots__ = ["deleted_by", "index", "log_time_ms", "overlap_until_ms", "terms", "truncated"]
+    __slots__ = ["deleted_by", "index", "log_time_ms", "overlap_until_ms", "pauses", "terms", "truncated"]
     DELETED_BY_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     LOG_TIME_MS_FIELD_NUMBER: _ClassVar[int]
     OVERLAP_UNTIL_MS_FIELD_NUMBER: _ClassVar[int]
+    PAUSES_FIELD_NUMBER: _ClassVar[int]
     TERMS_FIELD_NUMBER: _ClassVar[int]
     TRUNCATED_FIELD_NUMBER: _ClassVar[int]
     deleted_by: str
     index: int
     log_time_ms: int
     overlap_until_ms: int
+    pauses: _containers.RepeatedCompositeFieldContainer[PauseChange]
     terms: _containers.RepeatedCompositeFieldContainer[Term]
     truncated: bool
-    def __init__(self, terms: _Optional[_Iterable[_Union[Term, _Mapping]]] = ..., truncated: bool = ..., index: _Optional[int] = ..., log_time_ms: _Optional[int] = ..., deleted_by: _Optional[str] = ..., overlap_until_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, terms: _Optional[_Iterable[_Union[Term, _Mapping]]] = ..., truncated: bool = ..., index: _Optional[int] = ..., log_time_ms: _Optional[int] = ..., deleted_by: _Optional[str] = ..., overlap_until_ms: _Optional[int] = ..., pauses: _Optional[_Iterable[_Union[PauseChange, _Mapping]]] = ...) -> None: ...
 
 class Holder(_message.Message):
     __slots__ = ["fencing_token", "name", "session_id", "slot", "term", "value"]
@@ -591,6 +597,20 @@ class ParticipantMode(_message.Message):
     shared: bool
     waits_for: LatchName
     def __init__(self, position: _Optional[int] = ..., shared: bool = ..., priority: _Optional[int] = ..., preempts: bool = ..., group_size: _Optional[int] = ..., hears_drain: bool = ..., keeps_grant: bool = ..., incomplete: bool = ..., waits_for: _Optional[_Union[LatchName, _Mapping]] = ...) -> None: ...
+
+class PauseChange(_message.Message):
+    __slots__ = ["by", "for_ms", "kind", "reason", "wall_time_ms"]
+    BY_FIELD_NUMBER: _ClassVar[int]
+    FOR_MS_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    WALL_TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    by: str
+    for_ms: int
+    kind: str
+    reason: str
+    wall_time_ms: int
+    def __init__(self, kind: _Optional[str] = ..., by: _Optional[str] = ..., wall_time_ms: _Optional[int] = ..., reason: _Optional[str] = ..., for_ms: _Optional[int] = ...) -> None: ...
 
 class PauseState(_message.Message):
     __slots__ = ["by", "reason", "since_ms", "until_ms"]
