@@ -26,6 +26,8 @@ package struct LatchMachine: Sendable {
     package static var highestSnapshotIndex: UInt64 { ReplicatedState.highestSnapshotIndex }
     /// The high 16 bits of every fencing token.
     package var incarnation: UInt16 { state.incarnation }
+    /// The highest level of any applied command.
+    package var level: UInt8 { state.level }
     /// Whether no command was applied yet.
     package var isNew: Bool { state.digest == RollingDigest() }
     /// The index of the last applied entry; 0 before the first.

@@ -49,9 +49,10 @@ struct ReplicatedState: Sendable {
     var access = AccessRules()
     var keySpace: Boxed<KeySpace> = Boxed(KeySpace())
     var jobs: Boxed<Jobs> = Boxed(Jobs())
+    var forcedHolders: Boxed<ForcedHolders> = Boxed(ForcedHolders())
 
     /// The highest level of any applied command.
-    var level: UInt8 { layout == 6 ? 1 : layout <= 8 ? 2 : layout == 9 ? 3 : 4 }
+    var level: UInt8 { layout == 6 ? 1 : layout <= 8 ? 2 : UInt8(layout - 6) }
 
     /// Whether the modes follow the rules of level 4. The first command of that level begins them.
     var isRevised: Bool { layout >= 10 }

@@ -252,7 +252,7 @@ package enum NodeResult: Sendable {
     /// The latch with its ledger, at `index`; nil if it does not exist. Also the answer to a
     /// command whose caller wants to see the latch.
     indirect case view(LatchView?, index: UInt64)
-    indirect case history(LatchView?, deletedBy: String?)
+    indirect case history(NameHistory)
     case latches([LatchView], index: UInt64)
     case jobs([JobView])
     case primitives([PrimitiveName])

@@ -34,7 +34,7 @@ extension Metrics {
                 .map { (["kind": $0.rawValue], unnamed[$0] ?? 0) })
         page.gauges(
             "latchd_job_violated",
-            "1 if the latch is late, hung, vacant, or paused for over a day without an end.",
+            "1 if the latch has the violation: late, hung, vacant, paused, failed or unused.",
             written: verdicts)
         facts(of: named, &page)
         return page.text
@@ -72,6 +72,8 @@ extension Job {
         case .hung: (expectation?.maxHeldMilliseconds ?? 0) > 0
         case .vacant: (expectation?.maxVacantMilliseconds ?? 0) > 0
         case .paused: pause != nil
+        case .failed: expectation?.maxFailures != nil
+        case .unused: expectation?.needsTerms ?? false
         }
     }
 }

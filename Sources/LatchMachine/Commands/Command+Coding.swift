@@ -33,6 +33,7 @@ enum CommandCode: UInt8 {
     case revisedDrain = 28
     case job = 29
     case abandon = 60
+    case atLevel5 = 61
 }
 
 /// Receives the fields of a command in their order: for its bytes, or for a digest.
@@ -163,7 +164,7 @@ extension Command {
         }
         let code = CommandCode(rawValue: raw)
         switch code {
-        case nil, .by, .inSlot, .inPortions:
+        case nil, .by, .inSlot, .inPortions, .atLevel5:
             throw .invalid(field: "command code", reason: "\(raw) is no command")
         case .leaderElected:
             self = .leaderElected(graceMilliseconds: try reader.read(UInt64.self, "grace"))
@@ -319,7 +320,8 @@ extension FieldSink {
         write(UInt32(bitPattern: mode.priority))
         write(mode.preempts)
         if let time = mode.preemptMilliseconds { write(time) }
-        if mode.keepsGrant { write(UInt8(mode.hearsDrain ? 3 : 2)) } else { write(mode.hearsDrain) }
+        let flags: UInt8 = (mode.keepsGrant ? 2 : 0) | (mode.isExtra ? 4 : 0)
+        if flags == 0 { write(mode.hearsDrain) } else { write(flags | (mode.hearsDrain ? 1 : 0)) }
     }
 
     fileprivate mutating func write(_ mode: Mode, also names: [PrimitiveName]) {

@@ -77,8 +77,8 @@ extension Mode {
             preemptMilliseconds: try reader.readBool("preempts")
                 ? try reader.read(UInt64.self, "drain time") : nil)
         let flags: UInt8 = try reader.read(UInt8.self, "hears drain")
-        guard flags < 4 else { throw .invalid(field: "hears drain", reason: "it is \(flags)") }
-        (hearsDrain, keepsGrant) = (flags & 1 != 0, flags & 2 != 0)
+        guard flags < 8 else { throw .invalid(field: "hears drain", reason: "it is \(flags)") }
+        (hearsDrain, keepsGrant, isExtra) = (flags & 1 != 0, flags & 2 != 0, flags & 4 != 0)
     }
 }
 

@@ -68,9 +68,11 @@ package indirect enum Command: Hashable, Sendable {
         case .sequenced(_, _, _, let command): command.level
         case .brief(_, _, _, let command): max(2, command.level)
         case .sweep: 3
-        case .job, .release(_, _, true): 4
+        case .job(_, let order): order.limitsFailures ? 5 : 4
+        case .release(_, _, true): 4
         case .drain(let order): order.isRevised ? 4 : 3
-        case .acquire(let request): request.isRevised ? 4 : request.hasMode ? 3 : 2
+        case .acquire(let request):
+            request.mode.isExtra ? 5 : request.isRevised ? 4 : request.hasMode ? 3 : 2
         case .grantLease, .release, .withdraw: 2
         case .keyed(let command): command.level
         }
@@ -84,9 +86,10 @@ package indirect enum Command: Hashable, Sendable {
             .handOverByOperator, .evict, .restore, .changeRules, .sequenced:
             6
         case .sweep: 9
-        case .job, .release(_, _, true): 10
+        case .job(_, let order): order.limitsFailures ? 11 : 10
+        case .release(_, _, true): 10
         case .drain(let order): order.isRevised ? 10 : 9
-        case .acquire(let request) where request.isRevised: 10
+        case .acquire(let request) where request.isRevised: request.mode.isExtra ? 11 : 10
         case .brief, .grantLease, .withdraw: 7
         case .acquire(let request): request.hasMode ? 9 : request.isPlain ? 7 : 8
         case .release(_, let exitStatus, _): exitStatus == nil ? 7 : 8
@@ -178,8 +181,7 @@ package enum SessionCommand: Hashable, Sendable {
     case join(ExactText)
     /// Takes the session's participant of this name out of the latch. The session stays open.
     case leave(ExactText)
-    /// Hands the latch to the first waiting participant named `to`. The holder becomes the last in
-    /// line.
+    /// Hands the latch to a waiting participant named `to`. The holder becomes the last in line.
     case handOver(token: UInt64, to: ExactText)
     /// Sets the latch's value, which lasts until the latch changes hands.
     case publish(token: UInt64, value: ExactText)

@@ -12,6 +12,9 @@ package struct CommandEnvelope: Hashable, Sendable {
     /// Otherwise a lease ends and keeps its acquisitions, and a latch only closes to newcomers,
     /// until ``Command/sweep`` comes to them.
     package var isPortioned: Bool = false
+    /// Whether the rules of level 5 hold from this entry on. They change the effects of older
+    /// commands, so a node marks every command until it has applied a marked one.
+    package var beginsLevel5: Bool = false
 
     package init(_ command: Command, caller: String? = nil, slot: Int = 0) {
         self.command = command
@@ -31,10 +34,14 @@ package struct CommandEnvelope: Hashable, Sendable {
     }
 
     /// See ``Command/level``.
-    package var level: UInt8 { max(command.level, isPortioned ? 3 : slot != 0 ? 2 : 1) }
+    package var level: UInt8 {
+        max(command.level, beginsLevel5 ? 5 : isPortioned ? 3 : slot != 0 ? 2 : 1)
+    }
 
     /// See ``Command/layout``.
-    var layout: UInt16 { max(command.layout, isPortioned ? 9 : slot != 0 ? 8 : 6) }
+    var layout: UInt16 {
+        max(command.layout, beginsLevel5 ? 11 : isPortioned ? 9 : slot != 0 ? 8 : 6)
+    }
 
     // MARK: Bytes
 
@@ -55,6 +62,7 @@ package struct CommandEnvelope: Hashable, Sendable {
     }
 
     func write(to sink: inout some FieldSink) {
+        if beginsLevel5 { sink.write(CommandCode.atLevel5.rawValue) }
         if let caller {
             sink.write(CommandCode.by.rawValue)
             sink.write(caller)
@@ -69,6 +77,8 @@ package struct CommandEnvelope: Hashable, Sendable {
 
     init(from reader: inout ByteReader) throws(DecodingFailure) {
         var code: UInt8 = try reader.read(UInt8.self, "command code")
+        beginsLevel5 = code == CommandCode.atLevel5.rawValue
+        if beginsLevel5 { code = try reader.read(UInt8.self, "command code") }
         if code == CommandCode.by.rawValue {
             caller = try reader.readName("caller")
             code = try reader.read(UInt8.self, "command code")

@@ -4,52 +4,82 @@ import LatchText
 package struct JobViolation: Hashable, Sendable, CustomStringConvertible {
     /// The words stand in JSON and in labels.
     package enum Kind: String, CaseIterable, Sendable {
-        case late, hung, vacant, paused
+        case late, hung, vacant, paused, failed, unused
     }
 
     package let kind: Kind
-    package let milliseconds: UInt64
-    package let limitMilliseconds: UInt64
-
-    package var description: String {
-        let fact: String =
-            switch kind {
-            case .late: "no success"
-            case .hung: "held"
-            case .vacant: "no holder"
-            case .paused: "paused without an end"
-            }
-        return
-            "\(fact) for \(readable(.milliseconds(Int64(clamping: milliseconds)))), and the limit is "
-            + Units.durations.spell(Int(clamping: limitMilliseconds))
-    }
+    /// The facts, for people.
+    package let description: String
 }
 
 /// A job with its latch. The reader brings the wall clock, so no decision depends on it.
 package struct JobView: Sendable {
-    static let longestOpenPauseMilliseconds: UInt64 = 86_400_000
+    /// After this time, a pause without an end is forgotten, and a name without a latch is wrong.
+    static let longestDoubtMilliseconds: UInt64 = 86_400_000
 
     package let name: PrimitiveName
     package let job: Job
     /// Nil if the latch does not exist.
     package let latch: LatchView?
-    let logTimeMilliseconds: UInt64
+    /// A copy, so that the reader's thread does the work for each holder.
+    let shared: Boxed<LatchMachine>
+
+    private var machine: LatchMachine { shared.value }
+
+    /// Whether a holder has ended the vacancy. After a failed start it must prove itself first.
+    private var hasProvenHolder: Bool {
+        guard let latch, let limits: Expectation = job.expectation else { return false }
+        return latch.work.contains { slot, since in
+            let silence: UInt64 = machine.tenure(of: slot, in: latch)?.silentMilliseconds ?? .max
+            let lastSign: UInt64 = machine.logTimeMilliseconds.subtractingToZero(silence)
+            return job.tally?.failedStarts ?? 0 == 0
+                || lastSign.subtractingToZero(since.logMilliseconds) >= limits.proofMilliseconds
+        }
+    }
+
+    /// Whether no term is known, so that nothing shows that the name is right.
+    package var isUnused: Bool {
+        latch?.primitive.value.newestBeginningMilliseconds == nil && job.lastSuccess == nil
+            && job.lastExitStatus == nil && job.tally?.failures ?? 0 == 0
+    }
 
     package func violations(atWallTime wall: UInt64) -> [JobViolation] {
-        func check(_ kind: JobViolation.Kind, _ since: Stamp?, _ limit: UInt64) -> [JobViolation] {
-            let age: UInt64 = since?.age(at: Stamp(log: logTimeMilliseconds, wall: wall)) ?? 0
-            guard limit > 0, age > limit else { return [] }
-            return [JobViolation(kind: kind, milliseconds: age, limitMilliseconds: limit)]
+        let now: Stamp = Stamp(log: machine.logTimeMilliseconds, wall: wall)
+        func check(_ kind: JobViolation.Kind, _ fact: String, _ since: Stamp?, _ limit: UInt64)
+            -> [JobViolation]
+        {
+            guard limit > 0, let age: UInt64 = since?.age(at: now), age > limit else { return [] }
+            let text: String =
+                "\(fact) for \(readable(.milliseconds(Int64(clamping: age)))), and the limit is "
+                + Units.durations.spell(Int(clamping: limit))
+            return [JobViolation(kind: kind, description: text)]
         }
+        let day: UInt64 = Self.longestDoubtMilliseconds
         if let pause: Pause = job.pause {
-            let limit: UInt64 = pause.end == nil ? Self.longestOpenPauseMilliseconds : 0
-            return check(.paused, pause.since, limit)
+            return check(.paused, "paused without an end", pause.since, pause.end == nil ? day : 0)
         }
         guard let limits: Expectation = job.expectation else { return [] }
-        let held: Stamp? = latch?.workingSince
-        return check(.late, job.lastSuccess ?? job.expectedSince, limits.successEveryMilliseconds)
-            + check(.hung, held, limits.maxHeldMilliseconds)
-            + check(.vacant, held == nil ? job.idleSince : nil, limits.maxVacantMilliseconds)
+        let tally: Job.Tally = job.tally ?? Job.Tally()
+        let held: Stamp? = latch?.work.map(\.since).min { $0.logMilliseconds < $1.logMilliseconds }
+        let hasReaders: Bool =
+            latch?.primitive.value.extras?.value.readers.idleSinceMilliseconds ?? 0 > 0
+        var found: [JobViolation] = check(
+            .late, tally.hasWriterFailed && hasReaders ? "no success of a writer" : "no success",
+            job.lastSuccess ?? job.expectedSince, limits.successEveryMilliseconds)
+        found += check(.hung, "held", held, limits.maxHeldMilliseconds)
+        // A holder that has come in time raises no alarm while it proves itself.
+        if !hasProvenHolder, job.idleSince.age(at: held ?? now) > limits.maxVacantMilliseconds {
+            let starts: String = counted(Int(tally.failedStarts), "failed start", "failed starts")
+            let fact: String = tally.failedStarts == 0 ? "no holder" : "no holder but \(starts)"
+            found += check(.vacant, fact, job.idleSince, limits.maxVacantMilliseconds)
+        }
+        if let most: UInt32 = limits.maxFailures, tally.failures > most {
+            let fact: String = counted(Int(tally.failures), "failure", "failures in a row")
+            found.append(
+                JobViolation(kind: .failed, description: "\(fact), and the limit is \(most)"))
+        }
+        guard isUnused, limits.needsTerms, machine.level >= 5 else { return found }
+        return found + check(.unused, "no term under this name", job.expectedSince, day)
     }
 }
 
@@ -63,27 +93,31 @@ extension LatchView {
             .map { Stamp(log: $0.logTimeMilliseconds, wall: $0.wallTimeMilliseconds) }
     }
 
-    /// The same for the oldest work. A group begins when it is complete, which only log time tells.
-    fileprivate var workingSince: Stamp? {
-        primitive.value.queue.holders.compactMap { slot, holder -> Stamp? in
+    /// The holders that work. A group begins when it is complete, which only log time tells.
+    fileprivate var work: [(slot: Int, since: Stamp)] {
+        primitive.value.queue.holders.compactMap { slot, holder -> (slot: Int, since: Stamp)? in
             let group: Group? = groups.group(of: holder.key)?.group
             guard group?.waiting ?? 0 == 0,
                 let term: Ledger.OpenTerm = primitive.value[slot: slot]?.ledger.open
             else { return nil }
-            return group?.completeSinceMilliseconds.map { Stamp(log: $0, wall: 0) }
-                ?? Stamp(log: term.logTimeMilliseconds, wall: term.wallTimeMilliseconds)
-        }.min { $0.logMilliseconds < $1.logMilliseconds }
+            let began: Stamp = Stamp(log: term.logTimeMilliseconds, wall: term.wallTimeMilliseconds)
+            return (slot, group?.completeSinceMilliseconds.map { Stamp(log: $0, wall: 0) } ?? began)
+        }
     }
 }
 
 extension LatchMachine {
-    package func job(_ name: PrimitiveName) -> JobView? {
-        state.jobs.value[name].map {
-            JobView(
-                name: name, job: $0, latch: view(name), logTimeMilliseconds: logTimeMilliseconds)
+    package func job(_ name: PrimitiveName) -> JobView? { jobs(named: [name]).first }
+
+    package func jobs(named names: [PrimitiveName]) -> [JobView] {
+        let copy: Boxed<LatchMachine> = Boxed(self)
+        return names.compactMap { name in
+            state.jobs.value[name].map {
+                JobView(name: name, job: $0, latch: view(name), shared: copy)
+            }
         }
     }
 
     /// All jobs, in the order of their names. Use a copy of the machine on another thread.
-    package func jobs() -> [JobView] { state.jobs.value.rows.compactMap { job($0.key) } }
+    package func jobs() -> [JobView] { jobs(named: state.jobs.value.rows.map(\.key)) }
 }

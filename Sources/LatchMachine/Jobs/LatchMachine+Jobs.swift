@@ -4,6 +4,7 @@ struct Jobs: Sendable {
     private(set) var expectations: Int = 0
     private(set) var pauses: Int = 0
     private(set) var pauseEnds: SortedChunks<Alarm> = SortedChunks()
+    var log: PauseLog = PauseLog()
 
     /// A job with neither an expectation nor a pause is not kept.
     subscript(name: PrimitiveName) -> Job? {
@@ -31,7 +32,8 @@ struct Jobs: Sendable {
 extension LatchMachine {
     mutating func order(_ order: JobOrder, for name: PrimitiveName, _ step: inout Step) -> Answer {
         let now: Stamp = stamp(of: step)
-        var job: Job = state.jobs.value[name] ?? newJob(name, at: now)
+        var job: Job = self.job(toChange: name, step)
+        var change: PauseChange?
         switch order {
         case .expect(let expectation):
             guard expectation?.isValid != false else { return .refused(.invalid) }
@@ -54,12 +56,23 @@ extension LatchMachine {
             let end: Stamp = Stamp(
                 log: state.time.deadline(timeout: time),
                 wall: now.wallMilliseconds.addingSaturated(time))
-            job.pause = Pause(
+            let pause: Pause = Pause(
                 author: step.caller.isEmpty ? author : step.caller, reason: reason,
-                since: job.pause?.since ?? now, end: time == 0 ? nil : end)
+                since: job.pause?.since ?? now, end: time == 0 ? nil : end,
+                person: step.level >= 5 && !step.caller.isEmpty ? author : "")
+            if step.level >= 5 { job.add(pause) } else { job.pause = pause }
+            change = PauseChange(
+                name: name, kind: .paused, author: pause.signature,
+                wallMilliseconds: now.wallMilliseconds, reason: reason, milliseconds: time)
         case .resume:
-            if job.pause.take() != nil { job.idleSince = now }
+            guard let pause: Pause = job.pause.take() else { break }
+            (job.idleSince, job.shorterPauses) = (now, [])
+            job.tally?.failedStarts = 0
+            change = PauseChange(
+                name: name, kind: pause.endMilliseconds < now.logMilliseconds ? .expired : .resumed,
+                author: step.caller, wallMilliseconds: now.wallMilliseconds)
         }
+        if let change, step.level >= 5 { state.jobs.value.log.note(change) }
         state.jobs.value[name] = job
         applyJob(to: name, &step)
         return .applied(index: step.index)
@@ -84,14 +97,29 @@ extension LatchMachine {
         Stamp(log: logTimeMilliseconds, wall: step.wallTimeMilliseconds)
     }
 
-    /// A job that knows the history of its latch.
-    private func newJob(_ name: PrimitiveName, at now: Stamp) -> Job {
-        var job: Job = Job(at: now)
-        let terms: [TermRecord] = view(name)?.ledger ?? []
-        for term in terms.sorted(by: { $0.ended?.index ?? 0 < $1.ended?.index ?? 0 }) {
-            job.note(term)
+    /// Tells the job of a latch of the terms that one change has ended, by slot.
+    mutating func note(_ ended: [EndedTerm], of name: PrimitiveName, _ step: Step) {
+        var job: Job = self.job(toChange: name, step)
+        for one in ended.sorted(by: { $0.term.slot < $1.term.slot }) {
+            job.note(one.term, lived: one.livedMilliseconds)
         }
-        return job
+        state.jobs.value[name] = job
+    }
+
+    /// A new job learns its facts from the history of its latch, and one of level 4 its tally.
+    private func job(toChange name: PrimitiveName, _ step: Step) -> Job {
+        var known: Job? = state.jobs.value[name]
+        if let known, known.tally != nil || step.level < 5 { return known }
+        var new: Job = Job(at: stamp(of: step))
+        if step.level >= 5 { new.tally = Job.Tally() }
+        let terms: [TermRecord] = view(name)?.ledger ?? []
+        for term in terms.sorted(by: { $0.ended?.index ?? 0 < $1.ended?.index ?? 0 })
+        where term.ended?.index != step.index {
+            // Without an expectation, every term is proven.
+            new.note(term, lived: 0)
+        }
+        known?.tally = new.tally
+        return known ?? new
     }
 
     private mutating func applyJob(to name: PrimitiveName, _ step: inout Step) {

@@ -98,7 +98,7 @@ extension LatchMachine {
             state.unused.remove(UnusedLatch(sinceMilliseconds: since, name: name))
         }
         state.list(drainsOf: primitive, name, isThere: false)
-        if primitive.hasJob, primitive.queue.holderCount > 0 {
+        if primitive.hasJob, primitive.queue.holderCount > 0, step.level < 5 {
             let now: Stamp = stamp(of: step)
             state.jobs.value[name]?.idleSince = now
         }

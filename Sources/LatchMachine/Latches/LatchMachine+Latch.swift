@@ -130,11 +130,17 @@ extension LatchMachine {
         return if case .changed = effect { true } else { false }
     }
 
-    /// The first waiter of this name to which the slot can be handed.
+    /// The waiter of this name to which the slot can be handed. A program that has crashed and
+    /// restarted waits twice, so the newest sign of life decides. Before level 5 the first wins.
     func heir(named participant: String, in name: PrimitiveName) -> Queue.Ticket? {
         guard let queue = state.primitives[name]?.value.queue, !queue.isShared else { return nil }
-        return queue.firstWaiter {
-            $0.name.hasSameBytes(as: participant) && !state.hasEnded($0.key.owner) && $0.mayInherit
+        func fits(_ waiter: Participant) -> Bool {
+            waiter.name.hasSameBytes(as: participant) && !state.hasEnded(waiter.key.owner)
+                && waiter.mayInherit
+        }
+        guard state.level >= 5 else { return queue.firstWaiter(where: fits) }
+        return queue.bestWaiter {
+            fits($0) ? state.sessions[$0.key.owner]?.lastSignMilliseconds : nil
         }
     }
 

@@ -27,7 +27,7 @@ package struct DeletedLatch: Sendable {
     }
 }
 
-/// Reads for people: the status page and the log. No decision depends on them.
+/// Reads for people: the status page and the log. No grant depends on them.
 extension LatchMachine {
     /// Visits all latches in the order of their names. Use a copy of the machine on another thread.
     package func forEachLatch(_ visit: (LatchView) -> Void) {
@@ -38,6 +38,10 @@ extension LatchMachine {
                     name: row.key, index: index, logTimeMilliseconds: time, primitive: row.value,
                     endedLeases: state.endedLeases, groups: state.groups))
         }
+    }
+
+    func tenures(in latch: LatchView) -> [Tenure] {
+        latch.primitive.value.queue.holders.compactMap { tenure(of: $0.slot, in: latch) }
     }
 
     /// Nil if the slot is free.

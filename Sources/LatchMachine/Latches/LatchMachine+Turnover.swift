@@ -32,7 +32,9 @@ struct Turnover {
     /// Whether the change may begin, change or end a preemption.
     var concernsPreemption: Bool = false
     /// The terms that have ended, if the latch has a job.
-    var endedTerms: [TermRecord] = []
+    var endedTerms: [EndedTerm] = []
+    /// The latest ``TermEnd/believedUntilMilliseconds`` of the terms that have ended.
+    var believedUntilMilliseconds: UInt64 = 0
 
     fileprivate init(at moment: Moment) { self.moment = moment }
 }
@@ -74,7 +76,10 @@ extension LatchMachine {
             state.unused.insert(UnusedLatch(sinceMilliseconds: unusedSince, name: name))
         }
         if !turnover.alarms.isEmpty { noteDrains(of: name, turnover, &step) }
-        for term in turnover.endedTerms { state.jobs.value[name]?.note(term) }
+        if !turnover.endedTerms.isEmpty { note(turnover.endedTerms, of: name, step) }
+        if turnover.believedUntilMilliseconds > 0 {
+            noteForcedHolder(of: name, until: turnover.believedUntilMilliseconds)
+        }
         // A second reference to the groups would make their change copy them.
         turnover.moment.groups = Groups()
         for key in turnover.grantedMembers { noteGrant(of: name, toMember: key, &step) }

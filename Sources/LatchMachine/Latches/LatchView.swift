@@ -62,6 +62,7 @@ package struct LatchView: Sendable {
     package var ledger: [TermRecord] { ledgers.merged() }
 
     /// The log time until which a holder that an operator forced out may still act; 0 if none.
+    /// Only these terms know of those before level 5: see ``ForcedHolders``.
     /// - Parameter terms: The view's ``ledger``.
     package func overlapUntilMilliseconds(in terms: [TermRecord]) -> UInt64 {
         let latch: Primitive = primitive.value

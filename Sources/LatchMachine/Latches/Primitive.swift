@@ -126,9 +126,11 @@ struct Primitive: Sendable {
         } else {
             noteFailure(of: mode, in: slot, end, &turnover)
         }
+        turnover.believedUntilMilliseconds = max(
+            turnover.believedUntilMilliseconds, end.believedUntilMilliseconds)
         if mode.isShared { noteEnd(ofReader: &end) }
         if participant.groupSize > 0 {
-            noteEnd(ofMember: participant.key, &end, at: turnover.moment)
+            noteEnd(ofMember: participant, &end, at: turnover.moment)
         }
         end.drains = extras?.value.drainRecords.remove(slot) ?? []
         turnover.cause = end.cause
@@ -137,7 +139,9 @@ struct Primitive: Sendable {
                 of: participant, in: slot, term: $0.term, token: $0.fencingToken, end, at: moment)
         }
         if hasJob, let term: TermRecord = self[slot: slot]?.ledger.closed.last {
-            turnover.endedTerms.append(term)
+            let group: Group? = turnover.moment.groups.group(of: participant.key)?.group
+            turnover.endedTerms.append(
+                EndedTerm(term, of: group, lastSign: end.idleSinceMilliseconds))
         }
         return participant
     }
@@ -271,12 +275,13 @@ struct Primitive: Sendable {
     ) {
         let moment = turnover.moment
         precondition(mayGrant(slot, at: moment), "I14: a fencing token only ever grows")
-        let isShared = holder.mode.isShared
+        let mode: Mode = holder.mode
+        let isShared = mode.isShared
         let past =
             extras == nil && !isShared ? firstSlot.ledger.past : past(of: slot, isShared: isShared)
         queue.seat(holder, in: slot)
         if holder.groupSize > 0 { turnover.grantedMembers.append(holder.key) }
-        if holder.groupSize > 0, moment.isRevised {
+        if holder.groupSize > 0 && moment.isRevised || mode.isExtra {
             changeExtras { [knownWork] in $0.work = knownWork }
         } else {
             extras?.value.work?.beganMilliseconds = moment.logTimeMilliseconds

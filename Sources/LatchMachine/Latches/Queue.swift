@@ -206,6 +206,19 @@ struct Queue: Sendable {
         others?.value.byTicket.first { $0.key >= Self.firstWaiterTicket && matches($0.value) }?.key
     }
 
+    /// The first waiter with the highest rank. Those without a rank do not count.
+    func bestWaiter(by rank: (Participant) -> UInt64?) -> Ticket? {
+        var rows = others?.value.byTicket.from(Self.firstWaiterTicket)
+        var best: (ticket: Ticket, rank: UInt64)?
+        while let row = rows?.next() {
+            guard let own: UInt64 = rank(row.value), best.map({ own > $0.rank }) ?? true else {
+                continue
+            }
+            best = (row.key, own)
+        }
+        return best?.ticket
+    }
+
     /// Adds a waiter behind all of its priority or a higher one.
     mutating func append(_ participant: Participant) {
         let ticket = (others?.value.lastTicket ?? Self.firstWaiterTicket - 1) + 1

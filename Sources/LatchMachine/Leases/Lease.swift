@@ -43,7 +43,7 @@ package struct Acquisition: Hashable, Sendable {
         self.intervalMilliseconds = intervalMilliseconds
         self.mode = mode
         self.also = also
-        isRevised = mode.keepsGrant
+        isRevised = mode.keepsGrant || mode.isExtra
     }
 
     /// Whether it asks for one slot and no interval.

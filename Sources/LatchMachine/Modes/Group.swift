@@ -55,8 +55,9 @@ extension SortedTable where Key == ParticipantKey, Value == Group {
     }
 }
 
-/// The beginning of the newest work under a latch that groups have held, apart from that of the
-/// groups that hold it now. One entry may complete 1,000 groups, so it cannot tell their latches.
+/// The beginning of the newest work under a latch that groups or extra runs have held. It leaves
+/// out the extra runs, and the groups that hold now. One entry may complete 1,000 groups, so it
+/// cannot tell their latches.
 struct Work: Sendable {
     /// Nil if nobody has worked.
     var beganMilliseconds: UInt64?
@@ -71,7 +72,7 @@ extension Primitive {
     func newestWorkMilliseconds(at moment: Moment) -> UInt64? {
         var newest: UInt64? = knownWork.beganMilliseconds
         guard moment.isRevised, slotCount == 1, !moment.groups.isEmpty else { return newest }
-        for (_, holder) in queue.holders where holder.groupSize > 0 {
+        for (_, holder) in queue.holders where holder.groupSize > 0 && !holder.mode.isExtra {
             let group: Group? = moment.groups.group(of: holder.key)?.group
             if let since = group?.completeSinceMilliseconds { newest = max(since, newest ?? 0) }
         }
@@ -79,10 +80,11 @@ extension Primitive {
     }
 
     /// Notes whether a member whose term ends has worked.
-    mutating func noteEnd(ofMember key: ParticipantKey, _ end: inout TermEnd, at moment: Moment) {
-        guard moment.isRevised, let group = moment.groups.group(of: key)?.group else { return }
+    mutating func noteEnd(ofMember member: Participant, _ end: inout TermEnd, at moment: Moment) {
+        guard moment.isRevised, let group = moment.groups.group(of: member.key)?.group
+        else { return }
         end.isIncomplete = group.waiting > 0
-        guard let since = group.completeSinceMilliseconds else { return }
+        guard let since = group.completeSinceMilliseconds, !member.mode.isExtra else { return }
         let work: Work = Work(beganMilliseconds: max(since, knownWork.beganMilliseconds ?? 0))
         changeExtras { $0.work = work }
     }

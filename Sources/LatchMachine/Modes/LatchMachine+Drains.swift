@@ -23,7 +23,8 @@ extension LatchMachine {
         // Before level 4, an order repeats any other one.
         let earlier: Drain? = latch.drains[slot]?.requests.first { old in
             guard state.isRevised else { return old.kind != .preemption }
-            return old.kind == kind && old.successor?.key == successor?.key
+            // From level 5 on, a repetition may choose another waiter of the same name.
+            return old.kind == kind && (old.successor?.key == successor?.key || state.level >= 5)
                 && (old.successor?.name ?? "").hasSameBytes(as: order.successor ?? "")
         }
         let deadline = state.time.deadline(timeout: order.milliseconds)

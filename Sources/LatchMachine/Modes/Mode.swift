@@ -6,6 +6,8 @@ package struct Mode: Hashable, Sendable {
     package var hearsDrain: Bool
     /// Whether a preemptor only asks it, because its client cannot end the work. Needs level 4.
     package var keepsGrant: Bool
+    /// Whether its term begins no minimum interval. Needs level 5.
+    package var isExtra: Bool
     /// It waits before all of lower priority, and behind all others.
     package var priority: Int32
     /// The time that it gives a holder of lower priority to drain; nil if it only waits.
@@ -13,13 +15,14 @@ package struct Mode: Hashable, Sendable {
 
     package init(
         isShared: Bool = false, priority: Int32 = 0, preemptMilliseconds: UInt64? = nil,
-        hearsDrain: Bool = false, keepsGrant: Bool = false
+        hearsDrain: Bool = false, keepsGrant: Bool = false, isExtra: Bool = false
     ) {
         self.isShared = isShared
         self.priority = priority
         self.preemptMilliseconds = preemptMilliseconds
         self.hearsDrain = hearsDrain
         self.keepsGrant = keepsGrant
+        self.isExtra = isExtra
     }
 
     var preempts: Bool { preemptMilliseconds != nil }
@@ -28,6 +31,7 @@ package struct Mode: Hashable, Sendable {
     /// The reason why the mode does not go with these other wishes; nil if it does.
     func conflict(slots: Int, interval: UInt64, isInGroup: Bool) -> String? {
         if hearsDrain, keepsGrant { return "send either hears_drain or keeps_grant, not both" }
+        if isExtra, interval > 0 { return "an extra run cannot have a minimum interval" }
         if isShared || isInGroup {
             let subject = isShared ? "a reader" : "a group of latches"
             if slots != 1 { return "\(subject) cannot have several slots" }
@@ -72,7 +76,9 @@ enum Wishes: Sendable {
     indirect case other(Mode, intervalMilliseconds: UInt64, groupSize: Int, asksSince: UInt64)
 
     init(_ mode: Mode, intervalMilliseconds interval: UInt64, groupSize: Int, asksSince: UInt64) {
-        if mode.isShared || mode.priority != 0 || mode.preempts || interval > 0 || groupSize > 0 {
+        if mode.isShared || mode.priority != 0 || mode.preempts || interval > 0 || groupSize > 0
+            || mode.isExtra
+        {
             self = .other(
                 mode, intervalMilliseconds: interval, groupSize: groupSize, asksSince: asksSince)
         } else {

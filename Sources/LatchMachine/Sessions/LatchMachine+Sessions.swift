@@ -132,6 +132,11 @@ extension LatchMachine {
     /// Ends all sessions and leases. The incarnation rises, or stays if it is as high already.
     mutating func restore(_ incarnation: UInt16, _ step: inout Step) {
         state.incarnation = max(state.incarnation, incarnation)
+        for (name, _) in state.primitives where step.level >= 5 {
+            // These holders may have renewed since the backup.
+            let timeouts: [UInt64] = view(name).map(tenures)?.map(\.timeoutMilliseconds) ?? []
+            noteForcedHolder(of: name, until: state.time.deadline(timeout: timeouts.max() ?? 0))
+        }
         endSessions(state.sessions.keys.sorted(), .restored, &step)
         while needsSweep { sweep(&step) }
         dropKeyHistory(through: revision)
@@ -160,6 +165,15 @@ extension LatchMachine {
         guard evenIfHeld || latch.queue.isEmpty else { return .spared }
         for (slot, holder) in latch.queue.holders {
             noteLoss(of: holder.key, token: latch[slot: slot]?.fencingToken ?? 0, .deleted, &step)
+            if let session: Session = state.sessions[holder.key.owner] {
+                noteForcedHolder(of: name, until: state.time.effectiveDeadline(of: session))
+            }
+            let group: Group? = state.group(of: holder.key)?.group
+            guard step.level >= 5, latch.hasJob, group?.waiting ?? 0 == 0,
+                var term: TermRecord = latch.openTerm(of: slot)
+            else { continue }
+            term.ended = moment(of: step).edge(.deleted)
+            note([EndedTerm(term, of: group, lastSign: logTimeMilliseconds)], of: name, step)
         }
         for key in latch.queue.map(\.key) where key.isOfLease {
             endGroup(of: key, .deleted, &step)

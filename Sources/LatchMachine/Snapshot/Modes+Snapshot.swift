@@ -118,6 +118,9 @@ extension Wishes {
         guard !mode.keepsGrant || layout >= 10 && !mode.hearsDrain else {
             throw .invalid(field: "mode", reason: "it cannot keep its grant")
         }
+        guard !mode.isExtra || layout >= 11 else {
+            throw .invalid(field: "mode", reason: "it cannot be an extra run")
+        }
         let since: UInt64 =
             layout >= 10 && mode.preempts ? try reader.read(UInt64.self, "asks since") : 0
         self.init(mode, intervalMilliseconds: interval, groupSize: size, asksSince: since)

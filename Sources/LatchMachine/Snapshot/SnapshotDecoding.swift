@@ -63,7 +63,12 @@ private struct SnapshotDecoder {
         state.highestForgottenTerm = try reader.read(UInt64.self, "highest forgotten term")
         state.deletions = try DeletionLog(from: &reader)
         state.access = try AccessRules(from: &reader)
-        if version >= 10 { state.jobs.value = try reader.readJobs(limit: limits.jobs) }
+        if version >= 10 {
+            state.jobs.value = try reader.readJobs(limit: limits.jobs, layout: version)
+        }
+        if version >= 11 {
+            state.forcedHolders.value = try ForcedHolders(from: &reader, limit: limits.jobs)
+        }
         let count = try reader.readCount(
             "primitives", minimumBytesEach: 76, limit: limits.primitives)
         var last: PrimitiveName?

@@ -27,7 +27,8 @@ package struct SnapshotImage: Sendable {
         writer.write(state.highestForgottenTerm)
         state.deletions.write(to: &writer)
         state.access.write(to: &writer)
-        if state.layout >= 10 { writer.write(state.jobs.value) }
+        if state.layout >= 10 { writer.write(state.jobs.value, layout: state.layout) }
+        if state.layout >= 11 { state.forcedHolders.value.write(to: &writer) }
         writer.write(UInt32(state.primitives.count))
         var names = NameNumbers()
         for (name, primitive) in state.primitives {

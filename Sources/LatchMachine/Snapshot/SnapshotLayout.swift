@@ -8,13 +8,14 @@
 /// and adds leases, the owners and values of participants, and brief commands and answers.
 /// Layout 8 adds slots, minimum intervals, exit statuses, and the keys of etcd's API. Layout 9 adds
 /// the prefix of session ids, long TTLs, the leases and latches whose end goes on in portions, and
-/// the modes. Layout 10 adds what their revised rules need, and the jobs.
+/// the modes. Layout 10 adds what their revised rules need, and the jobs. Layout 11 adds the
+/// failures of jobs, the pauses of several people, the log of pauses, and the forced holders.
 enum SnapshotLayout {
     static let magic: [UInt8] = Array("LATCHSNP".utf8)
 
-    /// Layout 6 belongs to level 1, layouts 7 and 8 to level 2, layout 9 to level 3, and layout 10
-    /// to level 4. ``Command/layout`` chooses one.
-    static let versions: ClosedRange<UInt16> = 6...10
+    /// Layout 6 belongs to level 1, layouts 7 and 8 to level 2, and each later layout to the next
+    /// level. ``Command/layout`` chooses one.
+    static let versions: ClosedRange<UInt16> = 6...11
 
     /// The first byte of a stored answer. Layout 6 has only the first two.
     enum Result: UInt8 {

@@ -48,9 +48,10 @@ extension LatchNode {
     func atClusterLevel(_ envelope: CommandEnvelope) -> CommandEnvelope {
         let level: UInt8 = clusterLevel
         var envelope: CommandEnvelope = level >= 3 ? envelope.portioned : envelope
+        envelope.beginsLevel5 = level >= 5 && ask { $0.level } < 5
         if level >= 4 {
             envelope.command = envelope.command.revised
-        } else if case .acquire(var request) = envelope.command {
+        } else if case .acquire(var request) = envelope.command, !request.mode.isExtra {
             (request.mode.keepsGrant, request.isRevised) = (false, false)
             if level < 3 { request.mode.hearsDrain = false }
             envelope.command = .acquire(request)

@@ -99,7 +99,7 @@ extension LatchNode {
         case .view(let primitive):
             return .view(machine.view(primitive), index: lastApplied)
         case .history(let primitive):
-            return .history(machine.view(primitive), deletedBy: machine.deleter(of: primitive))
+            return .history(machine.history(of: primitive))
         case .list(let namespace, let prefix, let after, let limit):
             let list: LongList? = advance(
                 NameSearch(
@@ -114,7 +114,7 @@ extension LatchNode {
                 NameSearch(
                     namespace: namespace, prefix: prefix, after: after, limit: limit,
                     in: ask { gate.sight(of: caller, $0) }, isForJobs: true))
-            return list.map { .jobs($0.search.found.compactMap($0.machine.job)) }
+            return list.map { .jobs($0.machine.jobs(named: $0.search.found)) }
         case .lease(let lease, let sink): return watch(lease, sink, for: caller.name)
         case .keyed(let query):
             pace(.read(query, caller: caller.name), read.sink, until: read.deadline)

@@ -12,7 +12,8 @@ extension LatchService {
     @Sendable func expect(_ call: Call, _ request: Latchd_V1_ExpectRequest) throws(Failure) {
         let limits: Expectation = Expectation(
             successEvery: request.expectation.successEveryMs,
-            maxHeld: request.expectation.maxHeldMs, maxVacant: request.expectation.maxVacantMs)
+            maxHeld: request.expectation.maxHeldMs, maxVacant: request.expectation.maxVacantMs,
+            maxFailures: request.expectation.hasMaxFailures ? request.expectation.maxFailures : nil)
         guard limits.isValid || !request.hasExpectation else {
             throw .invalid("an expectation needs at least one limit, and none above 400 days")
         }
@@ -70,6 +71,7 @@ extension Latchd_V1_Job {
             expectation.successEveryMs = limits.successEveryMilliseconds
             expectation.maxHeldMs = limits.maxHeldMilliseconds
             expectation.maxVacantMs = limits.maxVacantMilliseconds
+            if let most: UInt32 = limits.maxFailures { expectation.maxFailures = most }
         }
         if let pause: Pause = view.job.pause { self.pause = Latchd_V1_PauseState(pause) }
         holders = UInt32(view.latch?.holderCount ?? 0)
@@ -77,6 +79,7 @@ extension Latchd_V1_Job {
         if let since: Stamp = view.latch?.heldSince { heldSinceMs = since.wallMilliseconds }
         if let success: Stamp = view.job.lastSuccess { lastSuccessMs = success.wallMilliseconds }
         if let status: UInt8 = view.job.lastExitStatus { lastExitStatus = UInt32(status) }
+        unused = view.isUnused
         violations = view.violations(atWallTime: now).map { violation in
             .with { ($0.kind, $0.text) = (violation.kind.rawValue, violation.description) }
         }
@@ -88,5 +91,19 @@ extension Latchd_V1_PauseState {
         self.init()
         (by, reason, sinceMs) = (pause.author, pause.reason, pause.since.wallMilliseconds)
         if let end: Stamp = pause.end { untilMs = end.wallMilliseconds }
+    }
+}
+
+extension Latchd_V1_PauseChange {
+    init(_ change: PauseChange) {
+        self.init()
+        kind =
+            switch change.kind {
+            case .paused: "paused"
+            case .resumed: "resumed"
+            case .expired: "expired"
+            }
+        (by, wallTimeMs) = (change.author, change.wallMilliseconds)
+        (reason, forMs) = (change.reason, change.milliseconds)
     }
 }

@@ -71,7 +71,7 @@ enum LatchRequest {
             isShared: request.shared, priority: request.priority,
             preemptMilliseconds: request.hasPreemptDrainMs
                 ? try drainTime(request.preemptDrainMs, "preempt_drain_ms") : nil,
-            hearsDrain: request.hearsDrain, keepsGrant: request.keepsGrant)
+            hearsDrain: request.hearsDrain, keepsGrant: request.keepsGrant, isExtra: request.extra)
         let checked = Acquisition(
             latch, lease: key.owner, requestID: key.requestID, participant: participant,
             value: request.value,

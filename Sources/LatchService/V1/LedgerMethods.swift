@@ -11,19 +11,22 @@ extension LatchService {
         let after = request.afterToken
         let subject = Subject(name: name)
         let sink = call.sink(about: subject) { result throws(Failure) in
-            guard case .history(let found, let deleter) = result else { return nil }
-            guard let view = found else {
-                throw deleter.map(subject.deleted) ?? subject.noSuchLatch
+            guard case .history(let past) = result else { return nil }
+            guard past.latch != nil || request.evenIfMissing else {
+                throw past.deletedBy.map(subject.deleted) ?? subject.noSuchLatch
             }
-            let ledgers: [[TermRecord]] = view.ledgers
+            let ledgers: [[TermRecord]] = past.latch?.ledgers ?? []
             let terms: [TermRecord] = ledgers.merged()
             return Latchd_V1_HistoryResponse.with {
                 $0.terms = terms.filter { $0.fencingToken > after }.map(Latchd_V1_Term.init)
                 $0.truncated = ledgers.lackTerms(after: after)
-                $0.index = view.index
-                $0.logTimeMs = view.logTimeMilliseconds
-                $0.deletedBy = deleter ?? ""
-                $0.overlapUntilMs = view.overlapUntilMilliseconds(in: terms)
+                $0.index = past.index
+                $0.logTimeMs = past.logTimeMilliseconds
+                $0.deletedBy = past.deletedBy ?? ""
+                $0.overlapUntilMs = max(
+                    past.overlapUntilMilliseconds,
+                    past.latch?.overlapUntilMilliseconds(in: terms) ?? 0)
+                $0.pauses = past.pauses.map { Latchd_V1_PauseChange($0) }
             }
         }
         node.submit(.read(.history(name), sink), from: call.caller)
