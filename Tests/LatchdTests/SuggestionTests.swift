@@ -1,6 +1,5 @@
+import Sockets
 import Testing
-
-@testable import latchd
 
 @Suite("Suggestions for misspelled words")
 struct SuggestionTests {

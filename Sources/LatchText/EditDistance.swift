@@ -1,13 +1,16 @@
 /// Returns the most likely candidate for a misspelled word, or nil if none is similar enough.
 ///
 /// At most a third of the longer word's letters may differ, and at least one letter must be right.
-func suggestion(for word: String, among candidates: [String]) -> String? {
+package func suggestion(for word: String, among candidates: [String]) -> String? {
     // The comparison of two very long words is slow, and no key is that long.
     guard word.unicodeScalars.count <= 64 else { return nil }
-    let folded = word.lowercased().map { $0 == "-" || $0 == " " ? "_" : $0 }
+    func fold(_ text: String) -> [Character] {
+        text.lowercased().map { $0 == "-" || $0 == " " ? "_" : $0 }
+    }
+    let folded: [Character] = fold(word)
     let nearest =
         candidates
-        .map { (candidate: $0, distance: editDistance(folded, Array($0.lowercased()))) }
+        .map { (candidate: $0, distance: editDistance(folded, fold($0))) }
         .min { $0.distance < $1.distance }
     guard let nearest else { return nil }
     let longer = max(folded.count, nearest.candidate.count)
@@ -17,7 +20,7 @@ func suggestion(for word: String, among candidates: [String]) -> String? {
 
 /// Returns the number of insertions, deletions, substitutions and swaps of neighbours that turn one
 /// word into the other (optimal string alignment).
-func editDistance(_ source: [Character], _ target: [Character]) -> Int {
+package func editDistance(_ source: [Character], _ target: [Character]) -> Int {
     var beforeLast: [Int] = []
     var last = Array(0...target.count)
     for (row, letter) in source.enumerated() {
