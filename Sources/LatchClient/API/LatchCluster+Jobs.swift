@@ -6,7 +6,7 @@ import SwiftProtobuf
 package struct LatchJob: Sendable {
     /// The limits within which a latch is healthy. Nil stands for no such limit.
     package typealias Expectation = (
-        successEvery: Duration?, maxHeld: Duration?, maxVacant: Duration?
+        successEvery: Duration?, maxHeld: Duration?, maxVacant: Duration?, maxFailures: UInt32?
     )
 
     package let namespace: String
@@ -20,6 +20,8 @@ package struct LatchJob: Sendable {
     package let heldSince: Duration?
     package let lastSuccess: Duration?
     package let lastExitStatus: UInt32?
+    /// Whether the cluster knows no term of this name.
+    package let isUnused: Bool
     package let violations: [(kind: String, text: String)]
 
     init(_ job: Latchd_V1_Job, now: Duration) {
@@ -28,11 +30,15 @@ package struct LatchJob: Sendable {
         (namespace, name, self.now) = (job.latch.namespace, job.latch.name, now)
         expectation =
             job.hasExpectation
-            ? (time(limits.successEveryMs), time(limits.maxHeldMs), time(limits.maxVacantMs)) : nil
+            ? (
+                time(limits.successEveryMs), time(limits.maxHeldMs), time(limits.maxVacantMs),
+                limits.hasMaxFailures ? limits.maxFailures : nil
+            ) : nil
         pause = job.hasPause ? LatchPause(job.pause) : nil
         (holders, waiters) = (job.holders, job.waiters)
         (heldSince, lastSuccess) = (time(job.heldSinceMs), time(job.lastSuccessMs))
         lastExitStatus = job.hasLastExitStatus ? job.lastExitStatus : nil
+        isUnused = job.unused
         violations = job.violations.map { ($0.kind, $0.text) }
     }
 }
@@ -49,7 +55,9 @@ extension LatchCluster {
             $0.expectation.successEveryMs = wire(limits.successEvery)
             $0.expectation.maxHeldMs = wire(limits.maxHeld)
             $0.expectation.maxVacantMs = wire(limits.maxVacant)
+            if let most: UInt32 = limits.maxFailures { $0.expectation.maxFailures = most }
         }
+        if limits?.maxFailures != nil { try await require(level: 5, for: "a limit of failures") }
         try await performForJobs {
             try await calls.call(ClusterMethod.Expect.descriptor, request, in: $0)
         }
@@ -101,6 +109,23 @@ extension LatchCluster {
             .first { haveSameBytes([$0.name], [name]) }
     }
 
+    /// Throws unless all nodes know this level. An older node would ignore a new field.
+    package func require(level: UInt32, for feature: String) async throws {
+        if try await nodeStatus().level >= level { return }
+        // That node may be behind, or its cluster may be new.
+        let found: UInt32 = try await calls.perform(calls.plan) {
+            try await $0.cluster.status(.with { $0.write = true }, options: $0.options).node.level
+        }
+        guard found >= level else { throw Self.tooOld("\(feature) needs", level: level) }
+    }
+
+    private static func tooOld(_ subject: String, level: UInt32) -> LatchError {
+        LatchError(
+            .refused,
+            "\(subject) cluster version \(level): upgrade all nodes, and then run latchctl upgrade --finish",
+            reason: .upgradeNeeded)
+    }
+
     private func wire(_ time: Duration?) -> UInt64 { UInt64(clamping: milliseconds(time ?? .zero)) }
 
     @discardableResult
@@ -115,12 +140,7 @@ extension LatchCluster {
                 || Refusal(trailers: error.metadata)?.reason == .upgradeNeeded
             {
                 // A cluster with an old node has no jobs, so no other node is asked.
-                throw LatchError(
-                    .refused,
-                    """
-                    expectations and pauses need cluster version 4: \
-                    upgrade all nodes, and then run latchctl upgrade --finish
-                    """, reason: .upgradeNeeded)
+                throw Self.tooOld("expectations and pauses need", level: 4)
             }
         }
     }

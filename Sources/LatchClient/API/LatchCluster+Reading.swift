@@ -68,10 +68,18 @@ extension LatchCluster {
         _ name: String, namespace: String = LatchCluster.defaultNamespace,
         afterToken: UInt64? = nil
     ) async throws -> LatchHistory {
+        try await history(name, namespace: namespace, afterToken: afterToken, evenIfMissing: false)
+    }
+
+    /// - Parameter evenIfMissing: Whether a name without a latch has a history too, from 0.5 on.
+    package func history(
+        _ name: String, namespace: String, afterToken: UInt64? = nil, evenIfMissing: Bool
+    ) async throws -> LatchHistory {
         let name = try LatchName(checking: name, namespace: namespace)
         let request = Latchd_V1_HistoryRequest.with {
             $0.latch = name.wire
             $0.afterToken = afterToken ?? 0
+            $0.evenIfMissing = evenIfMissing
         }
         let response = try await calls.perform(calls.plan) {
             try await $0.latches.history(request, options: $0.options)
@@ -80,7 +88,8 @@ extension LatchCluster {
             terms: response.terms.map(LatchTerm.init), isTruncated: response.truncated,
             index: response.index, logTime: .milliseconds(response.logTimeMs),
             deletedBy: response.deletedBy.isEmpty ? nil : response.deletedBy,
-            mayOverlap: response.overlapUntilMs > response.logTimeMs)
+            mayOverlap: response.overlapUntilMs > response.logTimeMs,
+            pauses: response.pauses.map(LatchPause.Change.init))
     }
 
     /// Checks whether a fencing token is the current one of a latch.

@@ -34,3 +34,29 @@ public struct LatchPause: Sendable, Hashable, CustomStringConvertible {
         return String(decoding: text.prefix(count), as: UTF8.self)
     }
 }
+
+extension LatchPause {
+    /// A call that has paused a latch, or the end of a pause.
+    package struct Change: Sendable, Hashable, CustomStringConvertible {
+        /// `paused`, `resumed` or `expired`.
+        package let kind: String
+        package let by: String
+        package let wallTime: Duration
+        package let reason: String
+        package let length: Duration?
+
+        init(_ change: Latchd_V1_PauseChange) {
+            (kind, by, reason) = (change.kind, change.by, change.reason)
+            wallTime = .milliseconds(change.wallTimeMs)
+            length = change.forMs == 0 ? nil : .milliseconds(change.forMs)
+        }
+
+        /// The change with its local time, safe for a terminal.
+        package var description: String {
+            let author: String = by.isEmpty ? "" : " by \(printable(by))"
+            let end: String = length.map { " until \(LatchPause.clock(wallTime + $0))" } ?? ""
+            return "\(LatchPause.clock(wallTime))  \(printable(kind))\(author)\(end)"
+                + (reason.isEmpty ? "" : ": \(quoted(reason))")
+        }
+    }
+}

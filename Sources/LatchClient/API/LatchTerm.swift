@@ -212,6 +212,8 @@ public struct LatchHistory: Sendable, Hashable {
     public internal(set) var deletedBy: String?
     /// Whether a holder of any slot that an operator forced out may still act at ``logTime``.
     package internal(set) var mayOverlap: Bool = false
+    /// The newest changes of its pause, oldest first.
+    package internal(set) var pauses: [LatchPause.Change] = []
 
     /// Returns the length of a term, up to now if it is still open. It is in log time, because the
     /// wall clocks of two nodes may differ.
@@ -230,7 +232,8 @@ public struct LatchHistory: Sendable, Hashable {
     package func newest(_ count: Int) -> LatchHistory {
         LatchHistory(
             terms: Array(terms.suffix(count)), isTruncated: isTruncated || terms.count > count,
-            index: index, logTime: logTime, deletedBy: deletedBy, mayOverlap: mayOverlap)
+            index: index, logTime: logTime, deletedBy: deletedBy, mayOverlap: mayOverlap,
+            pauses: Array(pauses.suffix(count)))
     }
 }
 

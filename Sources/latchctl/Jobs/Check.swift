@@ -8,14 +8,15 @@ struct Check: AsyncParsableCommand {
         abstract: "Says whether latches meet their expectations.",
         discussion: """
             Each latch with an expectation or a pause gets a line, if you may observe it. Violations come first. A \
-            pause silences the expectation. Without an end, it is a violation itself after a day.
+            pause silences the expectation. Without an end, it is a violation itself after a day. A name without any \
+            term is "unknown".
 
             Examples:
               latchctl check
               latchctl check report scheduler
 
-            Exit codes: 0 no violation, 2 a violation, 4 none, but a named latch has no expectation, 1 the cluster \
-            refused or did not answer.
+            Exit codes: 0 no violation, 2 a violation, 4 none, but a named latch has no expectation, or nothing \
+            could be checked, 1 the cluster refused or did not answer.
             """)
 
     @Argument(help: ArgumentHelp("Check only these latches.", valueName: "name"))
@@ -44,23 +45,41 @@ struct Check: AsyncParsableCommand {
             let found: Set<[UInt8]> = Set(
                 jobs.filter { $0.expectation != nil }.map { Array($0.name.utf8) })
             let missing: [String] = names.filter { !found.contains(Array($0.utf8)) }
-            output.show(text(jobs, missing), ["jobs": jobs.map(\.json), "missing": missing])
+            let doubt: String? = names.isEmpty ? try await self.doubt(about: jobs, cluster) : nil
+            output.show(
+                text(jobs, missing, doubt),
+                ["jobs": jobs.map(\.json), "missing": missing, "incomplete": doubt])
             if jobs.contains(where: \.isViolated) { throw Exit.unhealthy }
-            if !missing.isEmpty { throw Exit.notFound }
+            if !missing.isEmpty || jobs.isEmpty && doubt != nil { throw Exit.notFound }
         }
     }
 
-    private func text(_ jobs: [LatchJob], _ missing: [String]) -> String {
+    /// The reason why the list may lack the jobs that the user means; nil if there is none.
+    private func doubt(about jobs: [LatchJob], _ cluster: LatchCluster) async throws -> String? {
+        if let part: String = try await cluster.partialView(namespace: namespace, "checked") {
+            return part
+        }
+        guard jobs.isEmpty, let namespace,
+            try await cluster.latches(namespace: namespace, pageSize: 1).latches.isEmpty
+        else { return nil }
+        return "Nothing is known in the namespace \(quoted(namespace))."
+    }
+
+    private func text(_ jobs: [LatchJob], _ missing: [String], _ doubt: String?) -> String {
         var table: Table = Table(Array(repeating: ("", .left), count: 4))
         for job in jobs {
             let (state, tone): (String, Tone) =
                 job.isViolated
-                ? ("VIOLATED", .bad) : job.pause == nil ? ("ok", .good) : ("paused", .doubtful)
+                ? ("VIOLATED", .bad)
+                : job.pause != nil
+                    ? ("paused", .doubtful)
+                    : job.isUnused ? ("unknown", .doubtful) : ("ok", .good)
             table.add([state] + job.cells, tones: [0: tone], message: job.summary)
         }
         for name in missing {
             table.add(["MISSING", space ?? "-", name, "no expectation that you may see"])
         }
-        return table.rows.isEmpty ? "No expectations or pauses." : table.rendered(.output)
+        return (table.rows.isEmpty ? "No expectations or pauses." : table.rendered(.output))
+            + (doubt.map { "\n" + $0 } ?? "")
     }
 }

@@ -9,10 +9,10 @@ struct Expect: AsyncParsableCommand {
         discussion: """
             latchctl check, the page and the metrics show violations. An expectation never changes a grant, and its \
             latch need not exist. A further call replaces all limits. A holder succeeds if it releases the latch \
-            and reports no failure.
+            and reports no failure. Any other end of a term is a failure.
 
             Examples:
-              latchctl expect report --success-every 25h --max-held 2h
+              latchctl expect report --success-every 25h --max-held 2h --max-failures 0
               latchctl expect scheduler --held
               latchctl expect report --drop
               latchctl expect
@@ -32,7 +32,12 @@ struct Expect: AsyncParsableCommand {
     @Option(help: .duration("The longest time for one holder."), transform: jobTime)
     var maxHeld: Duration?
 
-    @Flag(help: "The latch must have a holder.")
+    @Option(
+        help: ArgumentHelp(
+            "The number of runs in a row that may fail. Not for services.", valueName: "count"))
+    var maxFailures: UInt32?
+
+    @Flag(help: "The latch must have a holder. One that fails at its start does not count.")
     var held: Bool = false
 
     @Option(help: .duration("The longest gap for --held. Default: 30s."), transform: jobTime)
@@ -45,8 +50,10 @@ struct Expect: AsyncParsableCommand {
     @OptionGroup var telling: TellingOptions
 
     private var limits: LatchJob.Expectation? {
-        guard held || successEvery != nil || maxHeld != nil else { return nil }
-        return (successEvery, maxHeld, held ? grace ?? .seconds(30) : nil)
+        guard held || successEvery != nil || maxHeld != nil || maxFailures != nil else {
+            return nil
+        }
+        return (successEvery, maxHeld, held ? grace ?? .seconds(30) : nil, maxFailures)
     }
 
     func validate() throws {
@@ -54,7 +61,8 @@ struct Expect: AsyncParsableCommand {
         if name == nil, drop || limits != nil { throw ValidationError("Name the latch.") }
         if name != nil, drop == (limits != nil) {
             throw ValidationError(
-                "Give either limits (--success-every, --max-held, --held) or --drop.")
+                "Give either limits (--success-every, --max-held, --max-failures, --held) or --drop."
+            )
         }
     }
 
@@ -77,7 +85,24 @@ struct Expect: AsyncParsableCommand {
                     "done": drop ? "dropped" : "expected", "namespace": space, "name": name,
                     "expectation": limits.map(expectationJSON), "former": old.map(expectationJSON),
                 ])
+            if successEvery != nil { await warnOfReaders((space, name), on: cluster) }
+            guard old == nil,
+                let job: LatchJob = try? await cluster.job(name, namespace: space), job.isUnused
+            else { return }
+            await cluster.warn(ofUnknown: (space, name))
         }
+    }
+
+    /// The cluster cannot know whose success the user expects.
+    private func warnOfReaders(_ name: FullName, on cluster: LatchCluster) async {
+        guard let terms: [LatchTerm] = try? await cluster.past(of: name)?.terms,
+            Set(terms.map(\.isShared)).count > 1
+        else { return }
+        Console.complain(
+            """
+            latchctl: WARNING: the successes of its readers and writers all count. To notice that one \
+            job no longer starts, give it a latch of its own with run --also.
+            """)
     }
 
     private func list(_ all: [LatchJob]) {

@@ -18,17 +18,22 @@ func match(_ jobs: [LatchJob], to latches: [LatchInfo]) -> [LatchJob?] {
 }
 
 func expectationText(_ limits: LatchJob.Expectation) -> String {
-    [
+    let failures: [String] =
+        limits.maxFailures.map {
+            [$0 == 0 ? "no failure" : "at most \(counted(Int($0), "failure", "failures")) in a row"]
+        } ?? []
+    let times: [String] = [
         ("a success every", limits.successEvery), ("held for at most", limits.maxHeld),
         ("vacant for at most", limits.maxVacant),
-    ].compactMap { words, time in time.map { "\(words) \(TimeSpan($0))" } }.joined(separator: ", ")
+    ].compactMap { words, time in time.map { "\(words) \(TimeSpan($0))" } }
+    return (times + failures).joined(separator: ", ")
 }
 
 func expectationJSON(_ limits: LatchJob.Expectation) -> JSONObject {
     [
         "success_every_ms": limits.successEvery.map(milliseconds),
         "max_held_ms": limits.maxHeld.map(milliseconds),
-        "max_vacant_ms": limits.maxVacant.map(milliseconds),
+        "max_vacant_ms": limits.maxVacant.map(milliseconds), "max_failures": limits.maxFailures,
     ]
 }
 
@@ -47,7 +52,7 @@ extension LatchJob {
     var summary: String {
         let use: String = heldSince.map { "held for \(readable(now - $0))" } ?? "no holder"
         let failure: String? = lastExitStatus.flatMap { $0 == 0 ? nil : "last exit status \($0)" }
-        let facts: [String?] = isViolated ? faults : [use, success]
+        let facts: [String?] = isViolated ? faults : isUnused ? ["no term yet"] : [use, success]
         return (facts + [failure, pause?.description]).compactMap { $0 }.joined(separator: "; ")
     }
 
@@ -64,6 +69,7 @@ extension LatchJob {
             "pause": pause?.json, "holders": holders, "waiters": waiters,
             "held_since_ms": heldSince.map(milliseconds),
             "last_success_ms": lastSuccess.map(milliseconds), "last_exit_status": lastExitStatus,
+            "unused": isUnused ? true : nil,
             "violations": violations.map { ["kind": $0.kind, "text": $0.text] },
         ]
     }
@@ -74,6 +80,15 @@ extension LatchPause {
         [
             "by": by, "reason": reason, "since_ms": milliseconds(since),
             "until_ms": until.map(milliseconds),
+        ]
+    }
+}
+
+extension LatchPause.Change {
+    var json: JSONObject {
+        [
+            "kind": kind, "by": by.isEmpty ? nil : by, "wall_time_ms": milliseconds(wallTime),
+            "reason": reason.isEmpty ? nil : reason, "for_ms": length.map(milliseconds),
         ]
     }
 }

@@ -23,6 +23,8 @@ struct History: AsyncParsableCommand {
             EXIT is the exit status of the holder's command, if it reported one, as latchctl run does. With several \
             slots, terms and tokens count within each SLOT.
 
+            The pauses of the latch follow the terms.
+
             FOR, GAP and OVERLAP are in the cluster's own time, which stands still while no node leads. FROM and TO \
             come from the clock of the leader at that time. The clocks of two nodes may differ.
 
@@ -61,7 +63,9 @@ struct History: AsyncParsableCommand {
 
 /// Returns the ledger as text for the user.
 func historyText(_ history: LatchHistory, hasSlots: Bool = false, now: Date) -> String {
-    guard !history.terms.isEmpty else { return "Nobody has held it yet." }
+    let pauses: String =
+        history.pauses.isEmpty ? "" : "\n\nPauses:" + history.pauses.map { "\n\($0)" }.joined()
+    guard !history.terms.isEmpty else { return "Nobody has held it yet." + pauses }
     var columns: [(title: String, alignment: Table.Alignment)] = [
         ("TERM", .right), ("TOKEN", .right), ("HOLDER", .left), ("FROM", .left), ("TO", .left),
         ("FOR", .right), ("BEGAN", .left), ("ENDED", .left), ("GAP", .right), ("OVERLAP", .right),
@@ -102,7 +106,7 @@ func historyText(_ history: LatchHistory, hasSlots: Bool = false, now: Date) -> 
         table.add(hasSlots ? [String(term.slot)] + cells : cells)
     }
     let note = history.isTruncated ? "(older terms are not shown)\n" : ""
-    return note + table.rendered()
+    return note + table.rendered() + pauses
 }
 
 /// Returns a cause in one or two words.
@@ -126,7 +130,7 @@ extension LatchHistory {
             "namespace": namespace, "name": name, "truncated": isTruncated, "index": index,
             "log_time_ms": milliseconds(logTime),
             "terms": terms.map { $0.json(hasSlots: hasSlots) },
-            "deleted_by": deletedBy,
+            "deleted_by": deletedBy, "pauses": pauses.isEmpty ? nil : pauses.map(\.json),
         ]
     }
 }
