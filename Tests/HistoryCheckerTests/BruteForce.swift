@@ -103,7 +103,10 @@ struct BruteForce {
         case .closeSession(_, let session):
             next.end([session])
             return granted(next)
-        case .join, .leave, .handOver, .publish, .evict:
+        case .handOver(_, _, _, _, let target):
+            let count: Int = max(1, latch.waiters(named: target).count)
+            return (0..<count).flatMap { command(operation, latch, isOver, namesake: $0) }
+        case .join, .leave, .publish, .evict:
             return command(operation, next, isOver)
         case .read:
             if isOver { return operation.outcome == .unknownSession ? [next] : [] }
@@ -112,7 +115,7 @@ struct BruteForce {
     }
 
     private func command(
-        _ operation: ClientOperation, _ latch: SimpleLatch, _ isOver: Bool
+        _ operation: ClientOperation, _ latch: SimpleLatch, _ isOver: Bool, namesake: Int = 0
     ) -> [SimpleLatch] {
         var next = latch
         if isOver {
@@ -121,7 +124,7 @@ struct BruteForce {
         guard next.admit(operation.call.session, request: request(operation.call)) else {
             return []
         }
-        let denials = next.perform(scaled(operation.call))
+        let denials = next.perform(scaled(operation.call), namesake: namesake)
         guard operation.outcome != nil else { return granted(next) }
         guard denials.isEmpty else {
             return denials.contains { operation.outcome == .denied($0) } ? [next] : []

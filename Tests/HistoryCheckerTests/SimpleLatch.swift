@@ -25,7 +25,9 @@ struct SimpleLatch {
     }
 
     /// Performs a command. Returns the possible reasons if it had no effect.
-    mutating func perform(_ call: Call) -> [Denial] {
+    ///
+    /// - Parameter namesake: Which of the waiters with its name gets a hand-over.
+    mutating func perform(_ call: Call, namesake: Int = 0) -> [Denial] {
         switch call {
         case .join(_, let session, _, let name):
             guard position(name, session) == nil else { return [] }
@@ -34,7 +36,7 @@ struct SimpleLatch {
         case .leave(_, let session, _, let name):
             if let position = position(name, session) { remove(position) }
         case .handOver(_, let session, _, let token, let name):
-            let waiting = members.dropFirst().firstIndex { $0.name == name }
+            let waiting = waiters(named: name).dropFirst(namesake).first
             let denials = guarded(session, token) + (waiting == nil ? [.noSuchParticipant] : [])
             guard denials.isEmpty, let waiting else { return denials }
             let next = members.remove(at: waiting)
@@ -57,6 +59,10 @@ struct SimpleLatch {
             break
         }
         return []
+    }
+
+    func waiters(named name: String) -> [Int] {
+        members.indices.dropFirst().filter { members[$0].name == name }
     }
 
     mutating func delete() {

@@ -51,7 +51,7 @@ package enum Call: Hashable, Sendable {
     case join(latch: String, session: UInt64, requestID: UInt64, participant: String)
     /// Takes one participant out of the latch. The session stays open.
     case leave(latch: String, session: UInt64, requestID: UInt64, participant: String)
-    /// The holder with `token` hands the latch over to the first waiting participant named `to`,
+    /// The holder with `token` hands the latch over to any waiting participant named `to`,
     /// and becomes the last in line. Without a session: an operator, not sequenced.
     case handOver(latch: String, session: UInt64?, requestID: UInt64, token: UInt64, to: String)
     /// The holder with `token` sets the latch's value. The next grant empties it.

@@ -100,9 +100,9 @@ struct LatchModel: Hashable, Sendable {
 
     private mutating func takeMoved(_ view: PartitionView, by move: Move?) -> Bool {
         guard members.allSatisfy({ !ended.contains($0.session) }) else { return false }
-        var next = self
-        guard move.map({ next.perform($0) }) ?? true, next.takeView(view) else { return false }
-        self = next
+        var next = states(after: move)
+        guard next.count == 1, next[0].takeView(view) else { return false }
+        self = next[0]
         return true
     }
 

@@ -44,9 +44,21 @@ enum Standing: Hashable, Sendable {
 
 /// The effects of commands on the latch, step by step.
 extension LatchModel {
+    /// Returns the possible states after a command; none if the latch denies it. A hand-over may go
+    /// to any waiter of its name, because clients do not see whose sign of life is the newest.
+    func states(after move: Move?) -> [LatchModel] {
+        guard let move else { return [self] }
+        var heirs: [Int] = [0]
+        if case .handOver(_, _, let target) = move { heirs = waiting(target) }
+        return heirs.compactMap { heir in
+            var next = self
+            return next.perform(move, heir: heir) ? next : nil
+        }
+    }
+
     /// Performs a command. Returns false if the latch denies it. If no answer has shown the current
     /// token yet, a successful command reveals it.
-    mutating func perform(_ move: Move) -> Bool {
+    private mutating func perform(_ move: Move, heir: Int) -> Bool {
         switch move {
         case .join(let member):
             guard !members.contains(member) else { return true }
@@ -55,11 +67,10 @@ extension LatchModel {
             if members.count == 1 { grant() }
         case .leave(let member):
             if let position = members.firstIndex(of: member) { remove(at: position) }
-        case .handOver(let session, let token, let target):
-            guard !isElsewhere(session), let position = waiting(target), hasToken(token)
-            else { return false }
+        case .handOver(let session, let token, _):
+            guard !isElsewhere(session), hasToken(token) else { return false }
             members[0].value = 0
-            members.insert(members.remove(at: position), at: 0)
+            members.insert(members.remove(at: heir), at: 0)
             members.append(members.remove(at: 1))
             grant()
         case .publish(let session, let token, let value):
@@ -86,7 +97,7 @@ extension LatchModel {
         case (.evict(_, _, let token), .tokenMoved):
             guard let token else { return false }
             return members.isEmpty || lacksToken(token)
-        case (.handOver(_, _, let target), .noSuchParticipant): return waiting(target) == nil
+        case (.handOver(_, _, let target), .noSuchParticipant): return waiting(target).isEmpty
         case (.evict(let participant, let session, _), .noSuchParticipant):
             return position(of: participant, session) == nil
         }
@@ -116,8 +127,8 @@ extension LatchModel {
         deniedTokens = []
     }
 
-    private func waiting(_ participant: Int) -> Int? {
-        members.indices.dropFirst().first { members[$0].participant == participant }
+    private func waiting(_ participant: Int) -> [Int] {
+        members.indices.dropFirst().filter { members[$0].participant == participant }
     }
 
     private func position(of participant: Int, _ session: Int?) -> Int? {

@@ -66,17 +66,25 @@ struct UnseenSteps {
         return (found.all, triesLeft)
     }
 
-    /// Places the answer here. Returns the state after it; nil if it does not fit.
+    /// Places the answer here. Returns a state after it; nil if it does not fit.
     private mutating func finish(_ state: LatchModel) -> LatchModel? {
         guard state.members.allSatisfy({ !state.ended.contains($0.session) }) else { return nil }
+        switch reply {
+        case .done, .view: return state.states(after: observer.move).compactMap { accept($0) }.last
+        case .denied, .busy, .standing: return accept(state)
+        }
+    }
+
+    /// The same for a state in which a successful command has had its effect.
+    private mutating func accept(_ state: LatchModel) -> LatchModel? {
         var next = state
         switch (reply, observer.move) {
         case (.denied(let denial), let move?):
             guard next.denies(move, denial) else { return nil }
-        case (.done, let move?):
-            guard next.perform(move) else { return nil }
-        case (.view(let view), let move):
-            guard move.map({ next.perform($0) }) ?? true, next.takeView(view) else { return nil }
+        case (.done, .some):
+            break
+        case (.view(let view), _):
+            guard next.takeView(view) else { return nil }
         case (.busy(let holder), let move?):
             guard let session = move.session, next.isHeld(by: holder) else { return nil }
             next.ended.insert(session)
@@ -146,10 +154,10 @@ struct UnseenSteps {
             let unknown = partition.unknowns[position]
             guard !tried.contains(unknown.sameAs), isWorthwhile(unknown.move) else { continue }
             tried.insert(unknown.sameAs)
-            var next = state
-            guard next.perform(unknown.move), next != state else { continue }
-            next.noteEffect(of: position, in: partition)
-            states.append(next)
+            for var next in state.states(after: unknown.move) where next != state {
+                next.noteEffect(of: position, in: partition)
+                states.append(next)
+            }
         }
         return states
     }
