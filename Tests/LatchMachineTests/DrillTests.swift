@@ -67,6 +67,23 @@ struct DrillTests {
         #expect(Mark.ofJobs.filter { !reached.contains($0) } == [])
     }
 
+    @Test("the drills agree with the model across the switch to cluster version 5 (I57, I58)")
+    func level5() {
+        var reached: Set<Mark> = []
+        let mixes: [[Theme]?] = [nil, [.readers], nil, Theme.allCases]
+        for seed in 0..<effort(short: 24, long: 400) as Range<UInt64> {
+            var drill = MachineDrill(
+                seed: 3_000 + seed, themes: mixes[Int(seed % 4)], revisedFrom: 0, hasJobs: true,
+                reachesLevel5: true)
+            do {
+                try drill.run(entries: 300) { reached.formUnion($2.model.marks) }
+            } catch {
+                Issue.record("seed \(seed): \(error)")
+            }
+        }
+        #expect(Mark.ofLevel5.filter { !reached.contains($0) } == [])
+    }
+
     @Test(
         "drills that once differed from the model",
         arguments: [287, 324, 950, 1943, 3282] as [UInt64])

@@ -261,13 +261,14 @@ extension MachineDrill {
                 Acquisition(name, lease: id, requestID: requestID, participant: participant))
         default:  // default: open set (a draw)
             let name = self.name()
-            return .acquire(
-                Acquisition(
-                    name, lease: id, requestID: newest + generator.pick([1, 1, 1, 2, 3]),
-                    participant: generator.pick(Self.participants),
-                    value: generator.pick(["", "u"]),
-                    waitMilliseconds: generator.pick([0, 1, 10, 40, .max, .max]),
-                    slots: slotCount(for: name), intervalMilliseconds: interval()))
+            var request = Acquisition(
+                name, lease: id, requestID: newest + generator.pick([1, 1, 1, 2, 3]),
+                participant: generator.pick(Self.participants),
+                value: generator.pick(["", "u"]),
+                waitMilliseconds: generator.pick([0, 1, 10, 40, .max, .max]),
+                slots: slotCount(for: name), intervalMilliseconds: interval())
+            request.mode.isExtra = isExtra(with: request.intervalMilliseconds)
+            return Command.acquire(request).revised
         }
     }
 

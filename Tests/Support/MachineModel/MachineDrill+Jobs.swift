@@ -9,15 +9,19 @@ extension MachineDrill {
         let name = usesKeys && generator.happens(permille: 400) ? latchOfKeys() : name()
         if generator.happens(permille: 400) { drawn.caller = "admin" }
         let isPaused = model.jobs[name]?.pause != nil
+        let resumes = model.isAtLevel5 ? 7 : 9
         switch generator.below(10) {
         case 0: return .job(name, .expect(nil))
         case 1..<3:
-            let new = Expectation(successEvery: limit(), maxHeld: limit(), maxVacant: limit())
+            let new = Expectation(
+                successEvery: limit(), maxHeld: limit(), maxVacant: limit(),
+                maxFailures: model.isAtLevel5 ? generator.pick([nil, 0, 2]) : nil)
             return .job(name, .expect(new))
-        case 3..<(isPaused ? 9 : 5): return .job(name, .resume)
+        case 3..<(isPaused ? resumes : 5): return .job(name, .resume)
         default:  // default: open set (a draw)
             let reason = generator.pick(["", "move"])
-            return .job(name, .pause(reason: reason, by: "ada", milliseconds: limit()))
+            let person = model.isAtLevel5 ? generator.pick(["ada", "bo", ""]) : "ada"
+            return .job(name, .pause(reason: reason, by: person, milliseconds: limit()))
         }
     }
 
@@ -41,6 +45,10 @@ extension MachineDrill {
             participant: "q", slots: latch.slotCount, mode: mode,
             also: reads && themes.contains(.groups) ? generator.pick([[], [Self.names[1]]]) : [])
         return Command.acquire(request).revised
+    }
+
+    mutating func isExtra(with interval: UInt64) -> Bool {
+        model.isAtLevel5 && generator.happens(permille: interval == 0 ? 300 : 30)
     }
 
     private mutating func limit() -> UInt64 {

@@ -79,6 +79,7 @@ extension MachineDrill {
             slots = slotCount(for: name)
             if !mode.preempts || seldom() { interval = self.interval() }
         }
+        mode.isExtra = isExtra(with: interval)
         let newest = model.sessions[id]?.usedRequestIDs.max() ?? 0
         return Acquisition(
             name, lease: id, requestID: seldom() ? generator.draw(upTo: newest) : newest + 1,

@@ -32,6 +32,8 @@ package struct MachineDrill {
     private(set) var revisedFrom = UInt64.max
     /// The index from which an operator sets expectations and pauses.
     private(set) var jobsFrom = UInt64.max
+    /// The index from which commands have the mark of level 5.
+    private var level5From = UInt64.max
     /// The wall clock in milliseconds since 1970, some time after 1 January 2026.
     private var wallTime = MachineDrill.epoch
     /// A machine with the same digest, and another state.
@@ -57,7 +59,8 @@ package struct MachineDrill {
     ///
     /// - Parameter themes: The modes to use. Nil: the seed draws them.
     package init(
-        seed: UInt64, themes: [Theme]? = nil, revisedFrom: UInt64? = nil, hasJobs: Bool? = nil
+        seed: UInt64, themes: [Theme]? = nil, revisedFrom: UInt64? = nil, hasJobs: Bool? = nil,
+        reachesLevel5: Bool = false
     ) {
         var generator = SeededGenerator(seed: seed)
         var limits = Limits()
@@ -92,6 +95,7 @@ package struct MachineDrill {
         queuesKeys = usesKeys && own.happens(permille: 500)
         if hasJobs ?? (themes == nil && seed % 4 == 1) { jobsFrom = seed % 3 * 30 }
         if usesKeys || jobsFrom < .max { entriesAtLevelOne = min(entriesAtLevelOne, 40) }
+        if reachesLevel5 { level5From = seed % 7 * 25 }
         var modes = SeededGenerator(seed: seed &* 37 &+ 1)
         let isDrawn = !usesKeys && modes.happens(permille: 450)
         self.themes =
@@ -99,6 +103,7 @@ package struct MachineDrill {
         guard !self.themes.isEmpty else { return }
         self.revisedFrom = revisedFrom ?? modes.pick([0, 0, 100, 200, 1_000, .max])
         jobsFrom = max(jobsFrom, self.revisedFrom)
+        level5From = max(level5From, self.revisedFrom)
         // A node uses portions at the level of the modes.
         (entriesAtLevelOne, usesPortions) = (min(entriesAtLevelOne, 40), true)
     }
@@ -134,9 +139,14 @@ package struct MachineDrill {
     private mutating func applyNext() throws(Violation) -> (LogRecord, [Outcome]) {
         let time = nextLogTime()
         try model.compareExpiry(at: time, with: &machine)
+        var envelope = nextCommand(at: time)
+        if model.index >= level5From, entriesAtLevelOne <= 0 {
+            // A node that lags still marks its commands.
+            envelope.beginsLevel5 = !model.isAtLevel5 || seldom()
+        }
         let record = LogRecord(
             origin: 1, number: model.index, logTimeMilliseconds: time,
-            wallTimeMilliseconds: wallTime + time, envelope: nextCommand(at: time))
+            wallTimeMilliseconds: wallTime + time, envelope: envelope)
         let bytes = record.encoded()
         try require(
             (try? LogRecord(decoding: bytes)) == record, "I22 snapshots",

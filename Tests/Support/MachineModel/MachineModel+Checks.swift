@@ -139,6 +139,7 @@ extension MachineModel {
             try compare(queueOf: latch, name, with: machine)
         }
         try compare(jobsOf: machine)
+        try compare(pastWith: machine)
         try expect(machine.keyCount, etcd.keys.count, "the number of keys")
         if !etcd.keys.isEmpty {
             let all = KeyQuery.read(Transaction(then: [.range(RangeQuery(.everything))]))

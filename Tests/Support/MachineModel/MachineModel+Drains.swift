@@ -106,7 +106,11 @@ extension MachineModel {
         if latch.slots[slot].drain != nil { marks.append(.replacedDrain) }
         let kind: DrainKind = successor == nil ? .eviction : .handOver
         var old = isRevised ? latch.slots[slot].asked[kind] : latch.slots[slot].order
-        if isRevised, let successor, old?.heir?.isSame(as: successor) == false { old = nil }
+        if isRevised, let successor, let heir = old?.heir,
+            isAtLevel5 ? heir.name != successor.name : !heir.isSame(as: successor)
+        {
+            old = nil
+        }
         if let old { deadline = min(deadline, old.deadline) }
         let new = Drain(kind: kind, deadline: deadline, successor: successor, author: caller)
         change(slot, of: name) { [isRevised, request = trace(of: new, by: caller, in: name)] in

@@ -10,9 +10,10 @@ extension MachineModel {
         var crashes: [(priority: Int32, began: UInt64, hasDisplaced: Bool)] = []
         /// The priorities of the removed waiters that preempt.
         var preemptors: [Int32] = []
+        var verdicts: [Verdict] = []
     }
 
-    private func edge(_ cause: Cause) -> Edge {
+    func edge(_ cause: Cause) -> Edge {
         Edge(cause: cause, index: index, raftTerm: raftTerm, logTime: logTime, wallTime: wallTime)
     }
 
@@ -46,6 +47,7 @@ extension MachineModel {
         slot.ledger[last].exitStatus = exitStatus
         slot.idleSince = idleSince ?? logTime
         slot.believedUntil = (byOperator ? sessions[former.key.owner] : nil).map(lastMoment) ?? 0
+        noteForced(outOf: name, until: slot.believedUntil)
         if let drain {
             noteDrainNews(for: former.key)
             if drain.isForced || !byOperator {
@@ -120,6 +122,7 @@ extension MachineModel {
         }
         callOffHandOvers(in: name)
         preempt(in: name, blaming: hasFailed ? nil : done.preemptors.min())
+        tellJob(of: name, done.verdicts)
     }
 
     /// Whether a waiter's lease lives, and its interval is over.
@@ -188,11 +191,13 @@ extension MachineModel {
             slot.hasDroppedRecords = true
         }
         latch.slots[number] = slot
-        if holder.group == nil || !isRevised { latch.newestBeginning = logTime }
+        if holder.group == nil || !isRevised, !holder.mode.isExtra {
+            latch.newestBeginning = logTime
+        }
         latch.start(interval: holder.interval)
         latches[name] = latch
         if number > 0 { outcomes.append(.slotChanged(name, number)) }
-        if let first = holder.group { noteGrant(inGroup: first) }
+        if let first = holder.group { noteGrant(inGroup: first, isExtra: holder.mode.isExtra) }
     }
 
     private mutating func noteMarks(ofGrant slot: Int, in latch: Latch, to holder: Participant) {
@@ -206,6 +211,7 @@ extension MachineModel {
         if holder.mode.isShared, endedGrants.isEmpty, holder.id != number {
             marks.append(.readerAfterDepartedWriter)
         }
+        if holder.mode.isExtra { marks.append(.extraRun) }
         if holder.interval > 0, latch.newestBeginning != nil { marks.append(.ranAfterInterval) }
         guard let former = endedGrants.last?.key, former.isOfLease != holder.key.isOfLease else {
             return

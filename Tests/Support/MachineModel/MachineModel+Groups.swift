@@ -69,7 +69,7 @@ extension MachineModel {
             .name
     }
 
-    mutating func noteGrant(inGroup first: ParticipantKey) {
+    mutating func noteGrant(inGroup first: ParticipantKey, isExtra: Bool) {
         if !isRevised || groups[first]?.end == nil { groups[first]?.grants += 1 }
         guard let group = groups[first], group.end == nil else { return }
         let held = members(of: first).compactMap(find).filter {
@@ -78,7 +78,9 @@ extension MachineModel {
         guard held.count == group.latches.count else { return }
         groups[first]?.isComplete = true
         if isRevised { groups[first]?.completion = Stamp(log: logTime, wall: 0) }
-        for name in group.latches where isRevised { latches[name]?.newestBeginning = logTime }
+        for name in group.latches where isRevised && !isExtra {
+            latches[name]?.newestBeginning = logTime
+        }
         guard stay(first)?.since != index else { return marks.append(.groupHeldAtOnce) }
         marks.append(.groupHeldAfterWait)
         notices.insert(.groupChanged(first))

@@ -2,25 +2,41 @@ package import LatchMachine
 
 // The model's expectations and pauses (I57, I58).
 extension MachineModel {
+    /// A term that has ended, as its job sees it.
+    struct Verdict: Sendable {
+        let term: Record
+        let isSuccess: Bool
+        /// The log time for which its work showed signs of life.
+        let lived: UInt64
+    }
+
     private static let day: UInt64 = 86_400_000
 
     private var now: Stamp { Stamp(log: logTime, wall: wallTime) }
 
     mutating func order(_ order: JobOrder, for name: PrimitiveName) -> Answer {
         if let rejection = objection(to: order, for: name) { return .refused(rejection) }
-        var job = jobs[name] ?? newJob(for: name)
+        var job = jobToChange(name)
         switch order {
         case .expect(let new):
             if job.expectation == nil, new != nil { job.expectedSince = now }
             job.expectation = new
         case .pause(let reason, let author, let time):
             if job.pause != nil { marks.append(.replacedPause) }
-            job.pause = Pause(
+            let new = Pause(
                 author: caller.isEmpty ? author : caller, reason: reason,
                 since: job.pause?.since ?? now,
-                end: time > 0 ? Stamp(log: logTime + time, wall: wallTime + time) : nil)
+                end: time > 0 ? Stamp(log: logTime + time, wall: wallTime + time) : nil,
+                person: isAtLevel5 && !caller.isEmpty ? author : "")
+            let all = isAtLevel5 ? job.pauses(with: new) : [new]
+            (job.pause, job.shorterPauses) = (all[0], Array(all.prefix(8).dropFirst()))
+            if job.pause != new { marks.append(.keptLongerPause) }
+            logPause(.paused, of: name, by: new.signature, reason: reason, for: time)
         case .resume:
-            if job.pause != nil { (job.pause, job.idleSince) = (nil, now) }
+            guard let old = job.pause else { break }
+            (job.pause, job.shorterPauses, job.idleSince) = (nil, [], now)
+            job.tally?.failedStarts = 0
+            logPause(old.lastMoment < logTime ? .expired : .resumed, of: name, by: caller)
         }
         let remains = job.expectation != nil || job.pause != nil
         if remains, jobs[name] == nil, job.lastSuccess != nil { marks.append(.successFromHistory) }
@@ -37,7 +53,8 @@ extension MachineModel {
             let times = [
                 new.successEveryMilliseconds, new.maxHeldMilliseconds, new.maxVacantMilliseconds,
             ]
-            if times == [0, 0, 0] || times.contains(where: { $0 > 400 * Self.day }) {
+            let isEmpty = times == [0, 0, 0] && new.maxFailures == nil
+            if isEmpty || times.contains(where: { $0 > 400 * Self.day }) {
                 return .invalid
             }
             guard others.count(where: { $0.expectation != nil }) >= limits.jobs else { return nil }
@@ -96,10 +113,37 @@ extension MachineModel {
             && [nil, 0].contains(term.exitStatus)
         if isSuccess { latches[name]?.slots[slot].successes.append(term.token) }
         guard jobs[name] != nil else { return }
-        jobs[name]?.note(term, isSuccess: isSuccess)
+        let began = workBegan(of: former, in: term)?.logMilliseconds ?? .max
+        let lived = max(latch.slots[slot].idleSince, began) - began
+        turnover.verdicts.append(Verdict(term: term, isSuccess: isSuccess, lived: lived))
         marks.append(isSuccess ? .jobSucceeded : isCutShort ? .jobCutShort : .jobFailed)
         if latch.showsKeys { marks.append(.jobOfKeys) }
         if latch.pause != nil, !latch.waiters.isEmpty { marks.append(.vacatedInPause) }
+    }
+
+    /// From level 5 on, a deletion makes the open term of a slot a failure.
+    mutating func judgeDeletedTerm(in slot: Slot, of name: PrimitiveName) {
+        if !isAtLevel5 { jobs[name]?.idleSince = Stamp(log: logTime, wall: wallTime) }
+        guard isAtLevel5, let holder = slot.holder, var term = slot.ledger.last,
+            let began = workBegan(of: holder, in: term)?.logMilliseconds
+        else { return }
+        term.ended = edge(.deleted)
+        tellJob(of: name, [Verdict(term: term, isSuccess: false, lived: logTime - began)])
+    }
+
+    /// It comes after the grants of a change, which may shorten the history that a job learns from.
+    mutating func tellJob(of name: PrimitiveName, _ verdicts: [Verdict]) {
+        for verdict in verdicts where jobs[name] != nil {
+            var job = jobToChange(name)
+            marks += job.note(verdict)
+            jobs[name] = job
+        }
+    }
+
+    /// Nil for a group that lacks a latch.
+    private func workBegan(of holder: Participant, in term: Record) -> Stamp? {
+        guard let group = holder.group.flatMap({ groups[$0] }) else { return term.began.stamp }
+        return group.grants < group.latches.count ? nil : group.completion ?? term.began.stamp
     }
 
     private func hasFinished(_ holder: Participant) -> Bool {
@@ -110,14 +154,26 @@ extension MachineModel {
         return !stay.isWithdrawn && !stay.isAbandoned
     }
 
+    private mutating func jobToChange(_ name: PrimitiveName) -> Job {
+        guard var job = jobs[name] else { return newJob(for: name) }
+        if isAtLevel5, job.tally == nil {
+            job.tally = newJob(for: name).tally
+            marks.append(.jobFromLevelFour)
+        }
+        return job
+    }
+
     private func newJob(for name: PrimitiveName) -> Job {
         var job = Job(at: now)
+        if isAtLevel5 { job.tally = Job.Tally() }
         let slots = latches[name]?.slots ?? []
         func turn(_ term: Record) -> (UInt64, UInt64, Int) {
             (term.ended?.index ?? 0, term.token, term.slot)
         }
-        for term in slots.flatMap(\.ledger).sorted(by: { turn($0) < turn($1) }) {
-            job.note(term, isSuccess: slots[term.slot].successes.contains(term.token))
+        for term in slots.flatMap(\.ledger).sorted(by: { turn($0) < turn($1) })
+        where term.ended?.index != index {
+            let isSuccess = slots[term.slot].successes.contains(term.token)
+            _ = job.note(Verdict(term: term, isSuccess: isSuccess, lived: .max))
         }
         return job
     }
@@ -133,27 +189,38 @@ extension MachineModel {
     /// The limits that a reader with this wall clock finds exceeded.
     func violations(of name: PrimitiveName, at wall: UInt64) -> [JobViolation.Kind] {
         guard let job = jobs[name] else { return [] }
-        func exceeds(_ limit: UInt64?, since: Stamp?) -> Bool {
+        func exceeds(_ limit: UInt64?, since: Stamp?, at moment: Stamp? = nil) -> Bool {
             guard let limit, limit > 0, let since else { return false }
-            return logTime > since.logMilliseconds + limit
-                || since.wallMilliseconds > 0 && wall > since.wallMilliseconds + limit
+            let end = moment ?? Stamp(log: logTime, wall: wall)
+            if end.logMilliseconds > since.logMilliseconds + limit { return true }
+            return since.wallMilliseconds > 0
+                && end.wallMilliseconds > since.wallMilliseconds + limit
         }
         let wish = job.pause == nil ? job.expectation : nil
-        let work = latches[name]?.slots.compactMap { slot -> Stamp? in
-            let group = slot.holder?.group.flatMap { groups[$0] }
-            if slot.holder == nil || group.map({ $0.grants < $0.latches.count }) == true {
-                return nil
-            }
-            return group?.completion ?? slot.ledger.last?.began.stamp
+        let (slots, counts) = (latches[name]?.slots ?? [], job.tally ?? Job.Tally())
+        let work = slots.compactMap { slot -> (began: Stamp, lastSign: UInt64)? in
+            guard let holder = slot.holder, let term = slot.ledger.last else { return nil }
+            let lastSign = tenure(of: holder, in: name)?.lastSign ?? 0
+            return workBegan(of: holder, in: term).map { ($0, lastSign) }
         }
-        let held = work?.min { $0.logMilliseconds < $1.logMilliseconds }
+        let held = work.map(\.began).min { $0.logMilliseconds < $1.logMilliseconds }
+        let grace = wish?.maxVacantMilliseconds
+        let isFilled =
+            held.map { counts.failedStarts == 0 || !exceeds(grace, since: job.idleSince, at: $0) }
+            ?? false
+        let isProven = work.contains { $0.lastSign >= $0.began.logMilliseconds + job.proof }
+        let hasTrace = job.lastSuccess != nil || job.lastExitStatus != nil || counts.failures > 0
+        let isUnused = slots.allSatisfy(\.ledger.isEmpty) && !hasTrace
+        let needsTerms = isAtLevel5 && grace == 0 && wish?.successEveryMilliseconds == 0
         return JobViolation.Kind.allCases.filter { kind in
             switch kind {
             case .late:
                 exceeds(wish?.successEveryMilliseconds, since: job.lastSuccess ?? job.expectedSince)
             case .hung: exceeds(wish?.maxHeldMilliseconds, since: held)
-            case .vacant: held == nil && exceeds(wish?.maxVacantMilliseconds, since: job.idleSince)
+            case .vacant: !isFilled && !isProven && exceeds(grace, since: job.idleSince)
             case .paused: job.pause?.end == nil && exceeds(Self.day, since: job.pause?.since)
+            case .failed: counts.failures > wish?.maxFailures ?? .max
+            case .unused: isUnused && needsTerms && exceeds(Self.day, since: job.expectedSince)
             }
         }
     }
@@ -163,11 +230,42 @@ extension MachineModel.Edge {
     fileprivate var stamp: Stamp { Stamp(log: logTime, wall: wallTime) }
 }
 
+extension Pause {
+    fileprivate var lastMoment: UInt64 { end?.logMilliseconds ?? .max }
+}
+
 extension Job {
-    fileprivate mutating func note(_ term: MachineModel.Record, isSuccess: Bool) {
-        guard let end = term.ended?.stamp, !term.isIncomplete else { return }
-        idleSince = end
-        if isSuccess { lastSuccess = end }
-        lastExitStatus = isSuccess ? 0 : term.exitStatus.flatMap { $0 > 0 ? $0 : nil }
+    /// The log time for which a holder must show signs of life to end a vacancy.
+    fileprivate var proof: UInt64 { min(expectation?.maxVacantMilliseconds ?? 0, 60_000) }
+
+    /// One pause for each person, the latest end first. Of equal ones, the newest comes first.
+    fileprivate func pauses(with new: Pause) -> [Pause] {
+        let all: [Pause] = pause.map { [$0] + shorterPauses } ?? []
+        let others = all.filter { ($0.author, $0.person) != (new.author, new.person) }
+        let longer = others.filter { $0.lastMoment > new.lastMoment }
+        return longer + [new] + others.dropFirst(longer.count)
+    }
+
+    fileprivate mutating func note(_ verdict: MachineModel.Verdict) -> [Mark] {
+        let (term, isSuccess) = (verdict.term, verdict.isSuccess)
+        guard let end = term.ended, !term.isIncomplete else { return [] }
+        let isJudged = !term.isShared || tally?.hasWriterFailed != true
+        if !term.isShared { tally?.hasWriterFailed = !isSuccess }
+        if isJudged {
+            if isSuccess { lastSuccess = end.stamp }
+            lastExitStatus = isSuccess ? 0 : term.exitStatus.flatMap { $0 > 0 ? $0 : nil }
+            if isSuccess { tally?.failures = 0 } else { tally?.failures += 1 }
+        }
+        let wasAsked =
+            [.closed, .resigned].contains(end.cause) && term.drain?.isPreemption == false
+        let hasWorked = verdict.lived >= proof || isSuccess && tally?.failures == 0
+        if tally == nil || hasWorked || wasAsked || end.cause == .handedOver {
+            idleSince = end.stamp
+            tally?.failedStarts = 0
+        } else if !isSuccess {
+            tally?.failedStarts += 1
+            return [.failedStart]
+        }
+        return isJudged ? [] : [.readerBesideWriter]
     }
 }

@@ -128,12 +128,15 @@ extension MachineModel {
         return nil
     }
 
-    /// The first waiter of a name that can take a latch over: no reader, and in no group.
+    /// The waiter of a name that can take a latch over: no reader, and in no group. It is the first
+    /// one, and from level 5 on the first with the newest sign of life.
     func successor(named target: String, in latch: Latch) -> Participant? {
-        latch.waiters.first {
+        let able = latch.waiters.filter {
             $0.name == target && remains[$0.key.owner] == nil && !$0.mode.isShared
                 && $0.group == nil
         }
+        let newest = able.compactMap { sessions[$0.key.owner]?.lastSign }.max()
+        return able.first { !isAtLevel5 || sessions[$0.key.owner]?.lastSign == newest }
     }
 
     func objection(toHanding holder: Participant, in latch: Latch, to target: String) -> Rejection?
@@ -235,6 +238,7 @@ extension MachineModel {
                 idleSince: cause == .expired ? lastSign : nil)
             let believed = isEvicted ? formerLease.map(lastMoment) : nil
             latches[name]?.slots[0].believedUntil = believed ?? 0
+            noteForced(outOf: name, until: believed ?? 0)
         }
         if let first = keys.first?.pair {
             let holder = all.removeFirst()
@@ -246,6 +250,7 @@ extension MachineModel {
             latches[name]?.unusedSince = logTime
         }
         latches[name]?.waiters = all
+        tellJob(of: name, turnover.verdicts)
         turnover = Change()
         announce(name)
     }
@@ -298,13 +303,14 @@ extension MachineModel {
             guard let key = slot.holder?.key else { continue }
             endedGrants.append((key, slot.token, true))
             noteLoss(of: key, token: slot.token, .deleted)
+            noteForced(outOf: name, until: sessions[key.owner].map(lastMoment) ?? 0)
+            judgeDeletedTerm(in: slot, of: name)
         }
         for key in latch.queue.map(\.key) where key.isOfLease {
             endGroup(of: key, .out(.deleted))
             depart(key, .out(.deleted))
         }
         for (id, session) in sessions where session.latch == name { _ = remove(session: id) }
-        if latch.holder != nil { jobs[name]?.idleSince = Stamp(log: logTime, wall: wallTime) }
         if jobs[name] != nil { marks.append(.jobOutlastedLatch) }
         latches[name] = nil
         outcomes.append(.changed(name))

@@ -242,6 +242,7 @@ extension Acquisition {
     /// Whether its modes go together.
     fileprivate var makesSense: Bool {
         guard !mode.hearsDrain || !mode.keepsGrant else { return false }
+        guard !mode.isExtra || intervalMilliseconds == 0 else { return false }
         let isPlain = slots == 1 && intervalMilliseconds == 0 && mode.priority == 0
         guard isPlain && !mode.preempts || !mode.isShared && also.isEmpty else { return false }
         if let time = mode.preemptMilliseconds {

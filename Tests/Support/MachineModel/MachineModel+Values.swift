@@ -170,6 +170,8 @@ extension Command {
     /// The level that brought the command, by the documentation.
     package var documentedLevel: UInt8 {
         switch self {
+        case .acquire(let request) where request.mode.isExtra: 5
+        case .job(_, .expect(let limits?)) where limits.maxFailures != nil: 5
         case .acquire(let request) where request.isRevised: 4
         case .drain(let order) where order.isRevised: 4
         case .job, .release(_, _, isAbandoned: true): 4
@@ -198,8 +200,10 @@ extension Command {
 }
 
 extension CommandEnvelope {
-    package var documentedLevel: UInt8 { isPortioned ? 3 : slot > 0 ? 2 : command.documentedLevel }
+    package var documentedLevel: UInt8 {
+        beginsLevel5 ? 5 : isPortioned ? 3 : slot > 0 ? 2 : command.documentedLevel
+    }
     package var documentedLayout: UInt8 {
-        isPortioned ? 9 : slot > 0 ? 8 : command.documentedLayout
+        beginsLevel5 ? 11 : isPortioned ? 9 : slot > 0 ? 8 : command.documentedLayout
     }
 }

@@ -21,6 +21,7 @@ package struct MachineModel: Sendable {
         package var losses: [KnownLoss] = []
 
         package var isLease: Bool { latch == .lease }
+        var lastSign: UInt64 { deadline - timeout }
     }
 
     package struct Stream: Sendable {
@@ -49,6 +50,9 @@ package struct MachineModel: Sendable {
     package var sessions: [SessionID: Session] = [:]
     package var latches: [PrimitiveName: Latch] = [:]
     package var jobs: [PrimitiveName: Job] = [:]
+    var pauseLog: [KnownPauseChange] = []
+    /// The log time until which a holder that was forced out of each name may still act.
+    var forcedUntil: [PrimitiveName: UInt64] = [:]
     package var rules = RuleModel()
     package var etcd = KeyState()
     /// The layout that a snapshot of this state needs.
@@ -93,6 +97,7 @@ package struct MachineModel: Sendable {
     var number: UInt64 { UInt64(incarnation) << 48 | index }
     /// Whether the modes follow the rules of level 4.
     var isRevised: Bool { layout >= 10 }
+    var isAtLevel5: Bool { layout >= 11 }
     var sessionID: SessionID { UInt64(max(incarnation, idPrefix)) << 48 | index }
 
     /// Applies an entry. It has no record if it is a no-op or a configuration.
@@ -138,6 +143,7 @@ package struct MachineModel: Sendable {
             grace = (logTime, max(logTime + length, grace.start + grace.length) - logTime)
         case .restore(let number):
             incarnation = max(incarnation, number)
+            noteHoldersOfBackup()
             end(Array(sessions.keys), .restored)
             while needsSweep { sweep() }
             if layout >= 8 { (etcd.history, etcd.droppedThrough) = ([], index) }

@@ -108,6 +108,8 @@ package enum Mark: Int, CaseIterable, Sendable {
     case pauseCalledOffDrain, pauseRanOut, grantedAfterPause, readersAfterPause, slotsAfterPause
     case preemptedAfterPause
     case jobBeforeUpgrade, readOfJobs, toldPause, toldGrantAfterPause
+    case failedStart, readerBesideWriter, jobFromLevelFour, keptLongerPause, keptForcedHolder
+    case extraRun
     // Keys
     case heldKeyLock, expiredKey, revokedKey, evictedKey, foreignKey, shortenedPromise
     case keyEvent, keyEventInSnapshot, keyStateForEvents, compactedWatch, dismissedWatch
@@ -134,6 +136,9 @@ package enum Mark: Int, CaseIterable, Sendable {
     /// The marks of expectations and pauses that need no cluster.
     package static let ofJobs = Array(
         allCases[jobSucceeded.rawValue...preemptedAfterPause.rawValue])
+
+    /// The marks of the rules that begin with level 5.
+    package static let ofLevel5 = Array(allCases[failedStart.rawValue...extraRun.rawValue])
 
     package var position: Int { rawValue }
 }

@@ -54,10 +54,11 @@ package struct StepMeter {
     @discardableResult
     mutating func apply(_ command: Command) -> UInt64 {
         let index = machine.lastApplied + 1
+        var envelope =
+            isPortioned ? CommandEnvelope(command.revised).portioned : CommandEnvelope(command)
+        envelope.beginsLevel5 = isPortioned && machine.level < 5
         let record = LogRecord(
-            origin: 1, number: index, logTimeMilliseconds: time,
-            envelope: isPortioned
-                ? CommandEnvelope(command.revised).portioned : CommandEnvelope(command))
+            origin: 1, number: index, logTimeMilliseconds: time, envelope: envelope)
         outcomes.removeAll(keepingCapacity: true)
         machine.apply(record, at: index, raftTerm: 1, into: &outcomes)
         switch outcomes.last {

@@ -220,11 +220,9 @@ extension Simulation {
         case (.jobs, .jobs(let rows)):
             mark(.readOfJobs)
             try expect { $0.lists(rows, for: call.caller) }
-        case (.history(let name), .history(let view, let deleter)):
-            try expect(at: view?.index) {
-                $0.deleters[name] == deleter && ($0.latches[name] == nil) == (view == nil)
-            }
-            if let view { try truth.check(view, of: name, at: view.index) }
+        case (.history(let name), .history(let past)):
+            try expect(at: past.index) { $0.has(past, of: name) }
+            if let view = past.latch { try truth.check(view, of: name, at: view.index) }
         case (_, .failed(let failure)):
             if failure == .noLeader { mark(.readExpired) }
         case (.view(let name), .view(let view, let index)):

@@ -17,18 +17,21 @@ extension Simulation {
         let busiest = names[options.clients.slots > 0 ? 2 : 0]
         let name = generator.happens(permille: 600) ? busiest : generator.pick(names)
         let isPaused = truth.models.newest.jobs[name]?.pause != nil
+        let isVaried = options.members.knownLevel >= 5 && now.isMultiple(of: 3)
         switch generator.below(10) {
         case 0:
             let query = ReadQuery.jobs(namespace: nil, prefix: "", after: nil, limit: 100)
             submit(to: server(), .read(query), as: caller(ofClient: 0))
         case 1..<3:
-            let new = Expectation(successEvery: 300, maxHeld: 100, maxVacant: 50)
+            let new = Expectation(
+                successEvery: 300, maxHeld: 100, maxVacant: 50, maxFailures: isVaried ? 1 : nil)
             order(.expect(generator.pick([new, new, nil])), for: name, at: server())
         case 3..<(isPaused ? 9 : 4): order(.resume, for: name, at: server())
         default:  // default: open set (a draw)
             let length = generator.happens(permille: 500) ? 0 : generator.draw(from: 1...300)
             order(
-                .pause(reason: "\(now)", by: "ada", milliseconds: length), for: name, at: server())
+                .pause(reason: "\(now)", by: isVaried ? "bo" : "ada", milliseconds: length),
+                for: name, at: server())
         }
     }
 

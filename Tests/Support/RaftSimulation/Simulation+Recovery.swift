@@ -85,7 +85,7 @@ extension Simulation {
 
     /// Pauses and drains outlast most runs of a cluster, so these marks of a drill count too.
     func run(_ drill: inout MachineDrill, entries: Int) throws(Violation) {
-        let counted = Mark.ofModes + Mark.ofJobs
+        let counted = Mark.ofModes + Mark.ofJobs + Mark.ofLevel5
         try drill.run(entries: entries) { _, _, drill in
             for reached in drill.model.marks where counted.contains(reached) { mark(reached) }
         }

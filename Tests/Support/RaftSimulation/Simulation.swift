@@ -172,7 +172,7 @@ package final class Simulation: @unchecked Sendable {
         if truth.latches.repeatedAnswerCount > 0 { mark(.repeatedAnswer) }
         marks.operations = history.operations.count
         if let violation { throw violation }
-        var drill = MachineDrill(seed: seed)
+        var drill = MachineDrill(seed: seed, reachesLevel5: seed % 8 < 4)
         try run(&drill, entries: 240)
         if let reached = try BulkDrill.run(seed: seed) { mark(reached) }
         try checkHistories()

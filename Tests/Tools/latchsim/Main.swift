@@ -42,7 +42,7 @@ struct Main {
         var (failures, reached) = (0, [Mark: Int]())
         for seed in wishes.first..<wishes.first + wishes.seeds {
             TrapReport.note(seed: seed, lane: 0)
-            var drill = MachineDrill(seed: seed)
+            var drill = MachineDrill(seed: seed, reachesLevel5: seed % 8 < 4)
             var marks: Set<Mark> = []
             do throws(Violation) {
                 try drill.run(entries: 300) { record, outcomes, drill in
