@@ -3,7 +3,7 @@ import LatchNode
 import RaftCore
 import Testing
 
-/// The node knows level 4. Its cluster begins at level 1, because the node announces no disk.
+/// The node knows level 5. Its cluster begins at level 1, because the node announces no disk.
 @Suite("The level of the cluster")
 struct LevelTests {
     private let new = Command.release(ParticipantKey(lease: 1, requestID: 1))
@@ -54,6 +54,30 @@ struct LevelTests {
         stage.node.startOnLoop()
         #expect(stage.open() != 0)
         #expect(stage.node.raft.configuration.level == 5)
+        #expect(stage.node.machine.level == 5)
+    }
+
+    @Test(
+        "the commands of level 5 are refused below it, and any command begins its rules",
+        arguments: [2, 3, 4] as [UInt8])
+    func level5(level: UInt8) throws {
+        let stage = try newerNode()
+        #expect(stage.open() != 0)
+        _ = stage.ask { (reply: Reply<MemberAnswer>) in .changeMembers(.raise(to: level), reply) }
+        let extra = Acquisition(
+            .demo, lease: 1, requestID: 1, participant: "a", mode: Mode(isExtra: true))
+        let commands: [Command] = [.acquire(extra), .job(.demo, .expect(.init(maxFailures: 0)))]
+        for command in commands {
+            guard case .failed(.notUnderstood)? = stage.call({ .command(command, $0) }) else {
+                Issue.record("older members could not apply \(command)")
+                return
+            }
+        }
+        #expect(stage.apply(new) == .closed)
+        #expect(stage.node.machine.level <= level)
+        _ = stage.ask { (reply: Reply<MemberAnswer>) in .changeMembers(.raise(to: 5), reply) }
+        #expect(stage.apply(new) == .closed)
+        #expect(stage.node.machine.level == 5)
     }
 
     @Test("new clusters with one story give their first sessions other ids, also before a leader")
