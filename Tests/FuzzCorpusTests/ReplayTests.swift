@@ -36,7 +36,7 @@ struct ReplayTests {
     func layout(target: FuzzTarget) throws {
         // A snapshot of another version is refused after these ten bytes, and tests nothing.
         let beginnings = Set(FuzzTarget.snapshot.seeds.map { Data($0.prefix(10)) })
-        #expect(beginnings.count == 5)
+        #expect(beginnings.count == 6)
         let files = try Self.cases(of: target).map(\.bytes)
         for beginning in beginnings {
             #expect(

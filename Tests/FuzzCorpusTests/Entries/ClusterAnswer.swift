@@ -56,6 +56,15 @@ enum ClusterAnswer {
         return machine(after: story)
     }()
 
+    private static let afterDeletion: LatchMachine = {
+        var machine: LatchMachine = withSessions
+        var outcomes: [Outcome] = []
+        let record = LogRecord(
+            origin: 1, number: 1, logTimeMilliseconds: 0, envelope: .by("oncall", .delete([name])))
+        machine.apply(record, at: machine.lastApplied + 1, raftTerm: 1, into: &outcomes)
+        return machine
+    }()
+
     private var view: LatchView? { if case .absent = self { nil } else { Self.view } }
 
     /// Answers one request. A watcher gets the latch.
@@ -130,7 +139,9 @@ enum ClusterAnswer {
         case .keyed, .watch: return .answer(.done, index: index)
         case .jobs: return .jobs(Self.withSessions.jobs())
         case .primitives: return .primitives([Self.view.name])
-        case .history: return .history(view, deletedBy: "oncall")
+        case .history:
+            let machine: LatchMachine = view == nil ? Self.afterDeletion : Self.withSessions
+            return .history(machine.history(of: Self.name))
         case .access: return .access(LatchMachine().access, index: index)
         }
     }

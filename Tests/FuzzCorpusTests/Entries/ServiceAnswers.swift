@@ -64,10 +64,11 @@ extension ServiceCall {
                 throw FuzzFinding("the latches' fates are \(deletions)")
             }
         case .getLatch: try checkGetLatch(stage, answer)
-        case .history where isAbsent: try stage.expect(Failure(.noSuchLatch, ""))
+        case .history where isAbsent && request.needsLatch:
+            try stage.expect(Failure(.noSuchLatch, ""))
         case .history:
             let reply = try only(Latchd_V1_HistoryResponse.self, stage)
-            let kept = ClusterAnswer.view.ledger.map(\.fencingToken)
+            let kept: [UInt64] = isAbsent ? [] : ClusterAnswer.view.ledger.map(\.fencingToken)
             guard reply.terms.map(\.fencingToken) == kept.filter({ $0 > request.token }) else {
                 throw FuzzFinding("the history after \(request.token) is \(reply.terms)")
             }

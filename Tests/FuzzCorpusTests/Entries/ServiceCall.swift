@@ -155,6 +155,7 @@ enum ServiceCall: UInt8, CaseIterable {
         var key = ParticipantKey(session: 0)
         var knownLosses: UInt64 = 0
         var omitsState = false
+        var needsLatch = true
         /// Whether the node is asked to follow the right participant.
         var follows: ((Interest) -> Bool)?
 
@@ -332,6 +333,7 @@ enum ServiceCall: UInt8, CaseIterable {
             guard let request = try message(Latchd_V1_HistoryRequest.self, bytes) else { return }
             read.isMessage = true
             read.token = request.afterToken
+            read.needsLatch = !request.evenIfMissing
             read.question = Self.name(request.latch, request.hasLatch).map { .view($0) }
         case .checkToken:
             guard let request = try message(Latchd_V1_CheckTokenRequest.self, bytes) else { return }

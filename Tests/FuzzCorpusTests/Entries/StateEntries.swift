@@ -330,6 +330,20 @@ private var jobStory: [CommandEnvelope] {
     ])
 }
 
+/// The same jobs at level 5: with two pauses, a forced holder, a failure and an extra run.
+private var tallyStory: [CommandEnvelope] {
+    let commands: [Command] = [
+        .job(name, .pause(reason: "deploy", by: "bo", milliseconds: 9_000)),
+        .job(pool, .expect(Expectation(maxVacant: 9_000, maxFailures: 0))), .delete([pool]),
+        acquire(pool, number(1), 4, Mode(isExtra: true)),
+    ]
+    let marked: [CommandEnvelope] = plain(commands) { envelopes in
+        envelopes[0].beginsLevel5 = true
+        envelopes[0].caller = "team"
+    }
+    return jobStory + marked
+}
+
 private func plain(
     _ commands: [Command], except change: (inout [CommandEnvelope]) -> Void = { _ in }
 ) -> [CommandEnvelope] {
@@ -357,7 +371,8 @@ let logRecordSeeds: [[UInt8]] = {
     let stories: [[CommandEnvelope]] =
         ends.map { plain(story + [$0]) } + endsOfLeases.map { leaseStory + plain([$0]) }
         + endsOfSlots.map { slotStory + plain([$0]) } + [
-            plain(keyStory), portionStory, modeStory + plain([.expire([])]), revisedStory, jobStory,
+            plain(keyStory), portionStory, modeStory + plain([.expire([])]), revisedStory,
+            tallyStory,
         ]
     return stories.map { commands in
         commands.enumerated().flatMap { number, command in
@@ -367,13 +382,14 @@ let logRecordSeeds: [[UInt8]] = {
     }
 }()
 
-/// The state after each step of eight short histories, with the layouts 6 to 10.
+/// The state after each step of nine short histories, with the layouts 6 to 11.
 let snapshotSeeds: [[UInt8]] = {
     let parts: [ArraySlice<[UInt8]>] = [
         states(of: plain(story))[...], states(of: leaseStory).dropFirst(2),
         states(of: slotStory).dropFirst(4), states(of: plain(keyStory)).suffix(5),
         states(of: portionStory).suffix(6), states(of: modeStory).dropFirst(3),
         states(of: revisedStory).dropFirst(5), states(of: jobStory).suffix(4),
+        states(of: tallyStory).suffix(2),
     ]
     return Array(parts.joined())
 }()
