@@ -86,6 +86,7 @@ struct Entrant: Sendable {
     private func join() async throws -> LatchHold {
         var isAsked: Bool = false
         do {
+            if rules.mode.isExtra { try await cluster.require(level: 5, for: "--extra") }
             let hold = try await cluster.hold(
                 name, namespace: namespace, participant: participant, ttl: rules.budget.ttl,
                 isOnlyIfFree: rules.isOnlyIfFree, slots: rules.slots,

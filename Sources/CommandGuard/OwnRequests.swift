@@ -57,7 +57,10 @@ struct OwnRequests: Hashable, Sendable {
         if let open = own.first(where: \.isOpen) { return .open(isCertain: isOwn(open, now)) }
         guard !own.contains(where: \.wasForced) else { return .unsafe }
         guard interval > .zero else { return .mayRun }
-        guard others.allSatisfy({ $0.age >= interval || isOwn($0, now) }) else { return .unsafe }
+        // The cluster has granted the first own term, so a recent one before it was an extra run.
+        let first: Duration = own.filter { isOwn($0, now) }.map(\.age).max() ?? interval
+        let recent: [Term] = others.filter { $0.age < interval && $0.age <= first }
+        guard recent.allSatisfy({ isOwn($0, now) }) else { return .unsafe }
         // Each slot keeps its newest terms. The missing ones are older than a term that is shown.
         let reaching = Set(others.filter { $0.age >= interval }.map(\.slot))
         let isComplete = history.terms.allSatisfy { reaching.contains($0.slot) }

@@ -13,20 +13,22 @@ extension RunSession.Plan {
             let text = "drained: the latch was given up on request"
             if let next { say("\(text); \(next)") } else { warn(text) }
         case .busy(_, let pause?):
-            say("\(rules.mode.also.isEmpty ? "the latch" : "one of the latches") is \(pause)")
-        case .busy where rules.mode.isShared: say("a writer holds or waits, or 1,000 readers hold")
+            decline("\(rules.mode.also.isEmpty ? "the latch" : "one of the latches") is \(pause)")
+        case .busy where rules.mode.isShared:
+            decline("a writer holds or waits, or 1,000 readers hold")
         case .busy(let holder, _) where !rules.mode.also.isEmpty:
-            say("one of the latches is held by \(holder.map(printable) ?? "somebody else")")
+            decline("one of the latches is held by \(holder.map(printable) ?? "somebody else")")
         case .busy(let holder, _):
             let name = holder.map(printable) ?? "somebody else"
             let slots = rules.slots
-            say(slots > 1 ? "all \(slots) slots are held, the first by \(name)" : "held by \(name)")
+            decline(
+                slots > 1 ? "all \(slots) slots are held, the first by \(name)" : "held by \(name)")
         case .skipped(let since):
             say(
                 "skipped: a term began \(readable(since)) ago, and --min-interval is "
                     + "\(TimeSpan(rules.minimumInterval))"
                     + (next.map { "; \($0) after it" } ?? ""))
-        case .notInTime: say("the latch was not granted in time")
+        case .notInTime: decline("the latch was not granted in time")
         case .interrupted(let number): say("ended by signal \(number)")
         case .refused(let reason, _):
             // The reason has several lines, and the last one is advice.
@@ -34,6 +36,15 @@ extension RunSession.Plan {
             if let next { warn(next) }
         case .failed(let reason): warn(reason)
         case .notExecuted(let obstacle): warn(obstacle.message(for: String(cString: command[0])))
+        }
+    }
+
+    /// An extra run has the options of its cron line, but no other machine stands in for it.
+    private func decline(_ reason: String) {
+        if rules.mode.isExtra {
+            warn("the extra run did not start: \(reason)")
+        } else {
+            say(reason)
         }
     }
 

@@ -69,6 +69,13 @@ struct RunCourseTests {
         #expect(course.reading(lostTerm, isTruncated: true) == unused)
     }
 
+    @Test("an extra run before an unused term does not cost the job")
+    func earlierExtra() {
+        let extra = Term(holder: "alice", session: 3, age: .seconds(600), hasExitStatus: true)
+        #expect(course().afterLostAnswer().reading(extra, lostTerm) == .attempt(.takeover))
+        #expect(course(isNameUnique: false).afterLostAnswer().reading(extra, lostTerm) == unused)
+    }
+
     @Test("a name that the user chose proves nothing, but older and finished terms are not ours")
     func sharedName() {
         let course = course(isNameUnique: false).afterLostAnswer()

@@ -119,7 +119,7 @@ extension LatchCluster {
         }
         // A Join knows no modes, no slots and no interval.
         guard request.mode.isPlain else { throw leases.denial ?? LatchError(.modesNeeded()) }
-        guard request.slots == 1, request.minimumInterval == .zero else {
+        guard request.slots == 1, request.minimumInterval == .zero, !request.mode.isExtra else {
             throw leases.denial ?? LatchError.upgradeNeeded
         }
         let session: JoinedSession = try await JoinedSession(request, calls: calls)

@@ -13,6 +13,8 @@ package struct ParticipationMode: Sendable, Hashable {
     package var isPreemptible: Bool
     /// Whether the program can end the work by force. A cancellation only asks a task to end.
     package var endsWork: Bool
+    /// Whether no minimum interval counts from the term. The caller must require level 5 first.
+    package var isExtra: Bool = false
 
     package init(
         shared: Bool = false, priority: Int = 0, preempt: Duration? = nil, also: [String] = [],
