@@ -1,5 +1,6 @@
 import CLatchProcess
 import Foundation
+import LatchClient
 
 /// The children of this process.
 ///
@@ -64,6 +65,25 @@ enum Children {
         try kill(but: 0, collected)
         try Descendants.signal([SIGKILL])
         try kill(but: 0, collected)
+    }
+
+    /// Names the first few of these processes and their descendants. It reads no command line,
+    /// which may block or have a password.
+    static func names(from roots: [Int32]) -> String {
+        func text(_ path: String) -> String {
+            let bytes: [UInt8] = (try? Descendants.contents(of: path)) ?? []
+            return String(decoding: bytes.dropLast(), as: UTF8.self)
+        }
+        var rest: ArraySlice<Int32> = roots[...]
+        var found: [String] = []
+        while found.count < 8, let pid: Int32 = rest.popFirst() {
+            let name: String = printable(text("/proc/\(pid)/comm"))
+            found.append("\(name) (\(pid))")
+            let children: String = text("/proc/\(pid)/task/\(pid)/children")
+            let pids: [Int32] = children.split(separator: " ").compactMap { Int32($0) }
+            rest.append(contentsOf: pids)
+        }
+        return found.joined(separator: ", ") + (rest.isEmpty ? "" : " and more")
     }
 
     /// Returns all children, also those that have ended and are not collected. A child may be

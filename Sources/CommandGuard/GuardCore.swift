@@ -1,6 +1,6 @@
 import Foundation
 
-/// The times of a ``RunBudget`` that a guard needs.
+/// The times of a ``RunBudget`` that a guard needs, and the options for the end of its command.
 struct GuardTiming: Hashable, Sendable {
     /// The time from SIGTERM to SIGKILL.
     var killGrace: Duration
@@ -10,6 +10,8 @@ struct GuardTiming: Hashable, Sendable {
     var jeopardyLead: Duration
     /// The time from the start of the command to SIGTERM. Nil: no limit.
     var maxTime: Duration?
+    /// Whether drains and the signals of latchctl go only to the command's first process.
+    var sparesChildren: Bool = false
 }
 
 /// Decides what the guard of a command does, and when. A value: time is an argument.
@@ -32,6 +34,10 @@ struct GuardCore {
     enum Action: Hashable {
         /// Signal the process group.
         case signalGroup(Int32)
+        /// Pass a signal on to the first process only.
+        case signalCommand(Int32)
+        /// Send SIGTERM and SIGCONT to the first process only.
+        case terminateCommand
         /// Signal every descendant, whatever its group is. SIGCONT follows SIGTERM: a stopped
         /// process handles SIGTERM only after it continues.
         case signalAll(Int32)
@@ -46,6 +52,11 @@ struct GuardCore {
 
     /// The pause between two checks for processes that are left.
     static let lookingPeriod: Duration = .milliseconds(10)
+    /// The time in which a process may follow the command by itself, as a logger does.
+    static let settling: Duration = .milliseconds(500)
+    /// A command that outlives a signal by this time has not taken it as a request to end. Many
+    /// reload at SIGHUP.
+    static let survival: Duration = .seconds(60)
 
     private let timing: GuardTiming
     private var deadline: BootTime
@@ -56,6 +67,8 @@ struct GuardCore {
     private var end: ProcessEnd?
     /// The end of the last drain. It never delays the signals of the deadline.
     private var drainEnd: BootTime?
+    /// The last signal for the command that may mean "end".
+    private var toldAt: BootTime?
     private var wasTerminated = false
     private var isOver = false
 
@@ -93,6 +106,11 @@ struct GuardCore {
         return now + Self.lookingPeriod
     }
 
+    /// Notes a signal that the command has probably got.
+    mutating func noteSignal(_ number: Int32, at now: BootTime) {
+        if RunCore.endingSignals.contains(number) { toldAt = now }
+    }
+
     mutating func handle(_ input: Input, at now: BootTime) -> [Action] {
         guard !isOver else { return [] }
         switch input {
@@ -108,20 +126,27 @@ struct GuardCore {
         case .order(.drain(let moment)):
             guard drainEnd != moment else { return check(now) }
             drainEnd = moment
-            return (ending == nil ? [.signalAll(SIGTERM)] : []) + check(now)
+            toldAt = now
+            let request: Action = timing.sparesChildren ? .terminateCommand : .signalAll(SIGTERM)
+            return (ending == nil ? [request] : []) + check(now)
         case .order(.moveDrain(let moment)):
             drainEnd = moment
             return check(now)
-        case .order(.signal(let number)): return [.signalGroup(number)] + check(now)
+        case .order(.signal(let number)):
+            let pass: Action = timing.sparesChildren ? .signalCommand(number) : .signalGroup(number)
+            return [pass] + check(now)
         case .orphaned: return begin(.orphaned, now) + check(now)
         case .commandEnded(let how):
             guard end == nil else { return check(now) }
             end = how
-            let actions: [Action] = [.report(.exited(how))]
+            var actions: [Action] = [.report(.exited(how))]
+            if let toldAt, now < toldAt + Self.survival { actions.insert(.report(.told), at: 0) }
             // Look before sending signals: usually the command has left nothing behind.
             noteFinish(now)
+            // Nobody has told the children of the drain yet.
+            if timing.sparesChildren, ending == nil { actions.append(.signalAll(SIGTERM)) }
             return actions + [.lookForLeft]
-        case .left(let isAnyLeft): return looked(isAnyLeft)
+        case .left(let isAnyLeft): return looked(isAnyLeft, now)
         case .tick: return check(now)
         }
     }
@@ -129,7 +154,8 @@ struct GuardCore {
     private mutating func noteFinish(_ now: BootTime) {
         guard end != nil else { return }
         if ending == nil, !isPatient(at: now) {
-            ending = (.finished, min(now + timing.killGrace, killAt))
+            let settled: BootTime = max(now, min(now + Self.settling, overtimeAt))
+            ending = (.finished, min(settled + timing.killGrace, killAt))
         }
         // Processes that the command has left must not make even a short drain run out.
         guard let drainEnd, now < drainEnd, let due = ending?.killAt else { return }
@@ -137,10 +163,16 @@ struct GuardCore {
     }
 
     private mutating func begin(_ reason: GuardReason, _ now: BootTime) -> [Action] {
-        guard ending == nil || (ending?.reason == .finished && !wasTerminated) else { return [] }
-        ending = (reason, min(now + timing.killGrace, killAt))
+        guard !wasTerminated else { return [] }
+        let first: GuardReason = ending?.reason ?? reason
+        ending = (first, min(now + timing.killGrace, latestKill))
         wasTerminated = true
-        return [.report(.ending(reason)), .signalAll(SIGTERM)]
+        return [.report(.ending(first)), .signalAll(SIGTERM)]
+    }
+
+    /// Whatever brings SIGKILL forward shortens ``settling`` first, and then the grace.
+    private mutating func endLeftovers(_ now: BootTime) -> [Action] {
+        isEndingLeftovers && now >= latestKill - timing.killGrace ? begin(.finished, now) : []
     }
 
     private mutating func check(_ now: BootTime) -> [Action] {
@@ -156,6 +188,7 @@ struct GuardCore {
             guard now >= termAt else { return end == nil ? actions : actions + [.lookForLeft] }
             actions += begin(.deadline, now)
         }
+        actions += endLeftovers(now)
         guard let ending else { return actions }
         // A later deadline does not move `killAt`, and deadlines never get earlier.
         if now >= ending.killAt { actions.append(.signalAll(SIGKILL)) }
@@ -163,13 +196,11 @@ struct GuardCore {
         return actions
     }
 
-    private mutating func looked(_ isAnyLeft: Bool) -> [Action] {
+    private mutating func looked(_ isAnyLeft: Bool, _ now: BootTime) -> [Action] {
         guard isAnyLeft else {
             isOver = true
             return [.report(.gone), .finish]
         }
-        guard ending != nil, !wasTerminated else { return [] }
-        wasTerminated = true
-        return [.report(.ending(.finished)), .signalAll(SIGTERM)]
+        return endLeftovers(now)
     }
 }

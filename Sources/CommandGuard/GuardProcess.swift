@@ -40,6 +40,7 @@ package final class GuardProcess {
     private var lines = LineBuffer()
     /// The pid of the command. 0: not started, or already collected.
     private var command: Int32 = 0
+    private var jeopardyCommands: Set<Int32> = []
     private var isControlOpen = true
     private var isBlind = false
     /// The next moment to search `/proc` for descendants to kill that are not children.
@@ -80,7 +81,7 @@ package final class GuardProcess {
         sigprocmask(SIG_SETMASK, &all, nil)
         // If the guard is stopped when latchctl dies, SIGCONT lets it continue.
         _ = latchd_signal_at_parents_death(SIGCONT)
-        let heard: [Int32] = [SIGCHLD] + (setup.sharesGroup ? RunSignals.passed + [SIGCONT] : [])
+        let heard: [Int32] = [SIGCHLD, SIGCONT] + RunSignals.passed
         var set: sigset_t = SignalState.set(heard.map(SignalState.bit).reduce(0, |))
         signals = latchd_signal_descriptor(&set)
         guard signals >= 0 else { throw .failed(.signals, errno: errno) }
@@ -159,10 +160,18 @@ package final class GuardProcess {
             pollfd(fd: setup.control, events: Int16(POLLIN), revents: 0),
         ]
         poll(&sources, nfds_t(isControlOpen ? 4 : 3), -1)
+        readSignals()
+    }
+
+    private func readSignals() {
         while case let number = latchd_next_signal(signals), number != 0 {
             if number == SIGTERM { groupTerminatedAt = .now }
             if number == SIGCONT { relay.jobContinued(at: .now) }
             relay.guardGot(number, at: .now)
+            // A terminal or a service manager signals all. latchctl may notice that too late.
+            if setup.signals.ignored & SignalState.bit(number) == 0 {
+                core.noteSignal(number, at: .now)
+            }
         }
         var number: UInt8 = 0
         while keeper >= 0, case let count = read(keeper, &number, 1), count >= 0 {
@@ -199,6 +208,7 @@ package final class GuardProcess {
             let pid = child._sifields._sigchld.si_pid
             let status = child._sifields._sigchld.si_status
             if pid == command {
+                readSignals()
                 let exited = child.si_code == Int32(CLD_EXITED)
                 return step(.commandEnded(exited ? .exited(status) : .signaled(status)))
             }
@@ -214,15 +224,45 @@ package final class GuardProcess {
     private func perform(_ action: GuardCore.Action) {
         switch action {
         case .signalGroup(let number):
+            noteSignal(number)
             signalGroup(number)
             if setup.sharesGroup { relay.latchctlGot(number, at: .now) }
+        case .signalCommand(let number):
+            noteSignal(number)
+            guard getpgid(command) == getpgrp() else { return signalCommand(number) }
+            relay.latchctlGot(number, at: .now)
+        case .terminateCommand:
+            signalCommand(SIGTERM)
+            signalCommand(SIGCONT)
         case .signalAll(SIGKILL): killAll()
         case .signalAll(let number): signalAll(number)
         case .lookForLeft: step(.left(isAnyLeft()))
         case .startJeopardyCommand: startJeopardyCommand()
-        case .report(let report): tell(report)
+        case .report(let report):
+            tell(report)
+            if report == .ending(.finished) { nameLeftovers() }
         case .finish: isFinished = true
         }
+    }
+
+    /// Call it before the signal is sent, because a handler may begin to ignore it. An ignored
+    /// SIGINT or SIGQUIT proves nothing: `system` ignores them while its child works.
+    private func noteSignal(_ number: Int32) {
+        if number != SIGHUP || !SignalState.isIgnored(number, by: command) {
+            core.noteSignal(number, at: .now)
+        }
+    }
+
+    private func nameLeftovers() {
+        guard let living: [Int32] = try? Children.living(but: command) else {
+            return tell(.leftBehind("unknown"))
+        }
+        let left: [Int32] = living.filter { !jeopardyCommands.contains(getpgid($0)) }
+        if !left.isEmpty { tell(.leftBehind(Children.names(from: left))) }
+    }
+
+    private func signalCommand(_ number: Int32) {
+        if command != 0 { kill(command, number) }
     }
 
     /// Signals the group that the command leads, if any. The number is valid only until the command
@@ -233,6 +273,7 @@ package final class GuardProcess {
 
     /// Signals the command's processes in the caller's group, and none of the caller's.
     private func signalSharedGroup(_ number: Int32) {
+        if setup.timing.sparesChildren { return signalCommand(number) }
         let group: Int32 = getpgrp()
         if number == SIGTERM { groupTerminatedAt = .now }
         look { [core] () throws(Descendants.Unreadable) in
@@ -305,48 +346,9 @@ package final class GuardProcess {
     private func startJeopardyCommand() {
         guard !setup.jeopardyCommand.isEmpty else { return }
         setenv("LATCHD_EVENT", "jeopardy", 1)
-        _ = spawn(setup.jeopardyCommand)
+        jeopardyCommands.insert(spawn(setup.jeopardyCommand).pid)
         unsetenv("LATCHD_EVENT")
     }
 
     private func tell(_ report: GuardReport) { report.write(to: setup.report) }
-}
-
-extension GuardProcess.Setup {
-    /// The positions of the numbers. The words of the two commands follow them.
-    private static let numbers = 2..<14
-
-    init?(_ arguments: [UnsafeMutablePointer<CChar>]) {
-        let texts = arguments.map { String(cString: $0) }
-        guard texts.count > Self.numbers.upperBound else { return nil }
-        let values = texts[Self.numbers].compactMap { Int64($0) }
-        guard values.count == Self.numbers.count else { return nil }
-        let words = Array(arguments[Self.numbers.upperBound...])
-        guard let count = Int(exactly: values[7]), (0..<words.count).contains(count),
-            let control = Int32(exactly: values[0]), let report = Int32(exactly: values[1])
-        else { return nil }
-        self.init(
-            control: control, report: report,
-            timing: GuardTiming(
-                killGrace: .nanoseconds(values[3]), margin: .nanoseconds(values[4]),
-                jeopardyLead: .nanoseconds(values[5]),
-                maxTime: values[11] > 0 ? .nanoseconds(values[11]) : nil),
-            deadline: BootTime(nanoseconds: values[2]), sharesGroup: values[6] != 0,
-            signals: SignalState(
-                ignored: UInt64(bitPattern: values[9]), blocked: UInt64(bitPattern: values[10])),
-            jeopardyCommand: Array(words[..<count]), command: Array(words[count...]),
-            isRehearsal: values[8] != 0)
-    }
-
-    /// The arguments that ``init(_:)`` reads.
-    var arguments: [UnsafeMutablePointer<CChar>] {
-        let values: [Int64] = [
-            Int64(control), Int64(report), deadline.nanoseconds, timing.killGrace.nanoseconds,
-            timing.margin.nanoseconds, timing.jeopardyLead.nanoseconds, sharesGroup ? 1 : 0,
-            Int64(jeopardyCommand.count), isRehearsal ? 1 : 0, Int64(bitPattern: signals.ignored),
-            Int64(bitPattern: signals.blocked), timing.maxTime?.nanoseconds ?? 0,
-        ]
-        return [cString("latchctl"), cString(GuardProcess.mode)] + values.map { cString("\($0)") }
-            + jeopardyCommand + command
-    }
 }

@@ -10,7 +10,7 @@ enum GuardOrder: Hashable, Sendable {
     case drain(BootTime)
     /// The running drain has another deadline.
     case moveDrain(BootTime)
-    /// Pass this signal on to the command's process group.
+    /// Pass this signal on to the command.
     case signal(Int32)
 
     var line: String {
@@ -116,7 +116,11 @@ enum GuardReport: Error, Hashable {
     case blind(errno: Int32)
     /// Half of the TTL has passed without a renewal.
     case jeopardy
+    /// The command has ended soon after a signal that may mean "end". Its code follows.
+    case told
     case ending(GuardReason)
+    /// The printable names of processes that have outlived the command, and get SIGTERM now.
+    case leftBehind(String)
     case exited(ProcessEnd)
     /// No process of the command is left, as the kernel confirms.
     case gone
@@ -129,6 +133,8 @@ enum GuardReport: Error, Hashable {
         case .notExecuted(let obstacle): "unexecuted \(obstacle.errno) \(obstacle.cause)"
         case .blind(let number): "blind \(number)"
         case .jeopardy: "jeopardy"
+        case .told: "told"
+        case .leftBehind(let names): "left \(names)"
         case .ending(let reason): "ending \(reason.rawValue)"
         case .exited(.exited(let code)): "exited \(code)"
         case .exited(.signaled(let number)): "signaled \(number)"
@@ -138,6 +144,10 @@ enum GuardReport: Error, Hashable {
 
     /// Returns the report with this line. Nil if there is none.
     init?(line: String) {
+        if line.utf8.starts(with: "left ".utf8) {
+            self = .leftBehind(String(decoding: line.utf8.dropFirst(5), as: UTF8.self))
+            return
+        }
         let words = line.split(separator: " ", maxSplits: 2, omittingEmptySubsequences: false)
         if words.count == 3, words[0] == "unexecuted", let number = Int32(words[1]) {
             self = .notExecuted(Program.Obstacle(errno: number, cause: String(words[2])))
@@ -146,7 +156,7 @@ enum GuardReport: Error, Hashable {
         let number = line.split(separator: " ").last.flatMap { Int32($0) } ?? 0
         var reports: [Self] = [
             .started(number), .late, .blind(errno: number), .jeopardy, .exited(.exited(number)),
-            .exited(.signaled(number)), .gone,
+            .exited(.signaled(number)), .gone, .told,
         ]
         reports += GuardReason.allCases.map { .ending($0) }
         reports += GuardNeed.allCases.map { .failed($0, errno: number) }

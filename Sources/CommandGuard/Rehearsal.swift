@@ -19,7 +19,7 @@ enum Rehearsal {
             case .late, .ending(.deadline):
                 return .failed("the files of the command could not be read within 30 s")
             case .gone: return obstacle
-            case .started, .blind, .jeopardy, .ending, .exited: continue
+            case .started, .blind, .jeopardy, .told, .ending, .leftBehind, .exited: continue
             }
         }
         return .failed(RunCore.earlyDeath)

@@ -68,6 +68,8 @@ struct RunCore {
     /// not start the command again. SIGHUP and SIGQUIT do not count, because many commands survive
     /// them.
     private var ending: Int32?
+    /// See ``GuardReport/told``.
+    private var wasTold: Bool = false
     private var isStarted = false
     /// Whether latchctl kills the command itself, at every tick until no process is left.
     private var isKilling = false
@@ -273,7 +275,8 @@ struct RunCore {
 
     private mutating func lose(_ reason: String) -> [Action] {
         // During a drain, processes that the command has left still work.
-        guard loss == nil, end == nil || drainEnd != nil else { return [] }
+        guard end == nil || drainEnd != nil else { return [.order(.end)] }
+        guard loss == nil else { return [] }
         loss = reason
         return [.order(.end), .say("LOST: \(reason); ending the command")]
     }
@@ -313,8 +316,13 @@ struct RunCore {
             return [
                 .warn("--max-time \(TimeSpan(rules.maxTime ?? .zero)) is over; ending the command")
             ]
-        case .ending(.finished): return [.say("the command left processes behind; ending them")]
-        case .ending(.told), .ending(.orphaned): return []
+        case .leftBehind(let names):
+            let text: String = "the command left processes behind; ending them: \(names)"
+            return [wasInterrupted ? .say(text) : .warn(text)]
+        case .told:
+            wasTold = true
+            return []
+        case .ending(.finished), .ending(.told), .ending(.orphaned): return []
         case .exited(let how):
             end = how
             // A command that has outlived the time of such a drain keeps its own code. But it may
@@ -323,13 +331,17 @@ struct RunCore {
                 drainEnd = nil
             }
             lingeringAt = max(now, drainEnd ?? now) + rules.budget.killGrace + Silence.patience
-            return []
+            guard wasTold, ending == nil, conclusion == .ended(.exited(0)) else { return [] }
+            return [.warn("the command ended soon after a signal, so its run counts as abandoned")]
         case .gone: return finish(conclusion)
         }
     }
 
     /// Whether the command was told to end, so that even status 0 is no success.
-    var wasInterrupted: Bool { ending != nil || drainEnd != nil }
+    var wasInterrupted: Bool { wasStopped || drainEnd != nil }
+
+    /// Whether a signal did that, and no drain. Its sender waits for the end of latchctl.
+    var wasStopped: Bool { ending != nil || wasTold && drainEnd == nil }
 
     /// The result of the attempt, once no process is left.
     private var conclusion: RunEnd {

@@ -60,11 +60,13 @@ package struct RunRules: Sendable {
     var isRetried = false
     /// `--max-time`, for each start of the command. Nil: no limit.
     package var maxTime: Duration?
+    /// `--kill-mode mixed`.
+    package var sparesChildren: Bool = false
     /// `--slots`.
     package var slots: Int = 1
     /// `--min-interval`. Zero: none.
     package var minimumInterval: Duration = .zero
-    /// `--shared`, `--also`, `--priority` and `--preempt`.
+    /// `--shared`, `--also`, `--priority`, `--preempt` and `--extra`.
     package var mode: ParticipationMode = ParticipationMode()
     /// `--conflict-exit-code`. Nil: each conflict has its own code.
     package var conflictCode: Int32?

@@ -313,6 +313,7 @@ package final class RunSession {
     private func start(_ grant: RunGrant) -> [RunCore.Input] {
         var timing: GuardTiming = plan.rules.budget.timing
         timing.maxTime = plan.rules.maxTime
+        timing.sparesChildren = plan.rules.sparesChildren
         // After a pause the next tick would kill the guard before it can say that it is late.
         guard BootTime.now < grant.deadline - timing.margin - timing.killGrace else {
             return [.report(.late), .report(.gone)]
@@ -365,15 +366,25 @@ package final class RunSession {
         guard let hold = held.take() else { return }
         // The servers end this term themselves. The history must not say that the holder left.
         if case .lost = end, hold.lacksRight { return }
-        hold.grant?.report(exitStatus: end.status)
-        if core.wasInterrupted { hold.giveUp() }
-        do {
-            try await hold.leave()
-        } catch {
-            if case .lost = end { return }
-            plan.say(
-                "the latch was not released; the lease ends by itself within \(TimeSpan(plan.rules.budget.ttl))"
-            )
+        let release: RunRelease = await RunRelease(
+            of: hold, status: end.status, isAbandoned: core.wasInterrupted)
+        if case .lost = end { return }
+        let ttl: TimeSpan = TimeSpan(plan.rules.budget.ttl)
+        let rest: String = "the latch was not released; the lease ends by itself within \(ttl)"
+        var outcome: RunRelease.Outcome = release.first
+        guard core.didStart, !core.wasStopped else {
+            if outcome == .unanswered { plan.say(rest) }
+            return
         }
+        guard outcome != .recorded else { return }
+        do throws(Interruption) {
+            outcome = try await wait { [cluster] in await release.insist(on: cluster) }
+        } catch {
+            // The command's code stays, but `--retry` must hear the signal too.
+            output.yield(Event(attempt: Self.anyAttempt, input: .signal(error.number)))
+        }
+        guard outcome != .recorded else { return }
+        let cause: String = outcome == .unanswered ? rest : "the release came late"
+        plan.warn("the cluster may not have recorded the exit status \(end.status): \(cause)")
     }
 }

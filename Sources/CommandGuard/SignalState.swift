@@ -8,19 +8,24 @@ package struct SignalState: Sendable {
 
     /// The state in which the caller has started this process. Read it before any library runs.
     package static let inherited: SignalState = {
-        let status: [UInt8] = (try? Descendants.contents(of: "/proc/self/status")) ?? []
-        func mask(_ key: String) -> UInt64 {
-            let line: ArraySlice<UInt8> =
-                status.split(separator: 10).first { $0.starts(with: key.utf8) } ?? []
-            return UInt64(String(decoding: line.suffix(16), as: UTF8.self), radix: 16) ?? 0
-        }
         // The command must hear a loss. Such a mask usually comes from a worker thread by mistake.
-        let blocked: UInt64 = mask("SigBlk:")
+        let blocked: UInt64 = SignalState.mask("SigBlk:", of: "self")
         // systemd ignores SIGPIPE in every service, which breaks the pipelines of a script.
         return SignalState(
-            ignored: mask("SigIgn:") & ~bit(SIGCHLD) & ~bit(SIGPIPE),
+            ignored: SignalState.mask("SigIgn:", of: "self") & ~bit(SIGCHLD) & ~bit(SIGPIPE),
             blocked: blocked & bit(SIGTERM) == 0 ? blocked : 0)
     }()
+
+    static func isIgnored(_ number: Int32, by pid: Int32) -> Bool {
+        mask("SigIgn:", of: String(pid)) & bit(number) != 0
+    }
+
+    private static func mask(_ key: String, of process: String) -> UInt64 {
+        let status: [UInt8] = (try? Descendants.contents(of: "/proc/\(process)/status")) ?? []
+        let line: ArraySlice<UInt8> =
+            status.split(separator: 10).first { $0.starts(with: key.utf8) } ?? []
+        return UInt64(String(decoding: line.suffix(16), as: UTF8.self), radix: 16) ?? 0
+    }
 
     static func bit(_ number: Int32) -> UInt64 { 1 &<< UInt64(number - 1) }
 

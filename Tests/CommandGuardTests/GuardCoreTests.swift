@@ -12,8 +12,9 @@ private struct Trial {
     /// All actions of the guard, with their times.
     var log: [(at: Int, action: GuardCore.Action)] = []
 
-    init(deadline: Int = 1_000, maxTime: Int? = nil) {
+    init(deadline: Int = 1_000, maxTime: Int? = nil, isMixed: Bool = false) {
         var timing = Self.timing
+        timing.sparesChildren = isMixed
         timing.maxTime = maxTime.map { .milliseconds($0) }
         core = GuardCore(timing: timing, deadline: Self.moment(deadline))
     }
@@ -248,11 +249,63 @@ struct GuardCoreTests {
         var trial = Trial(deadline: 10_000)
         trial.handle(.commandEnded(.exited(0)), at: 100)
         trial.handle(.left(true), at: 100)
-        #expect(trial.times(of: .report(.ending(.finished))) == [100])
-        #expect(trial.times(of: .signalAll(SIGTERM)) == [100])
-        trial.pass(from: 100, to: 400)
-        #expect(trial.times(of: .signalAll(SIGTERM)) == [100])
-        #expect(trial.times(of: .signalAll(SIGKILL)).first == 350)
+        var logger = trial
+        #expect(logger.handle(.left(false), at: 110) == [.report(.gone), .finish])
+        trial.pass(from: 100, to: 900)
+        #expect(trial.times(of: .report(.ending(.finished))) == [600])
+        #expect(trial.times(of: .signalAll(SIGTERM)) == [600])
+        #expect(trial.times(of: .signalAll(SIGKILL)).first == 850)
+    }
+
+    @Test("the wait for a logger delays no loss and no limit, and no leftover ends in silence")
+    func shortSettling() {
+        let cases: [(Trial, GuardCore.Input, Int)] = [
+            (Trial(), .order(.end), 110), (Trial(), .orphaned, 110), (Trial(), .tick, 5_000),
+            (Trial(deadline: 500), .tick, 150), (Trial(maxTime: 200), .tick, 200),
+        ]
+        for (start, input, time) in cases {
+            var trial = start
+            trial.handle(.commandStarted, at: 0)
+            trial.handle(.commandEnded(.exited(0)), at: 100)
+            trial.handle(.left(true), at: 100)
+            let actions: [GuardCore.Action] = Array(trial.handle(input, at: time).prefix(2))
+            #expect(actions == [.report(.ending(.finished)), .signalAll(SIGTERM)])
+        }
+    }
+
+    @Test("a command was told to end, unless it has outlived the signal by a minute")
+    func told() {
+        let cases: [(Int32?, Int, Bool)] = [
+            (SIGHUP, 59_999, true), (SIGHUP, 60_000, false), (SIGQUIT, 1, true), (SIGINT, 1, true),
+            (SIGUSR1, 1, false), (SIGWINCH, 1, false), (nil, 200, true),
+        ]
+        for (number, end, isTold) in cases {
+            var trial = Trial(deadline: 100_000)
+            if let number {
+                trial.core.noteSignal(number, at: Trial.moment(0))
+            } else {
+                trial.handle(.order(.drain(Trial.moment(100))), at: 0)
+            }
+            let actions = trial.handle(.commandEnded(.exited(0)), at: end)
+            #expect(actions.contains(.report(.told)) == isTold)
+        }
+    }
+
+    @Test("--kill-mode mixed spares the children until the command ends or the latch is lost")
+    func mixed() {
+        var trial = Trial(deadline: 10_000, isMixed: true)
+        #expect(trial.handle(.order(.signal(SIGTERM)), at: 1) == [.signalCommand(SIGTERM)])
+        #expect(trial.handle(.order(.drain(Trial.moment(2_000))), at: 10) == [.terminateCommand])
+        let cases: [(GuardCore.Input, Int)] = [
+            (.order(.end), 270), (.orphaned, 270), (.commandEnded(.exited(0)), 1_900),
+        ]
+        for (input, kill) in cases {
+            var next = trial
+            next.handle(input, at: 20)
+            next.pass(from: 20, to: 2_000)
+            #expect(next.times(of: .signalAll(SIGTERM)).first == 20)
+            #expect(next.times(of: .signalAll(SIGKILL)).first == kill)
+        }
     }
 
     @Test("the guard passes signals on to the group unchanged, even while it ends the command")
@@ -275,7 +328,7 @@ struct GuardCoreTests {
     func invariant() {
         for seed in UInt64(1)...2_000 {
             var random = Random(state: seed)
-            var trial = Trial()
+            var trial = Trial(isMixed: seed % 2 == 0)
             var now = 0
             var hasEnded = false
             var deadline = 1_000

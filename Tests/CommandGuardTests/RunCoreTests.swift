@@ -230,6 +230,27 @@ struct RunCoreTests {
         #expect(RunEnd.lost("").code == RunExit.lost)
     }
 
+    @Test("a command that ends soon after a signal keeps its code, but has no success")
+    func told() {
+        var core = running()
+        #expect(GuardReport(line: GuardReport.told.line) == .told)
+        _ = core.handle(.report(.told), at: moment(20))
+        #expect(core.handle(.report(.exited(.exited(0))), at: moment(20)).count == 1)
+        #expect(core.handle(.report(.gone), at: moment(20)) == [.finish(.ended(.exited(0)))])
+        #expect(core.wasInterrupted && core.wasStopped)
+    }
+
+    @Test("leftover processes are named despite --quiet, unless the command was stopped")
+    func leftovers() {
+        let report = GuardReport.leftBehind("up load (7)")
+        let text = "the command left processes behind; ending them: up load (7)"
+        #expect(GuardReport(line: report.line) == report)
+        var core = running()
+        #expect(core.handle(.report(report), at: moment(20)) == [.warn(text)])
+        _ = core.handle(.signal(SIGTERM), at: moment(20))
+        #expect(core.handle(.report(report), at: moment(20)) == [.say(text)])
+    }
+
     @Test("a holder whose right was withdrawn names that as the reason of its loss")
     func withdrawnRight() {
         var core = running()
@@ -244,7 +265,7 @@ struct RunCoreTests {
     func endedBeforeLoss() {
         var core = running()
         _ = core.handle(.report(.exited(.exited(0))), at: moment(300))
-        _ = core.handle(.lost("gone"), at: moment(301))
+        #expect(core.handle(.lost("gone"), at: moment(301)) == [.order(.end)])
         #expect(core.handle(.report(.gone), at: moment(302)) == [.finish(.ended(.exited(0)))])
     }
 

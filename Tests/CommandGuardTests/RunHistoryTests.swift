@@ -187,6 +187,7 @@ private struct Pair {
                 case .lookForLeft: open.append(.left(isAlive))
                 case .report(let report): inputs.append(.report(report))
                 case .signalAll, .signalGroup, .startJeopardyCommand, .finish: break
+                case .signalCommand, .terminateCommand: break
                 }
             }
         }

@@ -115,7 +115,8 @@ struct RunPartsTests {
         let setup = GuardProcess.Setup(
             control: 5, report: 6,
             timing: GuardTiming(
-                killGrace: .milliseconds(1), margin: .milliseconds(2), jeopardyLead: .seconds(3)),
+                killGrace: .milliseconds(1), margin: .milliseconds(2), jeopardyLead: .seconds(3),
+                sparesChildren: true),
             deadline: BootTime(nanoseconds: 99), sharesGroup: true,
             signals: SignalState(ignored: .max, blocked: 5),
             jeopardyCommand: ["j", "k"].map(cString), command: ["c", "", "d"].map(cString))
