@@ -21,9 +21,9 @@ struct Run: AsyncParsableCommand {
             them), LATCHD_MODE (exclusive or shared), LATCHD_SLOT, LATCHD_SLOTS, and LATCHD_DEADLINE_FILE (a JSON file \
             with the time until which the latch is certainly held; every renewal replaces it).
 
-            An operator (handover --drain, evict --drain) or a waiter with --preempt may ask the holder to drain. The \
-            command then gets SIGTERM, and latchctl keeps the latch until the command has ended. If that takes longer \
-            than the drain, the latch is lost. Give --no-preempt to a job that must finish.
+            An operator (handover --drain, evict --drain) or a waiter with --preempt may ask the holder to drain. All \
+            processes of the command then get SIGTERM, and latchctl keeps the latch until they have ended. If that \
+            takes longer than the drain, the latch is lost. Give --no-preempt to a job that must finish.
 
             With --max-time, latchctl ends a command that has run that long as after a loss, and then releases the \
             latch. It exits with 118, also with --retry, and the history shows 118 whatever the command's own code is.
@@ -34,18 +34,23 @@ struct Run: AsyncParsableCommand {
             if that command failed. The cluster measures this by its own time, which stands still while it has no \
             leader. So choose less than the period: 4m for every five minutes, 23h for daily. After a loss, --retry \
             waits for the end of the interval. latchctl checks the command before it asks for the latch, so a machine \
-            that cannot run it leaves the interval to the others.
+            that cannot run it leaves the interval to the others. To repeat a job by hand, add --extra to its line.
 
-            latchctl passes the signals HUP, INT, QUIT, TERM, USR1, USR2 and WINCH on to the command. \
-            While it waits for the latch, the first four end latchctl. When the command ends, latchctl also ends the \
-            processes that the command has left behind.
+            latchctl passes the signals HUP, INT, QUIT, TERM, USR1, USR2 and WINCH on to the command's process group. \
+            While it waits for the latch, the first four end latchctl. A run that they cut short is no success for \
+            latchctl check, even with code 0. Half a second after the command's end, latchctl ends the processes that \
+            it has left behind, and names them in a warning.
+
+            With --kill-mode mixed, these signals and the SIGTERM of a drain go only to the command's first process. \
+            Use it for a server that ends its own children, such as gunicorn or Celery. A loss and --max-time still \
+            end all processes, and a terminal's keys reach all.
 
             On a terminal the command is part of the caller's job, as under flock. Ctrl-Z stops the renewals too, so \
             a job that stays stopped loses its latch. Without a terminal the command has its own process group.
 
             Examples:
               latchctl run --no-preempt nightly-report -- /usr/local/bin/report --all
-              latchctl run --retry --ttl 5s worker -- ./worker --queue mail
+              latchctl run --retry --kill-mode mixed --ttl 5s worker -- ./worker --queue mail
               latchctl run --no-preempt --if-free --max-time 2h backup -- rsync -a /srv /backup
               latchctl run --no-preempt --if-free --min-interval 23h --conflict-exit-code 0 --quiet report -- ./report
               latchctl run --slots 3 shards -- sh -c './worker --shard "$LATCHD_SLOT"'
@@ -61,6 +66,11 @@ struct Run: AsyncParsableCommand {
             paused, 124 --wait is over, 125 latchctl or its guard failed, 126 the command cannot be executed, 127 the \
             command was not found, 64 wrong usage.
             """)
+
+    enum KillMode: String, CaseIterable, ExpressibleByArgument {
+        case group
+        case mixed
+    }
 
     @OptionGroup var latch: LatchOptions
     @OptionGroup var cluster: ClusterOptions
@@ -90,6 +100,12 @@ struct Run: AsyncParsableCommand {
 
     @Option(
         help: ArgumentHelp(
+            "Whether signals and drains reach the command's children too (group), or only the command (mixed).",
+            valueName: "mode"))
+    var killMode: KillMode = .group
+
+    @Option(
+        help: ArgumentHelp(
             "End the command this long after its start, and exit with 118. 1ms to 400d. Default: no limit.",
             valueName: "duration"),
         transform: TimeSpan.parse)
@@ -113,6 +129,9 @@ struct Run: AsyncParsableCommand {
             valueName: "duration"),
         transform: TimeSpan.parse)
     var minInterval: TimeSpan?
+
+    @Flag(help: "An extra run: it ignores --min-interval and -E 0, and no interval counts from it.")
+    var extra: Bool = false
 
     @Option(
         name: [.customShort("E"), .long],
@@ -148,8 +167,11 @@ struct Run: AsyncParsableCommand {
         rules.slots = holding.slots
         rules.mode = modes.mode
         rules.mode.endsWork = true
-        rules.minimumInterval = minInterval?.duration ?? .zero
-        rules.conflictCode = conflictExitCode
+        rules.mode.isExtra = extra
+        if !extra { rules.minimumInterval = minInterval?.duration ?? .zero }
+        rules.sparesChildren = killMode == .mixed
+        // No other machine stands in for an extra run.
+        rules.conflictCode = extra && conflictExitCode == 0 ? nil : conflictExitCode
         return rules
     }
 

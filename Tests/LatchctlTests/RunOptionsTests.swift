@@ -1,4 +1,5 @@
 import ArgumentParser
+import LatchClient
 import Testing
 
 @testable import CommandGuard
@@ -67,6 +68,14 @@ struct RunOptionsTests {
         #expect(limited.pause(after: skip, waited: .seconds(21), isCutShort: true) == nil)
     }
 
+    @Test("--extra drops the interval of a cron line, and only --kill-mode mixed spares children")
+    func extraAndMixed() throws {
+        let extra = try rules("--min-interval", "23h", "--extra")
+        #expect(extra.mode.isExtra && extra.minimumInterval == .zero)
+        let mixed = try rules("--kill-mode", "mixed")
+        #expect(mixed.sparesChildren && !extra.sparesChildren)
+    }
+
     @Test("impossible options are refused before any call to the cluster")
     func usage() throws {
         _ = try Run.parse(["job", "--", "true", "--ttl", "nonsense"])
@@ -82,6 +91,7 @@ struct RunOptionsTests {
             ["job", "--min-interval", "401d", "--", "true"],
             ["job", "--max-time", "0s", "--", "true"], ["job", "--max-time=-1s", "--", "true"],
             ["job", "--max-time", "401d", "--", "true"],
+            ["job", "--kill-mode", "none", "--", "true"],
         ]
         for arguments in wrong {
             #expect(throws: (any Error).self, "\(arguments)") { try Run.parse(arguments) }

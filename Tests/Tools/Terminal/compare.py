@@ -33,6 +33,7 @@ class Latchctl:
         run = "latchctl run --timeout 30s --kill-grace 200ms"
         self.variables = {
             "LOCK": f"{run} --ttl 10m {name} --", "BRIEF": f"{run} --ttl {brief}s {name} --",
+            "MIXED": f"{run} --ttl 10m --kill-mode mixed {name} --",
             "LIMITED": f"{run} --ttl 10m --max-time {brief}s {name} --",
             "OTHER": f"{run} --ttl 10m {name}b --", "PATIENT": f"latchctl run --timeout 30s --kill-grace 2m --ttl 10m {name} --"}
 

@@ -198,4 +198,8 @@ SCENES = [
     Scene("$LIMITED flock proof tough", [ready, CTRL_Z, prompt, "flock proof note alone; fg\n", prompt],
           "148 118", "alone,ready", timely=1),
     Scene("sh -c '$LOCK bash --norc -i; ask'", ["kill -9 $$\n", ready, "a\n", prompt], "0", "got a,ready"),
+    Scene("$MIXED count", [ready, CTRL_C, noted("SIGINT"), end_count, prompt], "0", "SIGINT,ready"),
+    Scene("$MIXED sh -c 'work & exec count'",
+          [noted("ready", 2), send(SIGTERM, "latchctl"), noted("SIGTERM"), go, noted("done"), end_count, prompt],
+          "0", "SIGTERM,done,ready,ready"),
 ]

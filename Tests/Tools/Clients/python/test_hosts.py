@@ -1,4 +1,4 @@
-"""The Python package in the real programs that host Python code, with real nodes.
+"""The Python package in the real programs that host Python code, and these under `latchctl run`, with real nodes.
 
     test_hosts.py BINARIES [TEST …]
 
@@ -49,6 +49,21 @@ CELERY = """if True:
     queue = celery.Celery(broker="filesystem://", backend="file://results")
     queue.conf.update(broker_transport_options=folders | {"polling_interval": 0.05}, worker_enable_remote_control=False)
     work = queue.task(app.work)
+"""
+# Its work lasts until the server has reacted to SIGTERM. gunicorn's workers handle that signal, but their children do not.
+SLOW = """if True:
+    import subprocess
+
+    def work():
+        subprocess.run("touch working; until grep -qE 'Handling signal: term|Warm shutdown' log; do sleep 0.05; done",
+                       shell=True, check=True)
+        open("finished", "w").close()
+
+    def application(environment, respond):
+        if environment["PATH_INFO"] == "/work":
+            work()
+        respond("200 OK", [])
+        return []
 """
 
 
@@ -128,6 +143,46 @@ class Servers(Host):
     @variant
     def test_celery_with_gevent(self):
         self.celery("gevent")
+
+
+@variant
+class UnderLatchctl(Host):
+    def compare(self, words, begin):
+        """The default mode is the control: it loses the task."""
+        for options, is_drain in ([], False), (["--kill-mode=mixed"], False), (["--kill-mode=mixed"], True):
+            folder = pathlib.Path(tempfile.mkdtemp(dir=self.folder))
+            (folder / "app.py").write_text(SLOW)
+            (folder / "tasks.py").write_text(CELERY)
+            for name in ("broker", "results"):
+                (folder / name).mkdir()
+            run = self.enterContext(subprocess.Popen(
+                [f"{self.nodes.programs}/latchctl", "run", "--ttl=10m", "--timeout=30s", "--participant=server", *options,
+                 self.name, "--", sys.executable, "-u", "-m", *words], cwd=folder, env=self.environment,
+                stdout=self.enterContext((folder / "log").open("w")), stderr=subprocess.STDOUT, start_new_session=True))
+            self.addCleanup(run.kill)
+            begin(folder)
+            until("the task", PATIENCE, (folder / "working").exists)
+            if is_drain:
+                self.nodes.latchctl("evict", self.name, "server", "--drain", "5m", "--yes")
+            else:
+                run.terminate()
+            self.assertEqual((run.wait(PATIENCE), (folder / "finished").exists()), (119 if is_drain else 0, bool(options)),
+                             (folder / "log").read_text())
+
+    def test_gunicorn_finishes_its_request_with_kill_mode_mixed(self):
+        port = free_ports(1)[0]
+
+        def begin(_):
+            until("the host", PATIENCE, lambda: get(f"http://127.0.0.1:{port}/")[0] == 200)
+            with socket.create_connection(("127.0.0.1", port)) as link:
+                link.sendall(b"GET /work HTTP/1.0\r\n\r\n")
+
+        self.compare(["gunicorn", "--no-control-socket", f"--bind=127.0.0.1:{port}", "app:application"], begin)
+
+    def test_celery_finishes_its_task_with_kill_mode_mixed(self):
+        self.compare(
+            ["celery", "--app=tasks", "worker", "--concurrency=1", "--without-mingle", "--without-gossip", "--without-heartbeat"],
+            lambda folder: subprocess.check_call([sys.executable, "-c", "import tasks; tasks.work.delay()"], cwd=folder))
 
 
 class Runtimes(Case):
