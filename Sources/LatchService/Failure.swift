@@ -91,9 +91,10 @@ struct Subject {
     }
 
     var noSuchLatch: Failure {
-        Failure(
+        let title: String = name.namespace.isEmpty ? "\(latch) in the empty namespace" : latch
+        return Failure(
             .noSuchLatch,
-            "there is no latch \(latch): it was deleted, or nobody has joined it; latchctl list shows all latches"
+            "there is no latch \(title): it was deleted, or nobody has joined it; latchctl list shows all latches"
         )
     }
 

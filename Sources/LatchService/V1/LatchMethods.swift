@@ -52,8 +52,15 @@ extension LatchService {
         _ name: String, kind: Method.Kind = .unary, for access: Method.Access = .clients,
         _ serve: @escaping @Sendable (Call, Request) throws(Failure) -> Void
     ) -> Method {
-        Method("/latchd.v1." + name, kind: kind, for: access, connect: .latchd) { call, bytes in
+        let hasOpenName: Bool = Request() is any OpenNameRequest
+        let path: String = "/latchd.v1." + name
+        return Method(path, kind: kind, for: access, connect: .latchd) { call, bytes in
             guard let request = call.decode(Request.self, from: bytes) else { return }
+            if hasOpenName, call.speaksJSON, let named = request as? any OpenNameRequest {
+                return checkNamespace(of: named, in: bytes, call) {
+                    do throws(Failure) { try serve(call, request) } catch { call.fail(error) }
+                }
+            }
             do throws(Failure) {
                 try serve(call, request)
             } catch {

@@ -14,7 +14,7 @@ extension LatchService {
         let acquisition: Acquisition = try LatchRequest.acquisition(request.acquire)
         // A client that forgot it would hold another latch than all others do.
         guard !([acquisition.latch] + acquisition.also).contains(where: \.namespace.isEmpty) else {
-            throw .invalid("the namespace is missing: latchctl and the libraries send \"default\"")
+            throw .noNamespace
         }
         let interest: Interest = Interest(acquisition, request.acquire)
         let poll: PlacePoll = PlacePoll(call, node, request, interest)

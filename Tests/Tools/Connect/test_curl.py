@@ -134,7 +134,7 @@ class Secure(unittest.TestCase):
         cls.nodes = cls.enterClassContext(calm_nodes(PROGRAMS, True, 1))
 
     def test_rights_are_those_of_grpc(self) -> None:
-        pause = (CLUSTER + "Pause", b'{"latch": {"name": "a"}}')
+        pause = (CLUSTER + "Pause", b'{"latch": {"namespace": "default", "name": "a"}}')
         cases = [("app", (GRANT, BODY), 200), ("node-1", (GRANT, BODY), 403), ("app", pause, 403), ("admin", pause, 200)]
         for version in ("--http1.1", "--http2"):
             for who, request, status in cases:
