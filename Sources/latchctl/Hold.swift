@@ -148,7 +148,14 @@ struct Hold: AsyncParsableCommand {
             try await interrupts.run { await report(hold) }
         }
         guard let (reason, grant) = end, reason != .resigned else {
+            let isLost: Bool = reportLateLoss(of: hold)
             try await keepPromises(of: site, hold, interrupts)
+            if isLost {
+                try? await hold.leave()
+                throw Exit.lost
+            }
+            // A closed terminal does not say that the work is done.
+            if interrupts.isHungUp { hold.giveUp() }
             try await leave(hold)
             guard let drain = end?.grant?.drain else { return false }
             guard drain.kind == .eviction, await !cluster.isOutForPause(hold, also: modes.also)
@@ -181,6 +188,14 @@ struct Hold: AsyncParsableCommand {
             return true
         }
         throw Exit.lost
+    }
+
+    /// Reports a loss that a signal has overtaken, as in a frozen process. Returns whether it did.
+    private func reportLateLoss(of hold: LatchHold) -> Bool {
+        guard case .lost(let reason) = hold.state, reason != .resigned, reason != .handedOver
+        else { return false }
+        say("LOST: \(reason)", ["event": "lost", "reason": "\(reason)"])
+        return true
     }
 
     /// Reports a change without waiting for the reader.

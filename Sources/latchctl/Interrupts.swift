@@ -8,11 +8,15 @@ import Synchronization
 final class Interrupts: Sendable {
     private let output = Mutex<AsyncStream<Void>.Continuation?>(nil)
     private let count = Atomic(0)
+    private let hangUp: Atomic<Bool> = Atomic(false)
     /// The number of signals that do not end the process.
     private let tolerated: Int
 
     /// The number of signals so far.
     var seen: Int { count.load(ordering: .relaxed) }
+
+    /// Whether the first signal was SIGHUP.
+    var isHungUp: Bool { hangUp.load(ordering: .relaxed) }
 
     /// The handlers keep this object alive until the process ends.
     init(tolerating tolerated: Int = 1) {
@@ -30,6 +34,7 @@ final class Interrupts: Sendable {
 
     private func note(_ number: Int32) {
         if number == SIGHUP, seen > 0 { return }
+        if number == SIGHUP { hangUp.store(true, ordering: .relaxed) }
         if count.add(1, ordering: .relaxed).newValue > tolerated { exit(Exit.interrupted) }
         output.withLock { $0 }?.yield()
     }
