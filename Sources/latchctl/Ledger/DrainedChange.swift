@@ -75,6 +75,10 @@ struct DrainedChange {
             latch.json(
                 done: successor == nil ? "evicted" : "handed-over",
                 participant: successor ?? term.holder, drained: term))
+        // The report tells only of this holder.
+        if term.drainEnd == .forced ? telling.quiet : history.mayOverlap {
+            Console.complain("latchctl: WARNING: a holder that was forced out may still act")
+        }
     }
 
     /// Another request may hide this one, and it may outlast it.
@@ -133,7 +137,7 @@ struct DrainedChange {
             if term.drainEnd == .forced {
                 "\(name) did not release \(title) in time, so the change was forced, and it may still act"
             } else if ended.cause == .closed || ended.cause == .resigned {
-                "\(name) released \(title) in time, with no overlap"
+                "\(name) released \(title) in time\(history.mayOverlap ? "" : ", with no overlap")"
             } else {
                 "the term of \(name) ended during the drain (\(causeWord(ended.cause)))"
             }

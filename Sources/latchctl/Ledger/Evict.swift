@@ -55,6 +55,12 @@ struct Evict: AsyncParsableCommand {
             // participant.
             let place = evictedPlace(in: before, participant, session: session, token: token)
             let holder = place.flatMap(before.holder(at:))
+            let namesakes: Int = before.participants.count { haveSameBytes([$0], [participant]) }
+            if namesakes > 1, session == nil, token == nil {
+                Console.complain(
+                    "latchctl: WARNING: \(namesakes) participants have this name, and all but the first stay"
+                )
+            }
             if let holder, let drain = notice.drain {
                 let asked = try await cluster.evict(
                     holderOf: latch.name, namespace: latch.namespace, slot: holder.slot,

@@ -36,8 +36,9 @@ struct Why: AsyncParsableCommand {
             } catch let error as LatchError where error.code == .notFound && job != nil {
                 return Console.say("Nobody holds \(printable(latch.name)): \(error.message).")
             }
-            let info = try? await cluster.latch(latch.name, namespace: latch.namespace)
+            let info = try await cluster.visibleLatch(latch.name, namespace: latch.namespace)
             Console.say(whyText(latch.name, history, info, now: .now))
+            if history.mayOverlap { Console.say("A holder that was forced out may still act.") }
             if let note = info?.revisionNote { Console.say(note) }
             // The terms of several slots end in another order than they began.
             let ended = history.terms.filter { $0.ended != nil }
