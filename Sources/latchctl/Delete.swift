@@ -56,6 +56,12 @@ struct Delete: AsyncParsableCommand {
                 } else {
                     [try await cluster.latch(name ?? "", namespace: namespace)]
                 }
+            if let prefix,
+                let part: String = try await cluster.partialView(
+                    namespace: namespace, prefix: prefix, "searched")
+            {
+                Console.complain(part)
+            }
             let wish = DeletionWish(
                 latches: latches, prefix: prefix, namespace: namespace, isForced: force)
             switch wish.step(isConfirmed: change.yes, canAsk: Console.isInteractive) {
@@ -82,6 +88,9 @@ struct Delete: AsyncParsableCommand {
                 "\n\(counted(count, "\(thing) stays", "\(thing)s stay")) until latchctl \(verb)."
             }
             change.telling.say(wish.result(deletions) + note + stays.joined(), wish.json(deletions))
+            if change.telling.quiet, deletions.count(where: { $0 != .spared }) < latches.count {
+                Console.complain("latchctl: \(wish.result(deletions))")
+            }
             if deletions.allSatisfy({ $0 == .spared }) { throw Exit.failure }
         }
     }

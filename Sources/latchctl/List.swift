@@ -1,4 +1,5 @@
 import ArgumentParser
+import Foundation
 import LatchClient
 import LatchConsole
 
@@ -35,9 +36,16 @@ struct List: AsyncParsableCommand {
                 try await unlessTooOld {
                     try await cluster.jobs(namespace: namespace, prefix: prefix)
                 } ?? []
+            let part: String? = try await cluster.partialView(
+                namespace: namespace, prefix: prefix, "listed")
             output.show(
                 latches.isEmpty ? "No latches." : listText(latches, .output, jobs: jobs),
-                ["latches": zip(latches, match(jobs, to: latches)).map { $0.json(with: $1) }])
+                [
+                    "latches": zip(latches, match(jobs, to: latches)).map { $0.json(with: $1) },
+                    "incomplete": part,
+                ])
+            // A line on each call would make cron send mail.
+            if let part, !output.json, latches.isEmpty || isatty(2) == 1 { Console.complain(part) }
         }
     }
 }

@@ -52,6 +52,9 @@ struct Watch: AsyncParsableCommand {
                 namespace: latch.namespace, name: latch.name, term: 0, holder: nil,
                 participants: [], fencingToken: 0, index: observation.index)
         guard latest?.shows(state) != true else { return }
+        if latest == nil, observation.latch == nil, !json {
+            Console.complain("latchctl: \(noLatch((latch.namespace, latch.name))) Waiting for it.")
+        }
         latest = state
         Console.say(json ? watchJSON(state).text(pretty: false) : watchText(state, .output))
     }
