@@ -34,7 +34,8 @@ private struct Job: Sendable {
 private func withJob(_ body: (Job) async throws -> Void) async throws {
     try await SharedCluster.withClient { cluster, client in
         let job = Job(cluster: cluster, client: client)
-        try await client.expect((.seconds(86_400), nil, nil), of: job.name, namespace: "default")
+        try await client.expect(
+            (.seconds(86_400), nil, nil, nil), of: job.name, namespace: "default")
         try await body(job)
     }
 }

@@ -82,7 +82,7 @@ struct LatchctlJobTests {
                     group.addTask {
                         for number in stride(from: first, to: count, by: 32) {
                             try await client.expect(
-                                (nil, .seconds(1), nil), of: "\(number)", namespace: "default")
+                                (nil, .seconds(1), nil, nil), of: "\(number)", namespace: "default")
                         }
                     }
                 }
@@ -307,7 +307,8 @@ struct LatchctlJobTests {
             try await TestCluster.withCluster(timing: .quick) { cluster in
                 let (tool, client) = (Tool(cluster), try await cluster.client())
                 try await client.withLatch("t") { _ in }
-                try await tool.expect("pause t --reason r --for 1h")
+                try await client.pause(
+                    "t", namespace: "default", reason: "r", by: "", for: .seconds(3_600))
                 try await tool.expect("why t", says: " until ")
                 let waiter = try await client.hold("t", ttl: .seconds(600))
                 let leader = try await cluster.leader()

@@ -4,6 +4,7 @@ import Foundation
 import GRPCCore
 import LatchAPI
 import LatchClient
+import SwiftProtobuf
 import Testing
 
 /// Tests/Support/Fixtures/README.md tells the story of the files.
@@ -364,6 +365,40 @@ struct ReleasedDataTests {
                 try await client.resume(paused.name, namespace: "default")
                 #expect(try await client.latch(paused.name).holder == "waiter")
             }
+        }
+    }
+
+    @Test("a limit of failures and an extra run wait for cluster version 5")
+    func additionsOfLevel5() async throws {
+        try await TestCluster.withCluster(of: 1) { cluster in
+            let client = try await start(
+                cluster, from: "8c1ef503/data-10", index: 528, digest: "03d9283f")
+            let tool = Tool(cluster)
+            let (limit, run) = ("expect new --max-failures 0", "run new --extra --ttl 5m -- true")
+            try await tool.expect(limit, 1, says: "cluster version 5")
+            try await tool.expect(run, 122, says: "upgrade")
+            // Other clients do not ask for the version first.
+            try await NodeConnection.with(endpoint: cluster.endpoint(of: 1)) { connection in
+                let lease = try await LeaseCaller(connection, "new")
+                let extra = await #expect(throws: RPCError.self) {
+                    var request = lease.request(1, "a")
+                    request.extra = true
+                    _ = try await lease.first(request)
+                }
+                let request = Latchd_V1_ExpectRequest.with {
+                    $0.latch = lease.latch
+                    $0.expectation.maxFailures = 0
+                }
+                let limited = await #expect(throws: RPCError.self) {
+                    _ = try await connection.cluster.expect(request)
+                }
+                for error in [extra, limited] {
+                    #expect(error?.message.contains("finish its upgrade") == true)
+                }
+            }
+            #expect(try await client.jobs(namespace: nil, prefix: "new").isEmpty)
+            #expect(try await client.allLatches(prefix: "new").isEmpty)
+            for line in ["upgrade --finish", limit, run] { try await tool.expect(line) }
         }
     }
 

@@ -18,6 +18,8 @@ struct JobTextTests {
             ("expect a --success-every 5", "no unit"), ("pause a", "--reason"),
             ("pause a --reason ''", "not 0"), ("pause a --reason r --for 0s", "1ms and 400d"),
             ("pause a --reason " + String(repeating: "ü", count: 513), "not 1026"),
+            ("expect a --max-failures=-1", "is invalid"),
+            ("expect a --max-failures 0 --drop", "either limits"),
             ("pause a --reason r --drain 25h", "24h"),
             ("pause a --reason r --for 1m --drain 1m", "longer than --drain"),
         ])
