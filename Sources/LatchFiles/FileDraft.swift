@@ -77,6 +77,18 @@ package final class FileDraft {
     /// Whether the destination is a terminal.
     package var isTerminal: Bool { isatty(descriptor) == 1 }
 
+    /// Whether the destination is a pipe.
+    package var isPipe: Bool {
+        var facts: stat = stat()
+        return fstat(descriptor, &facts) == 0 && facts.st_mode & S_IFMT == S_IFIFO
+    }
+
+    /// Whether the destination is `/dev/null`.
+    package var discards: Bool {
+        var facts: stat = stat()
+        return stat("/dev/null", &facts) == 0 && Self.isOpen(facts, as: descriptor)
+    }
+
     /// Whether `other` leads to the same destination, so that nothing else may be written there.
     package func sharesDestination(with other: Int32) -> Bool {
         var facts: stat = stat()
@@ -118,6 +130,26 @@ package final class FileDraft {
         else { return }
         defer { close(folder) }
         try Self.synchronize(folder)
+    }
+
+    /// Waits until a pipe is empty, and returns false if it is not. A write into its buffer
+    /// succeeds even if nobody ever reads.
+    ///
+    /// - Parameter patience: A limit, because the reader may wait for the end of this process.
+    /// - Throws: `EPIPE` if the reader leaves before the last byte.
+    package func awaitReader(atMost patience: Duration) throws(FileBytes.Failure) -> Bool {
+        #if os(Linux)
+        let end: ContinuousClock.Instant = ContinuousClock.now + patience
+        while isPipe {
+            var pipe: pollfd = pollfd(fd: descriptor, events: 0, revents: 0)
+            let hasLeft: Bool = poll(&pipe, 1, 10) > 0
+            var unread: Int32 = 0
+            guard ioctl(descriptor, UInt(FIONREAD), &unread) == 0, unread > 0 else { break }
+            guard !hasLeft else { throw FileBytes.failure(EPIPE) }
+            guard ContinuousClock.now < end else { return false }
+        }
+        #endif
+        return true
     }
 
     private func send(_ bytes: [UInt8]) throws(FileBytes.Failure) {

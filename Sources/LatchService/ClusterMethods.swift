@@ -20,8 +20,9 @@ extension LatchService {
             // A node knows the whole state anyway.
             method("Cluster/Backup", kind: .serverStreaming, for: .certified) {
                 (call: Call, request: Latchd_V1_BackupRequest) throws(Failure) in
-                BackupStream(call, of: self, at: desk).start(isStale: request.stale)
+                BackupStream(call, request, of: self, at: desk).start()
             },
+            method("Cluster/ConfirmBackup", for: .certified, confirmBackup),
         ]
     }
 
@@ -49,6 +50,8 @@ extension LatchService {
                     $0.node.certificateSeconds = Int64(certificates.secondsLeft)
                     $0.node.certificateWarnings = certificates.warnings
                     $0.node.authority = certificates.authority
+                    $0.node.trustedAuthorities = certificates.trustedAuthorities
+                    $0.node.trustsOldAuthority = certificates.trustsOldAuthority
                     $0.node.outdatedClients = certificates.outdatedClients
                     $0.node.certificateProblem = certificates.problem.map { "\($0)" } ?? ""
                 }

@@ -16,6 +16,9 @@ struct Backup: AsyncParsableCommand {
 
             Without a leader, --stale takes the state of one node as it is. Then name only that node in --endpoints.
 
+            A backup calms the alert LatchdBackupOld once it is stored. A stale one counts with its age. latchctl \
+            cannot see what the reader of a pipe does, so check that program's exit status too.
+
             Examples:
               latchctl backup /var/backups/payments.latch
               latchctl backup - | gzip > payments.latch.gz
@@ -37,15 +40,25 @@ struct Backup: AsyncParsableCommand {
     @OptionGroup var telling: TellingOptions
 
     func run() async throws {
+        let patience: Duration = cluster.timeout.duration
         try await cluster.orInstalledNode(needsItsCertificate: true).withCluster { cluster in
             do {
                 let writer = try BackupWriter(path: file)
-                let summary = try await cluster.backup(
+                let received: ReceivedBackup = try await cluster.readBackup(
                     consistency: stale ? .stale : .linearizable, writer.take)
-                let bytes = try writer.finish()
+                let summary: BackupSummary = received.summary
+                let bytes = try writer.finish(patience: patience)
+                do {
+                    if !writer.discards { try await cluster.confirm(backup: received) }
+                } catch let error as LatchError {
+                    if !writer.takesErrors {
+                        Console.complain(explain(error))
+                        Console.complain("The backup is complete, but no node has counted it.")
+                    }
+                }
                 guard !writer.takesOutput || !writer.takesErrors else { return }
                 telling.say(
-                    backupText(summary, bytes: bytes, isStale: stale),
+                    backupText(summary, bytes: bytes, isStale: stale) + writer.caveat,
                     summary.json(bytes: bytes, isStale: stale),
                     with: writer.takesOutput ? Console.complain : Console.say)
             } catch let failure as FileBytes.Failure {
@@ -62,6 +75,7 @@ struct Backup: AsyncParsableCommand {
 final class BackupWriter: Sendable {
     private struct State {
         let draft: FileDraft
+        var isTaken: Bool = false
         var written = 0
         var told = ContinuousClock.now
     }
@@ -71,6 +85,16 @@ final class BackupWriter: Sendable {
     let takesOutput: Bool
     /// Whether standard error leads into the backup, as with `backup - > file 2>&1`.
     let takesErrors: Bool
+
+    /// Whether the backup goes to `/dev/null`, or lies unread in a pipe.
+    var discards: Bool { state.withLock { $0.draft.discards || !$0.isTaken } }
+
+    /// A further line for the user, unless the backup is known to be stored.
+    var caveat: String {
+        if discards { return "\nNothing was stored, so this backup does not count." }
+        let isPipe: Bool = state.withLock { $0.draft.isPipe }
+        return isPipe ? "\nlatchctl cannot see whether the reader of the pipe has stored it." : ""
+    }
 
     init(path: String) throws {
         state = Mutex(State(draft: try FileDraft(of: path, isSecret: true)))
@@ -106,9 +130,11 @@ final class BackupWriter: Sendable {
     }
 
     /// Puts the file in its place, and returns its size in bytes.
-    func finish() throws -> Int {
+    /// - Parameter patience: The longest wait for the reader of a pipe to take the last bytes.
+    func finish(patience: Duration) throws -> Int {
         try state.withLock { state in
             try state.draft.publish()
+            state.isTaken = try state.draft.awaitReader(atMost: patience)
             return state.written
         }
     }

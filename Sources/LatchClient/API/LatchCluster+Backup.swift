@@ -39,9 +39,16 @@ public enum BackupStep: Sendable {
     case part([UInt8], fileBytes: UInt64)
 }
 
+/// A backup that has arrived. The nodes count it only after its confirmation.
+package struct ReceivedBackup: Sendable {
+    package let summary: BackupSummary
+    fileprivate let stateTimeMilliseconds: UInt64
+    fileprivate let source: Endpoint
+}
+
 extension LatchCluster {
     /// Reads a backup of the whole cluster, for `latchd restore`. Any node can make it while the
-    /// cluster works.
+    /// cluster works. The nodes count it as stored once `receive` has taken the last part.
     ///
     /// - Parameters:
     ///   - consistency: Stale works without a leader.
@@ -53,11 +60,37 @@ extension LatchCluster {
         consistency: ReadConsistency = .linearizable,
         _ receive: @escaping @Sendable (BackupStep) throws -> Void
     ) async throws -> BackupSummary {
+        let received: ReceivedBackup = try await readBackup(consistency: consistency, receive)
+        // The backup is good without that, and the alert errs on the safe side.
+        try? await confirm(backup: received)
+        return received.summary
+    }
+
+    /// Tells the backup's node, or else another one, that the backup is stored.
+    package func confirm(backup: ReceivedBackup) async throws {
+        guard backup.stateTimeMilliseconds > 0 else { return }
+        let request: Latchd_V1_ConfirmBackupRequest = .with {
+            $0.stateTimeMs = backup.stateTimeMilliseconds
+        }
+        var plan: Calls.Plan = calls.plan
+        plan.wanted = backup.source
+        let _: Latchd_V1_ConfirmBackupResponse = try await calls.perform(plan) {
+            try await $0.cluster.confirmBackup(request, options: $0.options)
+        }
+    }
+
+    /// Reads a backup, and leaves its confirmation to the caller.
+    package func readBackup(
+        consistency: ReadConsistency, _ receive: @escaping @Sendable (BackupStep) throws -> Void
+    ) async throws -> ReceivedBackup {
         let start = ContinuousClock.now
         // The node encodes the whole state before it sends the first part.
         let stream = StreamFollower(calls, patience: .seconds(60))
-        let result = Mutex<(summary: BackupSummary?, failure: (any Error)?)>((nil, nil))
-        let request = Latchd_V1_BackupRequest.with { $0.stale = consistency == .stale }
+        let result = Mutex<(backup: ReceivedBackup?, failure: (any Error)?)>((nil, nil))
+        let request = Latchd_V1_BackupRequest.with {
+            $0.stale = consistency == .stale
+            $0.willConfirm = true
+        }
         var log = AttemptLog()
         @Sendable func take(_ step: BackupStep) throws {
             do {
@@ -73,7 +106,10 @@ extension LatchCluster {
                     stream.noteHeard()
                     if message.hasSummary {
                         let summary = BackupSummary(message.summary)
-                        result.withLock { $0.summary = summary }
+                        let received: ReceivedBackup = ReceivedBackup(
+                            summary: summary, stateTimeMilliseconds: message.summary.stateTimeMs,
+                            source: attempt.endpoint)
+                        result.withLock { $0.backup = received }
                         try take(.began(summary))
                     }
                     guard !message.part.isEmpty else { continue }
@@ -92,9 +128,9 @@ extension LatchCluster {
             guard elapsed < calls.settings.timeout else { throw log.summary(after: elapsed) }
         }
         try Task.checkCancellation()
-        guard let summary = result.withLock({ $0.summary }) else {
+        guard let received = result.withLock({ $0.backup }) else {
             throw LatchError(.unreachable, "the node sent an empty backup")
         }
-        return summary
+        return received
     }
 }

@@ -52,9 +52,13 @@ extension LatchNode {
         }.get()
     }
 
-    /// Notes that a client was sent a whole backup. Any thread may call it.
-    package func noteBackup() {
-        loop.execute { [self] in meters.backupMilliseconds = settings.wallClock() }
+    /// Notes a backup of the state at `time`, in milliseconds since 1970. Any thread may call it.
+    package func noteBackup(at time: UInt64) {
+        loop.execute { [self] in
+            // A time in the future would keep the alert quiet.
+            let newest: UInt64 = max(meters.backupMilliseconds, time)
+            meters.backupMilliseconds = min(newest, settings.wallClock())
+        }
     }
 
     /// Records an event for operators. Call it on `loop`.

@@ -49,7 +49,7 @@ package struct NodeMeters: Sendable {
     package var refusals = [UInt64](repeating: 0, count: Right.allCases.count)
     /// Links to peers that were lost.
     package var linksLost: UInt64 = 0
-    /// When this node last sent a whole backup, in milliseconds since 1970; 0 before the first.
+    /// The time of the newest stored backup, in milliseconds since 1970; 0 before the first.
     package var backupMilliseconds: UInt64 = 0
 
     /// The newest events, oldest first.

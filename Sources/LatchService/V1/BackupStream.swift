@@ -25,29 +25,29 @@ final class BackupStream: @unchecked Sendable {
     private let call: Call
     private let service: LatchService
     private let desk: BackupDesk
-    /// A node has the whole state anyway, so it needs no rule.
     private let caller: Caller
+    private let request: Latchd_V1_BackupRequest
     private var parts: [[UInt8]] = []
     private var hasDesk = false
     private var sent = 0
     private var fileBytes = 0
 
-    init(_ call: Call, of service: LatchService, at desk: BackupDesk) {
+    init(
+        _ call: Call, _ request: Latchd_V1_BackupRequest, of service: LatchService,
+        at desk: BackupDesk
+    ) {
         self.call = call
         self.service = service
         self.desk = desk
-        if case .known(let identity) = call.caller, case .node = identity.role {
-            caller = .unchecked
-        } else {
-            caller = call.caller
-        }
+        self.request = request
+        caller = call.backupCaller
     }
 
     // The closures of the call and of the node hold this object until both are done with it.
     deinit { if hasDesk { desk.leave() } }
 
-    func start(isStale: Bool) {
-        guard !isStale else { return copy() }
+    func start() {
+        guard !request.stale else { return copy() }
         // After any linearizable read, this node has applied everything that was acknowledged.
         let sink = ResultSink(on: call.loop, canAskElsewhere: true) { [self] result in
             guard call.isOpen else { return }
@@ -76,6 +76,8 @@ final class BackupStream: @unchecked Sendable {
             return call.fail(Failure(.overloaded, text))
         }
         let (cluster, version, life) = (service.cluster, service.version, service.life)
+        let now: UInt64 = copy.takenAtMilliseconds
+        let lag: UInt64 = request.stale ? min(now, copy.ageMilliseconds ?? now) : 0
         call.send(
             Latchd_V1_BackupResponse.with {
                 $0.summary.cluster = cluster
@@ -84,6 +86,7 @@ final class BackupStream: @unchecked Sendable {
                 $0.summary.latches = UInt64(copy.latches)
                 $0.summary.sessions = UInt64(copy.sessions)
                 $0.summary.stateDigest = copy.digest
+                $0.summary.stateTimeMs = now - lag
                 if let age = copy.ageMilliseconds { $0.summary.ageMs = age }
             })
         service.node.runInBackground { [self] in
@@ -100,7 +103,9 @@ final class BackupStream: @unchecked Sendable {
     private func sendNext() {
         guard call.isOpen else { return }
         guard sent < parts.count else {
-            service.node.noteBackup()
+            if !request.willConfirm {
+                service.node.noteBackup(at: service.node.settings.wallClock())
+            }
             return call.finish()
         }
         call.send(
@@ -110,5 +115,25 @@ final class BackupStream: @unchecked Sendable {
             })
         parts[sent] = []
         sent += 1
+    }
+}
+
+extension LatchService {
+    @Sendable func confirmBackup(
+        _ call: Call, _ request: Latchd_V1_ConfirmBackupRequest
+    ) throws(Failure) {
+        if let name = call.backupCaller.name, !node.access.allows(name, .admin, on: nil) {
+            throw Failure(NodeFailure.denied(Denial(caller: name, right: .admin, latch: nil)))
+        }
+        node.noteBackup(at: request.stateTimeMs)
+        call.reply(Latchd_V1_ConfirmBackupResponse())
+    }
+}
+
+extension Call {
+    /// A node has the whole state anyway, so it needs no rule.
+    fileprivate var backupCaller: Caller {
+        if case .known(let identity) = caller, case .node = identity.role { return .unchecked }
+        return caller
     }
 }
