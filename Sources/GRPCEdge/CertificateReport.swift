@@ -8,6 +8,10 @@ package struct CertificateReport: Sendable {
     package let warnings: [String]
     /// The number of the authority that has issued it.
     package let authority: UInt64
+    /// A digest of each authority that the server trusts.
+    package let trustedAuthorities: [UInt64]
+    /// Whether it trusts both authorities of a rotation.
+    package let trustsOldAuthority: Bool
     /// Some of the clients that show the certificate of another authority, with their addresses.
     package let outdatedClients: [String]
     /// The reason why its newest files cannot be used. Nil if they are in use.
@@ -28,7 +32,8 @@ extension ConnectionShard {
                 .prefix(Self.longestList) + credentials.outdatedReaders : []
         return CertificateReport(
             secondsLeft: own.secondsLeft, warnings: own.nearEnds.map(\.warning),
-            authority: own.authority,
+            authority: own.authority, trustedAuthorities: own.trustedAuthorities,
+            trustsOldAuthority: own.trustsOldAuthority,
             outdatedClients: Set(outdated).sorted(), problem: credentials.problem)
     }
 }

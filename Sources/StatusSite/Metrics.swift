@@ -35,22 +35,10 @@ enum Metrics {
                 UInt64(own.status.raft.configuration.wantedVoters))
             page.gauge(
                 "latchd_backup_timestamp_seconds",
-                "When the node last sent a whole backup; 0 if it has sent none since its start.",
+                "Time of the newest stored backup; 0 if the node was told of none since its start.",
                 own.meters.backupMilliseconds / 1_000)
         }
-        if let credentials = settings.credentials {
-            page.gauge(
-                "latchd_certificate_seconds",
-                "Time until the node's certificate or an authority above it ends.",
-                credentials.current.secondsLeft)
-            page.gauge(
-                "latchd_certificates_ending",
-                "Certificates near their end or past it: the node's, authorities' and clients'.",
-                credentials.current.nearEnds.count)
-            page.gauge(
-                "latchd_certificate_unusable", "1 if its newest files cannot be used.",
-                credentials.problem == nil ? 0 : 1)
-        }
+        if let credentials = settings.credentials { certificates(credentials, &page) }
         page.gauge(
             "latchd_insecure", "1 if the configuration says insecure: true.",
             settings.servesStrangers ? 1 : 0)
@@ -70,6 +58,26 @@ enum Metrics {
         if let edge = reading.edge { calls(edge, &page) }
         process(reading, &page)
         return page.text
+    }
+
+    private static func certificates(_ credentials: LiveCredentials, _ page: inout Exposition) {
+        let current: Credentials = credentials.current
+        page.gauge(
+            "latchd_certificate_seconds",
+            "Time until the node's certificate or an authority above it ends.", current.secondsLeft)
+        page.gauge(
+            "latchd_certificates_ending",
+            "Certificates near their end or past it: the node's, authorities' and clients'.",
+            current.nearEnds.count)
+        page.gauge(
+            "latchd_certificate_unusable", "1 if its newest files cannot be used.",
+            credentials.problem == nil ? 0 : 1)
+        let keys: [UInt64] = current.trustedAuthorities
+        let digest: UInt64 = keys.reduce(0, ^) >> 32
+        page.gauge(
+            "latchd_trusts_old_ca", "1 if the node trusts both CAs of a rotation.",
+            current.trustsOldAuthority ? 1 : 0)
+        page.gauge("latchd_trusted_cas_digest", "Equal on nodes that trust the same CAs.", digest)
     }
 
     private static func raft(

@@ -46,6 +46,7 @@ extension ClusterStatus {
     /// link to the node.
     private func report(on node: Node) -> JSONObject {
         let own = node.status
+        let trusted: [String]? = own?.certificate?.trustedAuthorities?.map { hexadecimal($0) }
         return [
             "id": node.id, "address": node.endpoint?.description, "reachable": own != nil,
             "linked_from": links(to: node), "failure": node.failure, "version": own?.version,
@@ -58,7 +59,7 @@ extension ClusterStatus {
             "sessions": own?.sessions, "latches": own?.latches,
             "state_digest": own.map { hexadecimal($0.stateDigest) },
             "certificate_seconds": own?.certificate?.timeLeft.components.seconds,
-            "certificate_warnings": own?.certificate?.warnings,
+            "certificate_warnings": own?.certificate?.warnings, "trusted_cas": trusted,
             "certificate_problem": own?.certificate?.problem, "insecure": own?.isInsecure,
             "configuration_age_ms": own.map { milliseconds($0.sinceConfiguration) },
             "configuration_problem": own?.configurationProblem,

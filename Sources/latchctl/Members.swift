@@ -133,7 +133,12 @@ extension ClusterStatus {
     /// Each member with its state. A server that is being replaced stands before its successor.
     fileprivate var memberStates: [(member: MemberStatus, text: String, tone: Tone)] {
         (view?.members ?? []).flatMap { member in
-            let (text, tone) = memberState(member, self)
+            var (text, tone): (String, Tone) = memberState(member, self)
+            // A node that trusts too much still does its part, so its state stays in sight.
+            if let trust = problems(of: member.id).first(where: { $0.kind == "trust" }) {
+                text += "; \(trust.text)"
+                if tone == .good { tone = .doubtful }
+            }
             let older = (view?.replaced ?? []).filter { $0.id == member.id }
             return older.map { (member: $0, text: replacedState($0), tone: Tone.bad) }
                 + [(member: member, text: text, tone: tone)]
@@ -144,6 +149,13 @@ extension ClusterStatus {
     var troubles: [(text: String, tone: Tone)] {
         memberStates.filter { $0.tone != .good && $0.text != noLeaderState }
             .map { ("Node \($0.member.id): \(printable($0.text))", $0.tone) }
+    }
+
+    /// The numbers of voters that the cluster has and wants. Nil if none is missing.
+    var shortage: (voters: Int, wanted: Int)? {
+        let voters: Int = memberStates.count { $0.member.standing == .voter }
+        guard let wanted = view?.size, voters < wanted else { return nil }
+        return (voters, wanted)
     }
 
     fileprivate var membersJSON: JSONObject {
@@ -195,7 +207,7 @@ private func replacedState(_ member: MemberStatus) -> String {
 private func memberState(
     _ member: MemberStatus, _ status: ClusterStatus
 ) -> (text: String, tone: Tone) {
-    let problems = status.problems(of: member.id)
+    let problems = status.problems(of: member.id).filter { $0.kind != "trust" }
     let node = status.nodes.first { $0.id == member.id }
     if let node, node.status == nil {
         let isGone =

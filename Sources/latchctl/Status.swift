@@ -57,12 +57,16 @@ func statusText(_ status: ClusterStatus, _ paint: Paint = .none) -> String {
     let warnings = status.nodes.compactMap(\.status).flatMap(warnings).map { paint($0, .doubtful) }
     let troubles = status.troubles.map { paint($0.text, $0.tone) }
     let lines = [paint(verdict(status), tone), "", table.rendered(paint)] + troubles + warnings
-    return (lines + [status.majorityAdvice, status.upgradeNote].compactMap(\.self)).joined(
-        separator: "\n")
+    let comparesTrust: Bool =
+        tone == .good && status.nodes.contains { $0.status?.certificate?.trustedAuthorities != nil }
+    let notes: [String?] = [
+        comparesTrust ? status.trustNote : nil, status.majorityAdvice, status.upgradeNote,
+    ]
+    return (lines + notes.compactMap(\.self)).joined(separator: "\n")
 }
 
-/// Returns a sentence for each certificate of the node that ends soon or cannot be used.
-func certificateWarnings(_ node: NodeStatus) -> [String] {
+/// Returns a sentence for each file of the node that cannot be used, now or soon.
+func fileWarnings(_ node: NodeStatus) -> [String] {
     var warnings: [String] = []
     var ends: [String] = node.certificate?.warnings ?? []
     // A released node tells only the time that is left.
@@ -79,16 +83,16 @@ func certificateWarnings(_ node: NodeStatus) -> [String] {
             "Node \(node.id) cannot use its newest certificate: \(printable(problem)). Copy its files again."
         )
     }
-    return warnings
-}
-
-private func warnings(_ node: NodeStatus) -> [String] {
-    var warnings: [String] = certificateWarnings(node)
     if let problem = node.configurationProblem {
         warnings.append(
             "Node \(node.id) refused its changed configuration, and goes on as before: \(printable(problem))"
         )
     }
+    return warnings
+}
+
+private func warnings(_ node: NodeStatus) -> [String] {
+    var warnings: [String] = fileWarnings(node)
     if node.isInsecure {
         warnings.append("Node \(node.id) also serves strangers: its file says insecure: true")
     }
@@ -98,6 +102,17 @@ private func warnings(_ node: NodeStatus) -> [String] {
 extension ClusterStatus {
     /// Whether no node that answers has a log yet, as before the first election.
     var isNew: Bool { nodes.allSatisfy { ($0.status?.lastLogIndex ?? 0) == 0 } }
+
+    /// Names the nodes that do not say whom they trust. Nil if all do, or without certificates.
+    var trustNote: String? {
+        let mute: [UInt32] = nodes.filter { $0.status?.certificate?.trustedAuthorities == nil }
+            .compactMap(\.id)
+        guard !mute.isEmpty, nodes.contains(where: { $0.status?.certificate != nil }) else {
+            return nil
+        }
+        let ids: String = mute.map { String($0) }.joined(separator: ", ")
+        return "The trusted authorities of node \(ids) are unknown: no answer, or an older release."
+    }
 
     /// The advice if too few voters are up. Nil if a majority is, or if no node answers.
     var majorityAdvice: String? {

@@ -1,7 +1,7 @@
 extension ClusterStatus {
     /// A reason why a node cannot do its part.
     package struct Problem: Sendable, Hashable {
-        /// A key of ``NodeStatus/problems``, or `silent` or `links`.
+        /// A key of ``NodeStatus/problems``, or `silent`, `links` or `trust`.
         package let kind: String
         /// The problem, as a text for the user.
         package let text: String
@@ -37,7 +37,23 @@ extension ClusterStatus {
             let names = unlinked.map { String($0.id) }.joined(separator: ", ")
             found["links"] = "it has no link to node \(names)"
         }
+        if let text = excessTrust(of: own?.certificate) { found["trust"] = text }
         return found.sorted { $0.key < $1.key }.map { Problem(kind: $0.key, text: $0.value) }
+    }
+
+    /// Says why a node may accept keys that should no longer work. Nil if nothing shows that.
+    private func excessTrust(of own: CertificateStatus?) -> String? {
+        guard let own, let trusted = own.trustedAuthorities else { return nil }
+        guard !own.trustsOldAuthority else {
+            return
+                "it still trusts the old authority and its keys. Copy its files after latchctl cert rotate --finish"
+        }
+        let stricter: [NodeStatus] = nodes.compactMap(\.status).filter { other in
+            !Set(trusted).isSubset(of: other.certificate?.trustedAuthorities ?? trusted)
+        }
+        guard !stricter.isEmpty else { return nil }
+        let names: String = stricter.map { String($0.id) }.joined(separator: ", ")
+        return "it trusts an authority that is unknown on node \(names). Give all the same ca.crt"
     }
 
     private func answer(of id: UInt32) -> NodeStatus? { nodes.first { $0.id == id }?.status }

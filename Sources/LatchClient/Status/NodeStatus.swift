@@ -90,6 +90,10 @@ public struct CertificateStatus: Sendable, Hashable {
     /// A sentence for each certificate that is near its end or past it: the node's own, an
     /// authority, or a client's. Nodes that know only level 1 send none.
     public var warnings: [String] = []
+    /// A digest of each authority that the node trusts. Nil if its version does not report them.
+    package var trustedAuthorities: [UInt64]?
+    /// Whether the node trusts both authorities of a rotation.
+    package var trustsOldAuthority: Bool = false
 }
 
 /// The status of one member, as another node sees it.
@@ -170,6 +174,10 @@ extension NodeStatus {
             sinceConfiguration: .milliseconds(Int64(clamping: node.configurationAgeMs)),
             configurationProblem: node.configurationProblem.isEmpty
                 ? nil : node.configurationProblem)
+        if !node.trustedAuthorities.isEmpty {
+            certificate?.trustedAuthorities = node.trustedAuthorities
+            certificate?.trustsOldAuthority = node.trustsOldAuthority
+        }
         problems = node.problems
         durableIndex = node.hasDurableIndex ? node.durableIndex : nil
         size = response.size == 0 ? nil : Int(response.size)

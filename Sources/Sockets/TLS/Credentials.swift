@@ -79,6 +79,10 @@ package final class Credentials: Sendable {
     /// Whether an authority replaces another one, so that certificates of both are in use. The
     /// older one then vouches for the newer one's key.
     package let isRotating: Bool
+    /// Whether `ca.crt` has both authorities of a rotation, whatever `tls.crt` has.
+    package let trustsOldAuthority: Bool
+    /// Equal for all who trust the same authorities. See `Trust.keys`.
+    package let trustedAuthorities: [UInt64]
     /// How many times an authority has left the files. Connections of an earlier epoch may stand on
     /// one that is no longer trusted.
     package let epoch: Int
@@ -112,7 +116,10 @@ package final class Credentials: Sendable {
             throw TLSFailure(
                 "tls.crt names no node and no client; latchctl cert makes one that does")
         }
-        trust = try Trust(authorities, in: context)
+        let trust: Trust = try Trust(authorities, in: context)
+        self.trust = trust
+        trustedAuthorities = trust.keys
+        trustsOldAuthority = trust.count(ofCluster: identity.cluster) > 1
         self.context = context
         self.files = files
         self.identity = identity

@@ -47,6 +47,27 @@ struct Trust: Sendable {
         }
     }
 
+    /// A digest of each topmost authority's key, in ascending order. So neither the order in
+    /// `ca.crt`, nor a renewed certificate, nor an authority below another one makes a difference.
+    var keys: [UInt64] {
+        let tops: [Owned] = authorities.filter { authority in
+            Self.signs(authority, authority) || !authorities.contains { Self.signs($0, authority) }
+        }
+        return Set(tops.map(Self.digest)).sorted()
+    }
+
+    /// The number of authorities that latchctl has made for this cluster.
+    func count(ofCluster name: String) -> Int {
+        let own: [Owned] = authorities.filter { clusterName(ofAuthority: $0.pointer) == name }
+        return Set(own.map(Self.digest)).count
+    }
+
+    private static func digest(_ authority: Owned) -> UInt64 {
+        var bytes: [UInt8] = [UInt8](repeating: 0, count: Int(EVP_MAX_MD_SIZE))
+        X509_pubkey_digest(authority.pointer, EVP_sha256(), &bytes, nil)
+        return bytes.prefix(8).reduce(0) { (sum: UInt64, byte: UInt8) in sum << 8 | UInt64(byte) }
+    }
+
     private static func signs(_ issuer: Owned, _ certificate: Owned) -> Bool {
         X509_check_issued(issuer.pointer, certificate.pointer) == X509_V_OK
             || issuer === certificate && X509_self_signed(issuer.pointer, 0) == 1

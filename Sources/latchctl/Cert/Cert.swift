@@ -163,6 +163,8 @@ struct CertRotate: AsyncParsableCommand {
                 if !force { try await cluster.withCluster { try await issuer.askNodes(of: $0) } }
                 try issuer.finishRotation()
                 Console.say("Copy the directories once more: the old authority is out of them.")
+                Console.say(
+                    "Old keys work until then. latchctl doctor names each node that takes them.")
             } else {
                 let isNew = try issuer.rotate()
                 issuer.report()
@@ -189,6 +191,8 @@ struct CertCheck: AsyncParsableCommand {
         commandName: "check",
         abstract: "Says whose certificate is in a directory, or what is wrong with it.",
         discussion: """
+            It reads only the directory. latchctl status --tls DIRECTORY shows whether the nodes accept it.
+
             Examples:
               latchctl cert check /etc/latchd/tls
 
@@ -209,6 +213,9 @@ struct CertCheck: AsyncParsableCommand {
             Console.say("\(credentials.identity), until \(month(in: credentials.secondsLeft))")
             for end in credentials.nearEnds { Console.say(end.warning) }
             for risk in credentials.risks(in: directory) { Console.say(risk) }
+            if credentials.trustsOldAuthority {
+                Console.say("ca.crt still trusts the old authority of a rotation")
+            }
             let hosts: [String] = (try? Issuer.hosts(of: directory)) ?? []
             if !hosts.isEmpty { Console.say("hosts: \(hosts.joined(separator: " "))") }
             if let endpoints = try DefaultEndpoints.named(in: directory) {

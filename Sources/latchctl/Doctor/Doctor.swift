@@ -63,6 +63,7 @@ struct Doctor: AsyncParsableCommand {
             report.disk = disk.flatMap { Spread($0.samples) }
             // Throws if the endpoints belong to different clusters.
             let status = options.relevant(try await cluster.statusAfterWrite())
+            report.notes = status.caveats
             for node in status.nodes {
                 guard let endpoint = node.endpoint, cluster.endpoints.contains(endpoint) else {
                     continue
@@ -121,12 +122,24 @@ struct Doctor: AsyncParsableCommand {
 }
 
 extension ClusterStatus {
-    /// The sentences about nodes that cannot do their part, now or when a certificate ends.
+    /// The sentences about nodes that are missing, or cannot do their part now or later.
     var findings: [(text: String, tone: Tone)] {
-        troubles
-            + nodes.compactMap(\.status).flatMap(certificateWarnings).map {
-                (text: $0, tone: Tone.doubtful)
-            }
+        var texts: [String] = nodes.compactMap(\.status).flatMap(fileWarnings)
+        if let shortage, shortage.voters > 1 {
+            texts.append(
+                """
+                The cluster has \(shortage.voters) voters, and wants \(shortage.wanted). Let the others join, or \
+                set their number with latchctl members size.
+                """)
+        }
+        return troubles + texts.map { (text: $0, tone: Tone.doubtful) }
+    }
+
+    /// The sentences about what `doctor` cannot judge. A single node may be meant to stay alone.
+    fileprivate var caveats: [String] {
+        let alone: String? =
+            shortage?.voters == 1 ? "The cluster has one voter, and stops with it." : nil
+        return [trustNote, alone].compactMap(\.self)
     }
 }
 
@@ -143,6 +156,7 @@ struct DoctorReport {
     var nodes: [Node] = []
     var write: Spread?
     var disk: Spread?
+    var notes: [String] = []
 }
 
 /// The report as text for the user.
@@ -164,6 +178,7 @@ func doctorText(
         case .bad: paint("BAD ", .bad) + " " + finding.text
         }
     }
+    lines += report.notes.map { "note \($0)" }
     lines += [
         "",
         """
@@ -186,6 +201,6 @@ private func doctorJSON(_ report: DoctorReport, _ diagnosis: Diagnosis) -> JSONO
         "ttl_ms": milliseconds(report.ttl), "nodes": nodes, "write": report.write?.json,
         "fsync": report.disk?.json, "takeover_bound_ms": milliseconds(diagnosis.takeoverBound),
         "takeover_bound_with_election_ms": milliseconds(diagnosis.takeoverBoundWithElection),
-        "findings": findings,
+        "findings": findings, "notes": report.notes,
     ]
 }
