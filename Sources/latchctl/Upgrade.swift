@@ -36,6 +36,9 @@ struct Upgrade: AsyncParsableCommand {
                 status = options.relevant(try await cluster.status())
             }
             output.show(upgradeText(status), status.upgradeJSON)
+            if !output.json, let note = status.releaseNote(beside: latchctlVersion) {
+                Console.complain(note)
+            }
         }
     }
 }
@@ -79,6 +82,24 @@ extension ClusterStatus {
             + "back to the release before, until you say: latchctl upgrade --finish"
     }
 
+    /// Names the nodes that may lack a release, although no cluster version is due.
+    func releaseNote(beside own: String) -> String? {
+        guard upgradeNote == nil else { return nil }
+        let others: [Node] = nodes.filter { ($0.status?.version ?? own) != own }
+        return names(others).map {
+            "This latchctl is \(own), unlike node \($0). A node runs a new release only after its restart."
+        }
+    }
+
+    /// The last sentence if no cluster version is due.
+    fileprivate var conclusion: String {
+        let silent: [Node] = nodes.filter {
+            $0.id != nil && $0.status == nil && links(to: $0).isEmpty
+        }
+        return names(silent).map { "The release of node \($0) is unknown." }
+            ?? "Nothing is left to do."
+    }
+
     private func names(_ nodes: [Node]) -> String? {
         nodes.isEmpty ? nil : nodes.map { $0.id.map(String.init) ?? "?" }.joined(separator: ", ")
     }
@@ -96,6 +117,6 @@ func upgradeText(_ status: ClusterStatus) -> String {
     let rest =
         status.isNew
         ? "The cluster is new, and gets its version at its first election."
-        : status.upgradeNote ?? "The cluster is at version \(status.level). Nothing is left to do."
+        : status.upgradeNote ?? "The cluster is at version \(status.level). \(status.conclusion)"
     return table.rendered() + "\n\n" + rest
 }

@@ -95,6 +95,8 @@ struct RenderingTests {
         for place in nodes.indices { nodes[place].level = 2 }
         let done = upgradeText(Sample.status(nodes))
         #expect(done.hasSuffix("The cluster is at version 2. Nothing is left to do."), "\(done)")
+        #expect(Sample.status(nodes).releaseNote(beside: "1") == nil)
+        #expect(Sample.status(nodes).releaseNote(beside: "2")?.contains("node 1, 2, 3.") == true)
     }
 
     @Test("without a majority the status names recover, and for a new cluster only the start")
@@ -136,6 +138,33 @@ struct RenderingTests {
             ttl: .seconds(10), renewal: nil, disk: nil, troubles: Sample.status([node]).findings)
         #expect(diagnosis.worst == .warning)
         #expect(diagnosis.findings.contains { $0.text.hasPrefix("Node 1 warns: ca.crt ends") })
+    }
+
+    @Test("a node that trusts more than others is named, and so is one that does not tell")
+    func trust() {
+        func status(_ sets: [UInt64]?...) -> ClusterStatus {
+            var nodes: [NodeStatus] = [
+                Sample.node(1, role: .leader), Sample.node(2), Sample.node(3),
+            ]
+            for (place, trusted) in sets.enumerated() {
+                nodes[place].certificate = CertificateStatus(
+                    timeLeft: .seconds(90_000_000), authority: 1, outdatedClients: [], problem: nil,
+                    trustedAuthorities: trusted)
+            }
+            return Sample.status(nodes)
+        }
+        func named(_ status: ClusterStatus) -> [UInt32] {
+            status.nodes.compactMap(\.id).filter { id in
+                status.problems(of: id).contains { $0.kind == "trust" }
+            }
+        }
+        let equal: ClusterStatus = status([7, 8], [7, 8], [7, 8])
+        #expect(named(equal).isEmpty && equal.trustNote == nil)
+        let mixed: ClusterStatus = status([7], nil, [7, 8])
+        #expect(named(mixed) == [3])
+        #expect(statusText(mixed).contains("an authority that is unknown on node 1."))
+        #expect(statusText(mixed).contains("authorities of node 2 are unknown"))
+        #expect(status().trustNote == nil)
     }
 
     @Test("the status does not call a node down that only this machine cannot reach")
