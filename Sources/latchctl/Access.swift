@@ -25,29 +25,63 @@ struct Access: ParsableCommand {
 
     /// Adds rules, which replace those for the same identity and latches.
     static func allow(_ new: [AccessRules.Rule], in cluster: LatchCluster) async throws {
-        report(
-            new.map { "\($0.sentence)." }.joined(separator: " "),
-            try await cluster.changeAccess { rules in
-                rules.filter { !new.contains(where: $0.hasLatches) } + new
-            })
+        var isLowered: Bool = false
+        let outcome: AccessOutcome = try await cluster.changeAccess { rules in
+            isLowered = rules.contains { old in
+                new.contains { $0.hasLatches(of: old) && $0.right.rank < old.right.rank }
+            }
+            return rules.filter { !new.contains(where: $0.hasLatches) } + new
+        }
+        report(new.map { "\($0.sentence)." }.joined(separator: " "), outcome)
+        guard isLowered, let identity = new.first?.identity else { return }
+        warnOfRights(of: identity, by: outcome.rules.filter { !new.contains($0) })
     }
 
     /// Reports a change, and how many nodes have it.
-    fileprivate static func report(
-        _ text: String, _ nodes: (done: Int, all: Int, hasEffect: Bool)
-    ) {
-        let count = "\(nodes.done) of \(counted(nodes.all, "node", "nodes"))"
-        Console.say(
-            nodes.hasEffect
-                ? "\(text) In force on \(count)."
-                : "\(text) Known to \(count), without effect until the cluster has certificates.")
+    fileprivate static func report(_ text: String, _ outcome: AccessOutcome) {
+        let all: String = counted(outcome.members.nodes.count, "node", "nodes")
+        let count: String = "\(outcome.done) of \(all)"
+        let gap: String? =
+            outcome.hasEffect ? trial(in: outcome.members) : "until the cluster has certificates"
+        guard let gap else { return Console.say("\(text) In force on \(count).") }
+        Console.say("\(text) Known to \(count), without effect \(gap).")
     }
+
+    /// Names the nodes that serve callers without a right. Nil if there are none.
+    fileprivate static func trial(in status: ClusterStatus) -> String? {
+        let ids: [String] = status.nodes.compactMap(\.status).filter(\.isInsecure).map {
+            String($0.id)
+        }
+        let names: String = ids.joined(separator: ", ")
+        return ids.isEmpty ? nil : "for latches on node \(names), because of insecure: true"
+    }
+
+    /// Names the rights that are left to somebody who has lost one.
+    fileprivate static func warnOfRights(of identity: String, by rules: [AccessRules.Rule]) {
+        if identity == "admin" {
+            Console.complain(
+                "admin may do everything without a rule. Only latchctl cert rotate locks its key out."
+            )
+        }
+        // Anybody can leave a certificate at home.
+        let names: [String] = identity == "anonymous" ? [identity] : [identity, "*", "anonymous"]
+        for rule in rules where names.contains(rule.identity) {
+            let kind: String = rule.identity == identity ? "rule" : "rule for everybody"
+            Console.complain(
+                "This \(kind) still counts for \(printable(identity)): \(rule.sentence).")
+        }
+    }
+
+    fileprivate static let noEffect: String =
+        "This cluster has no certificates, so its rules have no effect."
 }
 
 private typealias Rule = AccessRules.Rule
 
 extension AccessRules.Right: ExpressibleByArgument {
     package init?(argument: String) { self.init(rawValue: argument.lowercased()) }
+
+    fileprivate var rank: Int { Self.allCases.firstIndex(of: self) ?? 0 }
 }
 
 /// The options for the latches of a rule.
@@ -138,22 +172,13 @@ struct AccessDrop: AsyncParsableCommand {
         }
         try await cluster.withCluster { cluster in
             let rules = try await cluster.access().rules
-            defer { warnOfCommonRules(among: rules) }
+            defer { Access.warnOfRights(of: identity, by: rules.filter { !isMeant($0) }) }
             guard rules.contains(where: isMeant) else {
                 Console.complain("latchctl: \(printable(identity)) has no such rule")
                 throw Exit.notFound
             }
-            let nodes = try await cluster.changeAccess { $0.filter { !isMeant($0) } }
-            Access.report("Dropped.", nodes)
-        }
-    }
-
-    private func warnOfCommonRules(among rules: [Rule]) {
-        guard !["*", "anonymous"].contains(identity) else { return }
-        for rule in rules where rule.identity == "*" {
-            Console.complain(
-                "This rule for everybody still counts for \(printable(identity)): \(rule.sentence)."
-            )
+            let outcome = try await cluster.changeAccess { $0.filter { !isMeant($0) } }
+            Access.report("Dropped.", outcome)
         }
     }
 }
@@ -177,8 +202,10 @@ struct AccessShow: AsyncParsableCommand {
     func run() async throws {
         try await cluster.withCluster { cluster in
             let access = try await cluster.access()
-            if access.caller == nil {
-                Console.complain("This cluster has no certificates, so its rules have no effect.")
+            if access.caller == nil { Console.complain(Access.noEffect) }
+            // Only an administrator gets the changes.
+            if access.revision > 0, access.changes.isEmpty {
+                Console.complain("Only the rules that count for you are shown.")
             }
             output.show(
                 RuleFile.text(access.rules),
@@ -213,8 +240,8 @@ struct AccessApply: AsyncParsableCommand {
             throw ExitCode(78)
         }
         try await cluster.withCluster { cluster in
-            let nodes = try await cluster.changeAccess { _ in rules }
-            Access.report("\(counted(rules.count, "rule", "rules")).", nodes)
+            let outcome = try await cluster.changeAccess { _ in rules }
+            Access.report("\(counted(rules.count, "rule", "rules")).", outcome)
         }
     }
 }
@@ -243,9 +270,16 @@ struct AccessCan: AsyncParsableCommand {
         let question = Rule(
             identity: identity, right: right, namespace: options.namespace, latch: latch)
         try await cluster.withCluster { cluster in
-            let isAllowed = try await cluster.access(asking: question).isAllowed
-            Console.say(isAllowed ? "yes" : "no")
-            guard isAllowed else { throw Exit.failure }
+            let access: AccessRules = try await cluster.access(asking: question)
+            Console.say(access.isAllowed ? "yes" : "no")
+            guard !access.isAllowed else { return }
+            // A "no" also calms its reader: somebody is locked out.
+            if access.caller == nil {
+                Console.complain(Access.noEffect)
+            } else if let status = try? await cluster.status(), let gap = Access.trial(in: status) {
+                Console.complain("The rules have no effect \(gap).")
+            }
+            throw Exit.failure
         }
     }
 }
@@ -265,9 +299,13 @@ struct AccessLog: AsyncParsableCommand {
 
     func run() async throws {
         try await cluster.withCluster { cluster in
-            let changes = try await cluster.access().changes
+            let access: AccessRules = try await cluster.access()
+            let changes: [AccessRules.Change] = access.changes
             if changes.isEmpty {
                 Console.complain("There are no changes, or you lack the right admin to see them.")
+            } else if access.revision > UInt64(changes.count) {
+                Console.complain(
+                    "Only the last \(changes.count) of \(access.revision) changes are known.")
             }
             for change in changes {
                 let time = Date(timeIntervalSince1970: Double(change.wallTime.components.seconds))

@@ -52,7 +52,18 @@ package struct AccessRules: Sendable {
     package let changes: [Change]
     /// The answer to the question, if there was one.
     package let isAllowed: Bool
-    fileprivate let revision: UInt64
+    /// The number of changes so far.
+    package let revision: UInt64
+}
+
+/// The result of a change of the rules.
+package struct AccessOutcome: Sendable {
+    package let rules: [AccessRules.Rule]
+    /// The number of members that have applied the change.
+    package let done: Int
+    package let members: ClusterStatus
+    /// Whether the cluster has certificates. Without them the rules have no effect.
+    package let hasEffect: Bool
 }
 
 extension LatchCluster {
@@ -74,15 +85,13 @@ extension LatchCluster {
     }
 
     /// Changes the rules. If somebody else changes them at the same time, `edit` gets the new ones.
-    ///
-    /// - Returns: The numbers of nodes that have applied the change, and of all, and whether the
-    ///   cluster has certificates. Without them the rules have no effect.
     package func changeAccess(
         _ edit: ([AccessRules.Rule]) -> [AccessRules.Rule]
-    ) async throws -> (done: Int, all: Int, hasEffect: Bool) {
+    ) async throws -> AccessOutcome {
         while true {
             let access = try await access()
-            let (old, new) = (Set(access.rules), Set(edit(access.rules)))
+            let rules: [AccessRules.Rule] = edit(access.rules)
+            let (old, new) = (Set(access.rules), Set(rules))
             let request = Latchd_V1_ChangeAccessRequest.with {
                 $0.revision = access.revision
                 $0.added = new.subtracting(old).map(\.wire)
@@ -101,21 +110,22 @@ extension LatchCluster {
                 }
             }
             if let index {
-                let (done, all) = try await nodes(at: index)
-                return (done, all, access.caller != nil)
+                let (done, members) = try await nodes(at: index)
+                return AccessOutcome(
+                    rules: rules, done: done, members: members, hasEffect: access.caller != nil)
             }
         }
     }
 
     /// Waits until every node that answers has applied an entry.
-    private func nodes(at index: UInt64) async throws -> (done: Int, all: Int) {
+    private func nodes(at index: UInt64) async throws -> (done: Int, members: ClusterStatus) {
         let deadline = ContinuousClock.now + calls.settings.timeout
         while true {
-            let nodes = try await status().membersOnly.nodes
-            let answers = nodes.compactMap(\.status?.lastApplied)
+            let members: ClusterStatus = try await status().membersOnly
+            let answers = members.nodes.compactMap(\.status?.lastApplied)
             let done = answers.count { $0 >= index }
             if done == answers.count || ContinuousClock.now >= deadline {
-                return (done, nodes.count)
+                return (done, members)
             }
             try await Task.sleep(for: .milliseconds(20))
         }
