@@ -161,12 +161,7 @@ struct LatchdCommand: AsyncParsableCommand {
         }
         if !bootstrap, join || !check { loaded.warnings.removeAll(where: \.isForNewCluster) }
         guard !check else {
-            // Some check a file before they make certificates, or may not read the key.
-            do throws(ConfigurationFailure) {
-                _ = try loaded.readCredentials(file: config)
-            } catch {
-                loaded.warnings += error.problems
-            }
+            loaded.checkCredentials(file: config)
             return Terminal.say(String(ConfigurationPrinter.yaml(loaded, file: config).dropLast()))
         }
         let credentials = try accept { () throws(ConfigurationFailure) in

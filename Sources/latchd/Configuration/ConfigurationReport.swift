@@ -12,7 +12,8 @@ struct ConfigurationReport {
         var usable: [ConfigurationSet.File] = []
         for file in files {
             do throws(ConfigurationFailure) {
-                let loaded = try ConfigurationLoader.load(path: file)
+                var loaded = try ConfigurationLoader.load(path: file)
+                loaded.checkCredentials(file: file)
                 usable.append(ConfigurationSet.File(name: file, loaded: loaded))
             } catch {
                 problems += error.problems.map { $0.line(file: file) }

@@ -1,6 +1,16 @@
 import Sockets
 
 extension LoadedConfiguration {
+    /// Adds the faults of the certificates as warnings. Some check a file before they make
+    /// certificates, or may not read the key.
+    mutating func checkCredentials(file: String) {
+        do throws(ConfigurationFailure) {
+            _ = try readCredentials(file: file)
+        } catch {
+            warnings += error.problems
+        }
+    }
+
     /// Reads this node's certificates, if the file has the key `tls`. Adds warnings about their
     /// risks.
     mutating func readCredentials(file: String) throws(ConfigurationFailure) -> LiveCredentials? {
