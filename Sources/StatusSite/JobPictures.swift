@@ -14,6 +14,12 @@ struct JobPicture: Codable, Sendable {
     var successEveryMs: UInt64
     var maxHeldMs: UInt64
     var maxVacantMs: UInt64
+    var maxFailures: UInt32?
+    /// True if no term of this name is known, else nil.
+    var unused: Bool?
+    /// The holder with the oldest grant.
+    var holder: String?
+    var holderCount: Int
     var lastSuccess: UInt64?
     var lastExitStatus: UInt8?
     var pause: PausePicture?
@@ -26,6 +32,10 @@ struct JobPicture: Codable, Sendable {
         successEveryMs = limits.successEveryMilliseconds
         maxHeldMs = limits.maxHeldMilliseconds
         maxVacantMs = limits.maxVacantMilliseconds
+        maxFailures = limits.maxFailures
+        unused = view.isUnused ? true : nil
+        holder = view.latch?.holders.min(by: { $0.fencingToken < $1.fencingToken })?.name
+        holderCount = view.latch?.holderCount ?? 0
         lastSuccess = view.job.lastSuccess?.wallMilliseconds
         lastExitStatus = view.job.lastExitStatus
         pause = view.job.pause.map(PausePicture.init)

@@ -39,32 +39,47 @@ struct LaneSearch: Sendable {
             lanes.lanes = [lane]
         case .list(let words, let skip):
             let words = SearchWords(words)
+            let violated: Set<PrimitiveName> = listJobs(words, state, into: &lanes)
+            func rank(_ name: PrimitiveName, _ index: UInt64) -> UInt64 {
+                violated.contains(name) ? UInt64.max : index
+            }
             var newest = Newest(limit: skip + lanesShown)
             machine.forEachLatch {
-                if words.occur(in: $0) { newest.add($0.name, at: $0.changedAt) }
+                if words.occur(in: $0) { newest.add($0.name, at: rank($0.name, $0.changedAt)) }
             }
             for (name, lives) in deleted {
                 let latch = machine.view(name)
                 guard latch.map(words.occur(in:)) != true, let last = lives.last,
                     lives.contains(where: { words.occur(in: $0.latch) })
                 else { continue }
-                newest.add(name, at: latch?.changedAt ?? last.edge.index)
+                newest.add(name, at: rank(name, latch?.changedAt ?? last.edge.index))
             }
             lanes.found = newest.count
             lanes.lanes = newest.names().dropFirst(skip).map {
                 Lane($0, in: state, after: deleted[$0] ?? [], .inList)
             }
             if newest.limit < newest.count, newest.limit <= deepest { lanes.next = newest.limit }
-            for view: JobView in machine.jobs()
-            where view.latch.map(words.occur(in:)) ?? words.occur(inName: view.name) {
-                if !state.violations(of: view).isEmpty {
-                    lanes.violated.add(view, in: state)
-                } else if view.job.pause != nil {
-                    lanes.paused.add(view, in: state)
-                }
-            }
         }
         return lanes
+    }
+
+    /// Returns the names of all violated jobs that match.
+    private static func listJobs(
+        _ words: SearchWords, _ state: LocalState, into lanes: inout Lanes
+    ) -> Set<PrimitiveName> {
+        var violated: Set<PrimitiveName> = []
+        for view: JobView in state.machine.jobs()
+        where view.latch.map(words.occur(in:)) ?? words.occur(inName: view.name) {
+            if !state.violations(of: view).isEmpty {
+                violated.insert(view.name)
+                lanes.violated.add(view, in: state)
+            } else if view.job.pause != nil {
+                lanes.paused.add(view, in: state)
+            } else if view.isUnused {
+                lanes.unknown.add(view, in: state)
+            }
+        }
+        return violated
     }
 }
 

@@ -17,7 +17,7 @@ struct Lanes: Codable, Sendable {
     var ageMs: UInt64?
     /// The number of latches that match.
     var found: Int = 0
-    /// The latch that changed last comes first.
+    /// Violated latches come first, and then those that changed last.
     var lanes: [Lane] = []
     /// The value of `skip` for the next lanes. Nil at the end.
     var next: Int?
@@ -25,9 +25,11 @@ struct Lanes: Codable, Sendable {
     var raftTerms: [RaftTerm]
     /// The expiries, evictions and failed jobs of all latches that match, newest first.
     var incidents: [Incidents.Row] = []
-    /// The jobs that match, by name, whether their latches exist or not. None is in both lists.
+    /// The jobs that match, by name, whether their latches exist or not. None is in two lists.
     var violated: JobList = JobList()
     var paused: JobList = JobList()
+    /// These have had no term, so their names may be wrong.
+    var unknown: JobList = JobList()
 
     init(_ state: LocalState) {
         time = state.wallMilliseconds

@@ -32,6 +32,8 @@ struct NodePicture: Codable, Sendable {
     var problems: [String: String]?
     /// A sentence for each certificate near its end. Nil if the node has none, or is older.
     var certificateWarnings: [String]?
+    /// A sorted id for each CA that the node trusts. Nil if the node has none, or is older.
+    var trustedCAs: [String]?
     /// Nil if the node did not answer.
     var role: String?
     var term: UInt64?
@@ -69,6 +71,8 @@ struct NodePicture: Codable, Sendable {
             Check(name: $0.name.rawValue, passes: $0.passes, reason: $0.reason)
         }
         certificateWarnings = settings.credentials?.current.nearEnds.map(\.warning)
+        let authorities: [UInt64]? = settings.credentials?.current.trustedAuthorities
+        trustedCAs = authorities?.sorted().map { String($0, radix: 16) }
         connections = reading.edge?.connections
         cpuSeconds = reading.process.cpuSeconds
         residentBytes = reading.process.residentBytes

@@ -95,6 +95,7 @@ struct SiteJobTests {
         let node = try await RealNode.atNewestLevel()
         await node.order("pay", .expect(Expectation(successEvery: 3_600_000)))
         await node.order("old", pause)
+        await node.order("typo", .expect(Expectation(maxHeld: 1)))
         let state = try await node.node.localState()
         await node.stop()
         let later = state.wallMilliseconds + 90_000_000
@@ -105,7 +106,9 @@ struct SiteJobTests {
             return Metrics.jobs(copy) { _ in true }
         }
         let afterOutage = [LeaderTerm(term: 9, firstMilliseconds: later, lastMilliseconds: later)]
-        for series in [#""pay",kind="late"} "#, #""old",kind="paused"} "#] {
+        for series in [
+            #""pay",kind="late"} "#, #""old",kind="paused"} "#, #""typo",kind="unused"} "#,
+        ] {
             #expect(page(state.elections).contains(series + "0"))
             #expect(page(afterOutage).contains(series + "1"))
         }
@@ -138,6 +141,27 @@ struct SiteJobTests {
         await node.stop()
     }
 
+    @Test("a violated latch has the first lane however old it is, and its job names the holder")
+    func firstLane() async throws {
+        let node = try await RealNode.atNewestLevel()
+        let lease = try await node.lease(600_000, of: "alice")
+        await node.order("pay", .expect(Expectation(maxFailures: 0)))
+        for number in UInt64(1)...2 { await node.acquire("pay", lease, number, as: "p\(number)") }
+        _ = try await node.scrape(with: #"latch="pay",kind="failed"} 0"#)
+        _ = await node.apply(.release(ParticipantKey(lease: lease, requestID: 1), exitStatus: 7))
+        for number in UInt64(3)...32 { await node.acquire("n\(number)", lease, number, as: "p") }
+        _ = try await node.scrape(with: #"latch="pay",kind="failed"} 1"#)
+        let first = try await node.lanes("")
+        let names: [String] = first.lanes.prefix(2).map(\.name)
+        #expect(names == ["pay", "n32"])
+        let job = try #require(first.violated.jobs.first)
+        #expect(job.holder == "p2")
+        #expect(job.maxFailures == 0)
+        let rest: [String] = try await node.lanes("skip=25").lanes.map(\.name)
+        #expect(rest == ["n8", "n7", "n6", "n5", "n4", "n3"])
+        await node.stop()
+    }
+
     @Test("the page lists 25 violations of latches that do not exist, and a search finds the rest")
     func bounded() async throws {
         let node = try await RealNode.atNewestLevel()
@@ -148,6 +172,7 @@ struct SiteJobTests {
         let all = try await node.lanes("")
         #expect(all.lanes.isEmpty && all.violated.found == 30 && all.violated.jobs.count == 25)
         #expect(all.paused.jobs.map(\.name) == ["resting"])
+        #expect(all.unknown.jobs.map(\.name) == ["well"])
         #expect(try await node.lanes("q=JOB-39").violated.jobs.map(\.name) == ["job-39"])
         let one = try await node.lanes("namespace=app&name=job-39").lanes[0]
         #expect(one.job?.violations.map(\.kind) == ["late"])

@@ -31,8 +31,8 @@ function card(member, overview, me) {
   const flags = member.standing === "observer" ? "--join --observer" : "--join";
   const troubles = [
     (node?.checks ?? []).filter((check) => !check.passes).map((check) => check.name + ": " + check.reason),
-    // A failed check has shown the other kinds.
-    ["state", "clients", "rival", "slow"].filter((kind) => node?.problems?.[kind]).map((kind) => kind + ": " + node.problems[kind]),
+    // A failed check has shown these two kinds.
+    Object.keys(node?.problems ?? {}).filter((kind) => !["disk", "commit"].includes(kind)).map((kind) => kind + ": " + node.problems[kind]),
     node?.certificateWarnings,
     // Without a leader no node can join.
     (leader || me.leader) && tone === "bad" && !node && member.standing !== "leaving"
@@ -75,11 +75,15 @@ function showNodes(overview) {
   show(byId("version"), "latchd " + overview.version + ", cluster version " + (overview.level || "?") + ", node " + overview.me);
   const lost = me.checks.some((check) => check.name === "quorum" && !check.passes);
   const ill = overview.members.filter((member) => !member.isSelf && standing(member, me).tone === "bad");
-  showVerdict(me.healthy ? "ready" : me.role && lost ? "no quorum" : "not ready", me.healthy ? "good" : "bad",
+  // The cards are far below, so the head must not be greener than they are.
+  const doubtful = overview.members.filter((member) => (member.node || member.page) && standing(member, me).tone === "warn");
+  const notes = [...ill.map((member) => "node " + member.id + (member.node ? " is not ready" : " is not reached")),
+    ...doubtful.map((member) => "node " + member.id + (member.node ? " has a problem" : " gives no status"))];
+  if (new Set(overview.members.map((member) => member.node?.trustedCAs?.join()).filter(Boolean)).size > 1) notes.push("the nodes trust different CAs");
+  showVerdict(me.healthy ? "ready" : me.role && lost ? "no quorum" : "not ready", !me.healthy ? "bad" : notes.length ? "warn" : "good",
     me.leader ? "node " + me.leader + " leads in Raft term " + me.term
       : "nobody leads: what is shown may be " + (me.ageMs == null ? "old" : duration(me.ageMs) + " old"),
-    ill.map((member) => "node " + member.id + (member.node ? " is not ready" : " is not reached")).join(", "),
-    majorityAdvice(overview, me));
+    notes.join(", "), majorityAdvice(overview, me));
   show(byId("members"), overview.members.map((member) => card(member, overview, me)));
   show(byId("events"), overview.serverEvents.map((event) => keyed(event.key, element("li", "",
     element("time", "", clock(event.time)), span(/nobody|down/.test(event.text) ? "bad" : "", event.text)))));

@@ -21,11 +21,12 @@ function summary(view, answer, story) {
   if (!answer) return "loading …";
   if (view.latch) return view.token !== null && !story.chosen && view.skip <= view.slot && view.slot < view.skip + pageSize
     && span("warn", "The history has no term with the token " + view.token + " (any more).");
-  if (!answer.found && (answer.violated?.found || answer.paused?.found)) return "The latches above do not exist.";
+  if (!answer.found && (answer.violated?.found || answer.paused?.found || answer.unknown?.found)) return "The latches above do not exist.";
   if (!answer.found) return view.q ? ["No latch has “", element("bdi", "", view.q), "” in its name or among its holders."] : "No latches yet. Try: latchctl hold my-latch";
   const all = counted(answer.found, "latch", "latches") + (view.q ? (answer.found === 1 ? " matches" : " match") : "");
   if (answer.lanes.length === answer.found) return all;
   if (!answer.lanes.length) return all + ", but none is this far back";
+  if (!view.skip && answer.lanes.some(isViolated)) return all + ". These " + answer.lanes.length + " are violated or changed last.";
   return all + ". These " + (view.skip ? "are " + number(view.skip + 1) + " to " + number(view.skip + answer.lanes.length) + " by their last change." : answer.lanes.length + " changed last.");
 }
 
@@ -59,7 +60,7 @@ function draw() {
   document.title = visible([view.latch?.name, state.overview?.cluster, "latchd"].filter(Boolean).join(" – "));
   show(byId("title"), view.latch ? latchName(view.latch) : "Who held what");
   show(byId("summary"), summary(view, answer, story));
-  drawJobs(answer, story);
+  drawJobs(answer, story, state.failure !== null);
   drawControls(view, answer);
   drawChart(story, state.period, view, marked);
   const lane = view.latch && story.lanes[0];

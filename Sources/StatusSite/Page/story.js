@@ -146,7 +146,8 @@ const pauseWords = ({ by, reason, since, until }) => ["by ", author(by), " since
   reason && [": “", element("bdi", "", reason), "”"]];
 const violationWords = ({ violations }) => violations.map(({ kind, text }, position) => [position > 0 && "; ", span("name bad", kind), ": " + text]);
 const expectedWords = (job) => [job.successEveryMs && "a success every " + duration(job.successEveryMs),
-  job.maxHeldMs && "held for at most " + duration(job.maxHeldMs), job.maxVacantMs && "vacant for at most " + duration(job.maxVacantMs)].filter(Boolean).join(", ");
+  job.maxHeldMs && "held for at most " + duration(job.maxHeldMs), job.maxVacantMs && "vacant for at most " + duration(job.maxVacantMs),
+  job.maxFailures === 0 ? "no failure" : job.maxFailures && "at most " + counted(job.maxFailures, "failure", "failures") + " in a row"].filter(Boolean).join(", ");
 
 // How many hold a latch that has several holders. Null for any other.
 const crowd = (lane) => (lane.shared ? counted(lane.holderCount, "reader", "readers")

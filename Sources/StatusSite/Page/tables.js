@@ -2,17 +2,26 @@
 
 const changesShown = 50;
 
-// The violations, and then the pauses. Their latches need no lane.
-function drawJobs(answer, story) {
-  const lists = [["violated", "bad"], ["paused", "warn"]].map(([word, tone]) => ({ word, tone, ...answer?.[word] })).filter(({ found }) => found);
-  const isOld = answer && (answer.ageMs ?? Infinity) > pace.stale;
-  byId("attention").hidden = !lists.length;
+const noTerm = "no term yet. Is the name right?";
+
+function jobWords(job) {
+  const isBad = job.violations.length > 0;
+  if (!isBad && !job.pause) return [span("name warn", "unknown"), ": " + noTerm];
+  return [violationWords(job), job.pause ? [isBad ? ". Paused " : span("name warn", "paused "), pauseWords(job.pause)]
+    : job.lastExitStatus > 0 && ". The last run " + failure(job.lastExitStatus),
+  job.holderCount > 0 && [". Held by ", named(job.holder), job.holderCount > 1 && " and " + number(job.holderCount - 1) + " more"],
+  job.unused && !job.violations.some(({ kind }) => kind === "unused") && ". It has had " + noTerm];
+}
+
+// The jobs that need attention. Their latches need not exist. No list means that all is well, so old data gets one too.
+function drawJobs(answer, story, isLost) {
+  const lists = [["violated", "bad"], ["paused", "warn"], ["unknown", "warn"]].map(([word, tone]) => ({ word, tone, ...answer?.[word] })).filter(({ found }) => found);
+  const doubt = isLost ? "this node gives no answer" : answer && (answer.ageMs ?? Infinity) > pace.stale && "this node is behind";
+  byId("attention").hidden = !lists.length && !doubt;
   show(byId("jobs-title"), "Jobs: ", lists.map(({ word, tone, found }, position) => [position > 0 && ", ", span(tone, number(found) + " " + word)]),
-    isOld && span("dim", " as of " + clock(story.known) + ": this node is behind"));
+    doubt && span("warn", lists.length ? " as of " + clock(story.known) : "not known", ", because " + doubt));
   show(byId("jobs"), lists.map(({ word, found, jobs }) => [
-    jobs.map((job) => keyed(laneKey(job), element("li", "", anchor(latchLink(job), "latch", latchName(job)),
-      span("told", violationWords(job), job.pause ? [job.violations.length ? ". Paused " : span("name warn", "paused "), pauseWords(job.pause)]
-        : job.lastExitStatus > 0 && ". The last run " + failure(job.lastExitStatus))))),
+    jobs.map((job) => keyed(laneKey(job), element("li", "", anchor(latchLink(job), "latch", latchName(job)), span("told", jobWords(job))))),
     found > jobs.length && element("li", "nothing", "and " + number(found - jobs.length) + " more " + word + ". Search for a name, or run: latchctl check"),
   ]));
 }
@@ -58,7 +67,7 @@ function drawFacts(lane) {
     lane.exists && [lane.slots > 1 ? "held" : "held by", single ? named(single.terms.at(-1).holder) : crowd(lane) ?? "nobody"],
     ...(single ? [["token", span("token", single.terms.at(-1).token)], ...tenure(single.holder)] : []),
     lane.exists && ["in line", lane.waitingCount ? [waiters, more > 0 && " and " + number(more) + " more"] : "nobody"],
-    lane.priorityPauseMs && ["preemption", span("warn", "paused for " + duration(lane.priorityPauseMs) + ": preemptors failed again and again")],
+    lane.priorityPauseMs && ["preemption", span("warn", "backs off for " + duration(lane.priorityPauseMs) + ": preemptors failed again and again")],
     lane.intervalMs && ["minimum interval", duration(lane.intervalMs) + " left. Runs that it skips leave no term"],
     (deletion || lane.deletedBy) && ["last deletion", deletedBy(deletion ? deletion.by : lane.deletedBy), deletion && " at " + clock(deletion.edge.time)],
   ]));

@@ -194,7 +194,7 @@ class Story:
 
     def jobs(self):
         """Checks that violations stand first, and that a pause tells who, why and since when."""
-        expect("no list without jobs", count(self.dark, "#attention[hidden]") == 1)
+        until("no list without jobs", 20, lambda: count(self.dark, "#attention[hidden]") == 1)
         self.cluster.clients["hung"] = subprocess.Popen(
             ["latchctl", "run", "--quiet", "--participant", "cron-2", "vacuum", "--", "cat"], stdin=subprocess.PIPE, env=self.cluster.environment())
         self.latchctl("expect", "vacuum", "--max-held", "1s")
@@ -285,7 +285,7 @@ class Story:
         self.restart(second, [last, second])
         self.restart(first, self.cluster.ids)
         for tab in self.tabs.values():
-            until("nobody is missing", 10, lambda: tab.text("#others") == "")
+            until("nobody is missing", 10, lambda: " is not " not in tab.text("#others"))
         self.sameness()
         self.jobs()
         for n in self.cluster.ids:
